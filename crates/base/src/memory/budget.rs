@@ -2,7 +2,8 @@
 //!
 //! Each table is guaranteed an eighth of its share, and borrows the rest while the configuration leaves it free. Few
 //! tables are ever full, so the response cache does not count on estimates: it borrows what the process really leaves
-//! unused, and is the first to give it back. Then the counter table stops growing, and last the configuration does.
+//! unused, and is the first to give it back. Then the counter table stops growing, and last the configuration does. Client
+//! connections also borrow what is unused, beyond their share.
 
 /// Number of equal parts of the memory, in which the shares are stated.
 const PARTS: u64 = 64;
@@ -10,7 +11,7 @@ const PARTS: u64 = 64;
 const PROGRAM_BYTES: u64 = 48 << 20;
 /// Percentage of the memory in use from which the response cache shrinks.
 const RESPONSES_YIELD_PERCENT: u64 = 75;
-/// Percentage of the memory in use from which new counters replace idle ones.
+/// Percentage of the memory in use from which new counters replace idle ones, and up to which clients borrow.
 const COUNTERS_YIELD_PERCENT: u64 = 80;
 /// Percentage of the memory in use from which the configuration cannot grow. The kernel needs the rest for sockets.
 const FULL_PERCENT: u64 = 92;
@@ -100,6 +101,15 @@ impl MemoryBudget {
         let others = self.used_bytes.saturating_sub(stored_bytes as u64);
         let free = self.percent(RESPONSES_YIELD_PERCENT).saturating_sub(others);
         usize::try_from(free).unwrap_or(usize::MAX).clamp(TableScale::GUARANTEED.of(bytes_max), bytes_max)
+    }
+
+    /// Returns the room of client connections, which hold `held_bytes` now. It is at most half of the memory, because
+    /// the kernel needs memory for their sockets too.
+    pub fn client_bytes(self, held_bytes: usize) -> usize {
+        let others = self.used_bytes.saturating_sub(held_bytes as u64);
+        let free = self.percent(COUNTERS_YIELD_PERCENT).saturating_sub(others).min(self.limit_bytes / 2);
+        let share = self.table_scale().of(MemoryShare::Clients.of(self.limit_bytes) as usize);
+        usize::try_from(free).unwrap_or(usize::MAX).max(share)
     }
 
     /// Returns the room of the configuration. It is less than planned if the process really uses more, whether by
@@ -210,6 +220,17 @@ mod tests {
                 }
             }
             prop_assert!(low_steps >= 4 && used(configuration) < limit, "{low_steps}");
+        }
+
+        #[test]
+        fn clients_borrow_only_what_is_unused(limit in 128 * MIB..1 << 37, others in 0..=90_u64, held in 0..50_u64) {
+            let [others, held] = [others, held].map(|percent| limit / 100 * percent);
+            let budget = MemoryBudget::new(limit, 0, others + held);
+            let share = budget.table_scale().of(MemoryShare::Clients.of(limit) as usize) as u64;
+
+            let room = budget.client_bytes(held as usize) as u64;
+            prop_assert!(room == share || (room > share && others + room <= limit / 100 * 80));
+            prop_assert!(room == limit / 2 || others > limit / 4);
         }
 
         #[test]

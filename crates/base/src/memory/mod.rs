@@ -7,14 +7,33 @@
 mod budget;
 mod system;
 
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 pub use crate::memory::budget::{ConfigurationRoom, MemoryBudget, MemoryShare, TableScale};
 pub use crate::memory::system::{limit_bytes, resident_bytes, used_bytes};
 
 /// The `TableScale` of the budget in force.
 static TABLE_SCALE: AtomicU64 = AtomicU64::new(TableScale::WHOLE.0);
+
+/// The loan of the client connections of this process.
+pub static CLIENT_LOAN: MemoryLoan = MemoryLoan::new();
+
+/// Memory that a part of the node borrows from the budget.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct MemoryLoan {
+    /// What the borrower holds. It sets this number.
+    pub held_bytes: AtomicUsize,
+    /// What the borrower may hold. The task that enforces the budget sets this number.
+    pub room_bytes: AtomicUsize,
+}
+
+impl MemoryLoan {
+    const fn new() -> Self {
+        Self { held_bytes: AtomicUsize::new(0), room_bytes: AtomicUsize::new(0) }
+    }
+}
 
 /// Makes `MemoryShare::current_bytes` follow this budget.
 pub fn enforce(budget: MemoryBudget) {
