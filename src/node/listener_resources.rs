@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
-use tidegate_base::memory::MemoryShare;
+use tidegate_base::memory::{CLIENT_LOAN, MemoryShare};
 use tidegate_core::listen::access_log::{ADMIN_QUEUE_LINES, AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::listen::tls::{self, Certificates, client_verifier};
@@ -16,7 +16,7 @@ use tidegate_proxy::stream::options::StreamOptions;
 use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
 use crate::node::process::identity;
-use crate::node::process::process_limits::{self, ConnectionShares};
+use crate::node::process::process_limits::ConnectionShares;
 use crate::settings::Settings;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
@@ -158,7 +158,7 @@ impl ListenerResources {
             keepalive_requests: proxy.keepalive_requests,
             client_timeouts: proxy.client_timeouts,
             client_limits: ClientLimits {
-                connections_max: shares.clients.min(memory_bytes / process_limits::IDLE_CONNECTION_BYTES),
+                connections_max: shares.clients,
                 memory_bytes,
                 connection_memory_bytes: proxy.connection_memory_max,
             },
@@ -180,6 +180,7 @@ impl ListenerResources {
         (extras.bodies, extras.streams) = (body_options(settings), self.stream_options(settings)?);
         extras.warms_connections = settings.node.warms_connections;
         extras.next_upstream = settings.next_upstream.clone();
+        extras.memory_loan = settings.proxy.client_memory_max.is_none().then_some(&CLIENT_LOAN);
         Ok(extras)
     }
 

@@ -24,6 +24,7 @@ mod interim;
 mod io;
 pub mod next_upstream;
 pub mod options;
+mod relay;
 mod representation;
 mod shedding;
 pub mod stream;
@@ -42,6 +43,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use rustls::ServerConfig;
+use tidegate_base::memory::MemoryLoan;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
 use tidegate_core::listen::bind::{self, ListenAddress};
 use tidegate_core::traffic::Traffic;
@@ -86,6 +88,8 @@ pub struct ProxyExtras {
     /// Whether connections to far upstreams are opened in advance.
     pub warms_connections: bool,
     pub next_upstream: NextUpstreamOptions,
+    /// Lets client connections hold more than `ClientLimits::memory_bytes` while the memory is unused.
+    pub memory_loan: Option<&'static MemoryLoan>,
 }
 
 struct WorkerThread {
@@ -136,12 +140,13 @@ impl Proxy {
         traffic: Arc<Traffic>,
         probe_sharing: Arc<ProbeSharing>,
     ) -> Result<Self> {
-        let ProxyExtras { bodies, streams, warms_connections, next_upstream } = extras;
+        let ProxyExtras { bodies, streams, warms_connections, next_upstream, memory_loan } = extras;
         let (sockets, addresses) = bind_all(&options, streams.as_ref(), &live)?;
         let (shutdown, shutdown_receiver) = watch::channel(None);
         let has_successor = watch::Sender::new(false);
+        let client_memory = ClientMemory::new(options.client_limits.memory_bytes, options.workers);
         let shared = SharedResources {
-            client_memory: Arc::new(ClientMemory::new(options.client_limits.memory_bytes, options.workers)),
+            client_memory: Arc::new(client_memory.borrowing(memory_loan)),
             spool: Arc::new(Spool::new(bodies.spool_folder, bodies.spool_bytes_max)?),
             gzip: bodies.gzip.map(Arc::new),
             retries: Arc::new(NodeRetries::new(next_upstream)),

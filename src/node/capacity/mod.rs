@@ -5,11 +5,12 @@ mod members;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tidegate_base::lock::Lock;
-use tidegate_base::memory::{self, MemoryBudget, TableScale};
+use tidegate_base::memory::{self, CLIENT_LOAN, MemoryBudget, TableScale};
 use tidegate_base::problem_codes::{MEMORY_LOW, VOLUME_LOW};
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::volume::VolumeSpace;
@@ -30,8 +31,8 @@ const FACT: &str = "capacity";
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 const UPDATE_PAUSE: Duration = Duration::from_millis(100);
 const VOLUME_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for which memory has to stay in use before it takes room from the configuration. The peak of an import or a merge
-/// is shorter.
+/// Time for which memory has to stay in use before it takes room from the configuration or from clients. The peak of an
+/// import or a merge is shorter.
 const PEAK_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct CapacityWatch {
@@ -42,8 +43,22 @@ pub(super) struct CapacityWatch {
     counters_max: Option<usize>,
     /// `None` if the operator has chosen its size.
     cache: Option<Arc<ResponseCache>>,
-    /// The memory that was used apart from the configuration, at each update within `PEAK_TIME`.
-    recent_bytes: Mutex<VecDeque<(Instant, u64)>>,
+    beside_configuration: LastingUse,
+    beside_clients: LastingUse,
+}
+
+/// The memory in bytes that was in use at each update within `PEAK_TIME`.
+#[derive(Default)]
+struct LastingUse(Mutex<VecDeque<(Instant, u64)>>);
+
+impl LastingUse {
+    /// Records a sample, and returns the least one.
+    fn update(&self, bytes: u64) -> u64 {
+        let mut recent = self.0.locked();
+        recent.retain(|(at, _)| at.elapsed() < PEAK_TIME);
+        recent.push_back((Instant::now(), bytes));
+        recent.iter().map(|(_, bytes)| *bytes).min().unwrap_or(bytes)
+    }
 }
 
 impl CapacityWatch {
@@ -61,7 +76,8 @@ impl CapacityWatch {
             counters_max: settings.node.has_default_counters.then_some(settings.node.limit_counters_max),
             cache: settings.proxy.has_default_cache.then(|| cache.clone()),
             // What the start has used does not count.
-            recent_bytes: Mutex::new([(Instant::now(), 0)].into()),
+            beside_configuration: LastingUse(Mutex::new([(Instant::now(), 0)].into())),
+            beside_clients: LastingUse::default(),
         }
     }
 
@@ -90,8 +106,15 @@ impl CapacityWatch {
         let used_bytes = memory::used_bytes();
         self.resize_tables(MemoryBudget::new(limit_bytes, configuration_bytes, used_bytes));
 
-        let lasting_bytes = configuration_bytes + self.least_recent(used_bytes.saturating_sub(configuration_bytes));
-        let room = MemoryBudget::new(limit_bytes, configuration_bytes, lasting_bytes).configuration_room();
+        let lasting_budget = |others: &LastingUse, own_bytes: u64| {
+            let lasting_bytes = own_bytes + others.update(used_bytes.saturating_sub(own_bytes));
+            MemoryBudget::new(limit_bytes, configuration_bytes, lasting_bytes)
+        };
+        let held_bytes = CLIENT_LOAN.held_bytes.load(Relaxed);
+        let client_bytes = lasting_budget(&self.beside_clients, held_bytes as u64).client_bytes(held_bytes);
+        CLIENT_LOAN.room_bytes.store(client_bytes, Relaxed);
+
+        let room = lasting_budget(&self.beside_configuration, configuration_bytes).configuration_room();
         let own = Capacity::new(room, VolumeSpace::latest());
         self.cluster.publish(FACT, serde_json::to_string(&own).unwrap_or_default());
 
@@ -113,14 +136,6 @@ impl CapacityWatch {
             let scaled = |scale: TableScale| scale.of(counters_max);
             self.counters.set_room(scaled(budget.table_scale()), scaled(budget.counter_scale()));
         }
-    }
-
-    /// Records a sample, and returns the least one within `PEAK_TIME`.
-    fn least_recent(&self, bytes: u64) -> u64 {
-        let mut recent = self.recent_bytes.locked();
-        recent.retain(|(at, _)| at.elapsed() < PEAK_TIME);
-        recent.push_back((Instant::now(), bytes));
-        recent.iter().map(|(_, bytes)| *bytes).min().unwrap_or(bytes)
     }
 
     /// A dead member counts too, because it has to load the configuration when it returns.

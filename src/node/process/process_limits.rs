@@ -2,10 +2,6 @@
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// Memory in bytes that is planned per client connection, from which the maximum number of connections follows. An idle
-/// connection takes about as much without TLS, and three times as much with TLS.
-pub const IDLE_CONNECTION_BYTES: usize = 8 * 1024;
-
 /// How many files the connections of the proxy may have open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionShares {

@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_rustls::server::TlsStream;
 
 use crate::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::io::deadline::IdleTimeout;
-use crate::io::socket::{DirectSocket, reset_on_close};
+use crate::io::socket::DirectSocket;
+use crate::relay::{RelaySide, TLS_OUTPUT_BYTES_MAX};
 
 /// Maximum time for which a closing connection reads and discards input; nginx's `lingering_time`. The number of bytes
 /// has no limit, because many clients read the response only after they have sent the whole body.
@@ -39,15 +41,20 @@ pub trait Transport: AsyncRead + AsyncWrite + Unpin {
         false
     }
 
-    /// Sets whether dropping the transport resets the connection.
-    fn reset_on_close(&self, resets: bool);
+    /// Whether the transport holds written bytes that the socket has not taken.
+    fn has_unsent_output(&self) -> bool {
+        false
+    }
+
+    /// Returns the socket, which may carry TLS.
+    fn tcp(&self) -> &TcpStream;
 }
 
 impl Transport for DirectSocket {
     const CLOSES_ON_DROP: bool = true;
 
-    fn reset_on_close(&self, resets: bool) {
-        reset_on_close(&self.0, resets);
+    fn tcp(&self) -> &TcpStream {
+        &self.0
     }
 }
 
@@ -60,8 +67,12 @@ impl Transport for TlsStream<TlsSocket> {
         self.get_ref().0.is_within_record()
     }
 
-    fn reset_on_close(&self, resets: bool) {
-        reset_on_close(self.get_ref().0.tcp(), resets);
+    fn has_unsent_output(&self) -> bool {
+        self.get_ref().1.wants_write()
+    }
+
+    fn tcp(&self) -> &TcpStream {
+        self.get_ref().0.tcp()
     }
 }
 
@@ -80,6 +91,8 @@ pub struct ClientStream<S> {
     lingers_until: Option<Instant>,
     /// Whether `poll_shutdown` ends only the write side, because the client may continue to send.
     allows_half_close: bool,
+    /// Length in bytes of the last write that the transport had to hold back.
+    held_back_bytes: usize,
 }
 
 impl<S> ClientStream<S> {
@@ -93,6 +106,7 @@ impl<S> ClientStream<S> {
             has_unread_input: false,
             lingers_until: None,
             allows_half_close: false,
+            held_back_bytes: 0,
         }
     }
 
@@ -172,11 +186,52 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientStream<S> {
     }
 }
 
+impl<S: Transport> ClientStream<S> {
+    /// Returns the memory in bytes of written data that waits for the client.
+    #[inline(always)]
+    pub fn unsent_bytes(&self) -> usize {
+        if self.inner.has_unsent_output() { self.held_back_bytes } else { 0 }
+    }
+
+    /// Runs `write` once the socket has taken all earlier data. So TLS holds one write for a slow client, not its whole
+    /// buffer.
+    #[inline(always)]
+    fn poll_write_with(
+        &mut self,
+        cx: &mut Context<'_>,
+        write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        if self.inner.has_unsent_output() {
+            ready!(Pin::new(&mut *self).poll_flush(cx))?;
+        }
+        let polled = write(Pin::new(&mut self.inner), cx);
+        if self.inner.has_unsent_output()
+            && let Poll::Ready(Ok(length)) = polled
+        {
+            self.held_back_bytes = length.min(TLS_OUTPUT_BYTES_MAX);
+        }
+        self.limit_write(cx, polled)
+    }
+}
+
+impl<S: Transport> RelaySide for ClientStream<S> {
+    fn socket(&self) -> &TcpStream {
+        self.inner.tcp()
+    }
+
+    fn plain(&self) -> Option<&TcpStream> {
+        (S::STATE_BYTES == 0).then(|| self.socket())
+    }
+
+    fn partial_input_bytes(&self) -> usize {
+        if self.inner.has_partial_input() { S::STATE_BYTES } else { 0 }
+    }
+}
+
 impl<S: Transport> AsyncWrite for ClientStream<S> {
     #[inline]
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.inner).poll_write(cx, bytes);
-        self.limit_write(cx, polled)
+        self.poll_write_with(cx, |inner, cx| inner.poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -184,8 +239,7 @@ impl<S: Transport> AsyncWrite for ClientStream<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.inner).poll_write_vectored(cx, slices);
-        self.limit_write(cx, polled)
+        self.poll_write_with(cx, |inner, cx| inner.poll_write_vectored(cx, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -224,7 +278,9 @@ mod tests {
     impl Transport for DuplexStream {
         const CLOSES_ON_DROP: bool = true;
 
-        fn reset_on_close(&self, _: bool) {}
+        fn tcp(&self) -> &TcpStream {
+            unreachable!("a lingering close does not use the socket")
+        }
     }
 
     /// Closes the connection of a client that sends `count` pieces of 1 MiB, with a pause of `pause_s` after each.

@@ -38,8 +38,10 @@ impl BodyRecall {
 }
 
 /// Waits until a tunnel has to end.
-pub(super) async fn of_tunnel(record: Option<&ExchangeRecord>) {
-    let Some(record) = record.filter(|record| record.plugins.snapshot().is_in_trial()) else { return pending().await };
+pub(super) async fn of_tunnel(record: &ExchangeRecord) {
+    if !record.plugins.snapshot().is_in_trial() {
+        return pending().await;
+    }
     after_abort(record, Duration::ZERO).await;
     record.cause.breaks_off(&REASON);
 }

@@ -7,8 +7,10 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
 
 use crate::io::socket::{DirectSocket, forward_writes};
+use crate::relay::RelaySide;
 
 /// Estimated memory in bytes of a TLS connection that receives data: its state, and one record before and after decryption.
 pub const TLS_STATE_BYTES: usize = 44 * 1024;
@@ -55,6 +57,20 @@ impl TlsSocket {
     /// Whether only a part of the last record was read.
     pub fn is_within_record(&self) -> bool {
         self.position.is_within_record()
+    }
+}
+
+impl RelaySide for TlsStream<TlsSocket> {
+    fn socket(&self) -> &TcpStream {
+        self.get_ref().0.tcp()
+    }
+
+    fn plain(&self) -> Option<&TcpStream> {
+        None
+    }
+
+    fn partial_input_bytes(&self) -> usize {
+        if self.get_ref().0.is_within_record() { TLS_STATE_BYTES } else { 0 }
     }
 }
 

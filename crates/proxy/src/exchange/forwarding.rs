@@ -102,7 +102,9 @@ pub(super) async fn forward<C: ClientExchange>(
     let head = &record.head;
     let no_service = || LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "no Service found with those values");
     let service = plan.service.as_ref().ok_or_else(no_service)?;
-    if let Some(shortage) = facts.connection.open.waiting().refusal(&service.id) {
+    let connection = &facts.connection;
+    let worker = &connection.worker;
+    if let Some(shortage) = worker.open_connections.refusal(&service.id, worker.options.upstream.connections_max) {
         return Err(EarlyEnd::Shed(shortage));
     }
     let state = record.plugins.state();
@@ -117,8 +119,6 @@ pub(super) async fn forward<C: ClientExchange>(
         .upstream_path(plan, destination, request_edits)
         .ok_or_else(|| LocalResponse::server_error(StatusCode::BAD_REQUEST))?;
 
-    let connection = &facts.connection;
-    let worker = &connection.worker;
     let hop_by_hop = HopByHop::of(head.fields(), &facts.fields);
     let mut added = ForwardedHeaders::new(head.fields(), &record.forwarded_facts(plan, &hop_by_hop));
     if let Some(edits) = state.extensions.find::<VariableEdits>() {

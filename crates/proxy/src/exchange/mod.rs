@@ -23,6 +23,7 @@ mod local_response;
 pub mod log_capture;
 pub mod phase_state;
 mod plugin_run;
+pub mod quiet_response;
 pub mod record;
 mod replay;
 pub mod request;

@@ -213,9 +213,13 @@ impl ExchangeRecord {
         awaited: Awaited,
         body: Option<Rc<BodyMemory>>,
     ) -> ListedWait<'_> {
-        let open = &self.facts.connection.open;
-        let service = service_of(plan);
-        open.waiting().add(Waiter { service, since: self.facts.started, connection: open.slot(), awaited, body })
+        self.facts.connection.open.waiting().add(self.waiter(plan, awaited, body))
+    }
+
+    #[inline(always)]
+    pub(super) fn waiter(&self, plan: Option<&RoutePlan>, awaited: Awaited, body: Option<Rc<BodyMemory>>) -> Waiter {
+        let connection = self.facts.connection.open.slot();
+        Waiter { service: service_of(plan), since: self.facts.started, connection, awaited, body }
     }
 
     /// Reports that the request was shed, and returns the response for the client.

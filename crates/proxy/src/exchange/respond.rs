@@ -4,7 +4,7 @@
 use std::hint::cold_path;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue, SET_COOKIE};
+use http::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderValue, SET_COOKIE};
 use http::{StatusCode, Version};
 use tidegate_base::clock::unix_ms;
 use tidegate_core::http1::added::{AddedHeaders, AddedValue};
@@ -44,14 +44,12 @@ use crate::upstream::download::Download;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
 
-/// Initial and maximum size in bytes of one read of a long response body for an HTTP/1 client. This many bytes stay in
-/// memory while the client is slow. Smaller reads cost more CPU time per MiB.
+/// Initial and maximum size in bytes of one read of a long response body for an HTTP/1 client. Up to this many bytes
+/// stay in memory while the client is slow. Smaller reads cost more CPU time per MiB.
 const HTTP1_READ_BYTES: (usize, usize) = (128 * 1024, 256 * 1024);
 /// Initial and maximum size in bytes of one read of a long response body for an HTTP/2 stream. It is small, because a
 /// connection can have many streams.
 const HTTP2_READ_BYTES: (usize, usize) = (16 * 1024, 16 * 1024);
-/// Initial and maximum size in bytes of one read of a stream of events, which are short and keep their buffer for long.
-const EVENT_READ_BYTES: (usize, usize) = (8 * 1024, 8 * 1024);
 /// Maximum length in bytes of a stored body that counts as memory of its client, which saves an allocation.
 const SHORT_BODY_BYTES: usize = 16 * 1024;
 
@@ -149,11 +147,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     response_headers::add_proxied_headers(&mut added, head.fields(), enabled, &worker.identity_headers, &proxied);
     add_common_headers(facts, record.plugins.plan(), &mut added);
     if let Some(framing) = unread_framing {
-        let read_bytes = match framing {
-            Framing::Chunked | Framing::UntilClose if is_event_stream(&head) => EVENT_READ_BYTES,
-            _ if facts.version == Version::HTTP_2 => HTTP2_READ_BYTES,
-            _ => HTTP1_READ_BYTES,
-        };
+        let read_bytes = if facts.version == Version::HTTP_2 { HTTP2_READ_BYTES } else { HTTP1_READ_BYTES };
         download.begin(framing, read_bytes);
     }
     let framing = if compressor.is_some() { Framing::Chunked } else { framing };
@@ -344,11 +338,6 @@ fn source_of(download: Download, record: &ExchangeRecord) -> ResponseBodySource 
         return ResponseBodySource::Cached(CachedBody::arriving(download, copy, Some(fills)));
     }
     ResponseBodySource::Upstream(download)
-}
-
-fn is_event_stream(head: &ResponseHead) -> bool {
-    let media_type = head.fields().first(&CONTENT_TYPE).unwrap_or_default();
-    media_type.starts_with(b"text/event-stream") || media_type == b"application/vnd.amazon.eventstream"
 }
 
 /// Ends an exchange whose plugin has failed in `header_filter`.

@@ -18,6 +18,7 @@ use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use crate::io::deadline::Deadline;
 use crate::representation;
+use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::BodySource;
 use crate::upstream::download::Download;
 use crate::upstream::failure::ResponseFault;
@@ -104,11 +105,21 @@ impl ResponseBody {
 
     /// Does the work that must not wait for a slow client. Call it whenever the transfer of the body is pending.
     pub fn keep_moving<B: BodySource>(&mut self, cx: &mut Context<'_>, client: &mut B) {
+        if self.consumed == self.filtered.len() {
+            self.filtered = Vec::new();
+            self.consumed = 0;
+        }
         match &mut self.source {
             ResponseBodySource::Upstream(download) => download.keep_moving(cx, client),
             ResponseBodySource::Cached(body) => body.keep_moving(cx, client),
             ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => {}
         }
+    }
+
+    /// Returns the connection over which the rest of the body will arrive; `None` if no upstream sends any.
+    pub(crate) fn awaited(&self) -> Option<Awaited> {
+        let download = self.source.download().filter(|download| !download.is_ended())?;
+        Some(if download.has_own_socket() { Awaited::Socket } else { Awaited::SharedSocket })
     }
 
     /// Returns the status with which a gRPC call has ended.

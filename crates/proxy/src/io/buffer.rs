@@ -2,23 +2,30 @@
 //!
 //! A buffer is reused for many messages, so parsers borrow from it or copy out of it. This is not a `BytesMut`, because
 //! splitting off shared parts costs an allocation per message.
+//!
+//! A body costs what it holds. It is read into a large buffer of the pool, which its connection keeps only for data that
+//! has to wait; see `BufferPool::fit`.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use tidegate_core::http1::response::ResponseHead;
 use tokio::io::{AsyncRead, ReadBuf};
 
+use crate::hint::rarely;
 use crate::io::write_buffer::WriteBuffer;
 
 /// Maximum size in bytes of a small buffer.
 const SMALL_BYTES_MAX: usize = 8 * 1024;
 /// Maximum number of pooled small buffers, and of write buffers and heads; further ones are freed.
 const SMALL_POOLED_MAX: usize = 64;
-/// Maximum number of pooled large buffers; further ones are freed.
-const LARGE_POOLED_MAX: usize = 16;
+/// Maximum number of pooled large buffers of up to 16, 32, 64, 128 and 256 KiB. Further and larger ones are freed.
+const LARGE_POOLED_MAX: [usize; 5] = [32, 16, 16, 8, 8];
+/// Size in bytes of a read of a long body while memory is scarce: the data of one TLS record or HTTP/2 frame.
+const SCARCE_READ_BYTES: usize = 16 * 1024;
 
 /// A first-in, first-out byte buffer. An empty one has no memory; `make_room` allocates.
 #[derive(Default)]
@@ -38,13 +45,20 @@ pub struct Buffer {
 #[derive(Default)]
 pub struct BufferPool {
     small: RefCell<Vec<Vec<u8>>>,
-    large: RefCell<Vec<Vec<u8>>>,
+    /// By size, as in `LARGE_POOLED_MAX`, so that no buffer is much larger than was asked for.
+    large: [RefCell<Vec<Vec<u8>>>; LARGE_POOLED_MAX.len()],
+    /// Whether the worker's connections hold so much memory that bodies are read in small pieces.
+    is_scarce: Rc<Cell<bool>>,
     outputs: RefCell<Vec<Vec<u8>>>,
     #[expect(clippy::vec_box, reason = "heads are passed on in their boxes")]
     heads: RefCell<Vec<Box<ResponseHead>>>,
 }
 
 impl BufferPool {
+    pub fn new(is_scarce: Rc<Cell<bool>>) -> Self {
+        Self { is_scarce, ..Self::default() }
+    }
+
     /// Grows `buffer` to hold `size` bytes in total, including those it holds already.
     #[inline(always)]
     pub fn make_room(&self, buffer: &mut Buffer, size: usize) {
@@ -59,29 +73,69 @@ impl BufferPool {
         }
     }
 
+    /// Makes room for a read of a long body: `size` bytes in total, or fewer while memory is scarce.
+    #[inline(always)]
+    pub fn make_room_for_body(&self, buffer: &mut Buffer, mut size: usize) {
+        if rarely(size > SCARCE_READ_BYTES && self.is_scarce.get()) {
+            size = size.min(SCARCE_READ_BYTES.max(2 * buffer.len()));
+            self.reclaim_large(buffer);
+        }
+        self.make_room(buffer, size);
+    }
+
     /// Does the work of `make_room`, with pooled memory if there is some.
     #[cold]
     fn enlarge(&self, buffer: &mut Buffer, size: usize) {
-        if size > buffer.bytes.len() {
-            let pooled = if size > SMALL_BYTES_MAX { &self.large } else { &self.small };
-            let pooled = pooled.borrow_mut().pop();
-            if buffer.bytes.is_empty() {
-                buffer.bytes = pooled.unwrap_or_default();
-            } else if let Some(bytes) = pooled.filter(|bytes| bytes.len() > buffer.bytes.len()) {
-                let mut larger = Buffer { bytes, start: 0, end: 0 };
-                larger.push(buffer.filled());
-                self.put(std::mem::replace(buffer, larger));
-            }
+        if size > buffer.bytes.len()
+            && let Some(bytes) = self.take(size)
+        {
+            self.move_to(buffer, bytes, size);
         }
         buffer.make_room(size);
+    }
+
+    /// Leaves `buffer` little more memory than its content needs. Call it before a wait.
+    #[inline]
+    pub fn fit(&self, buffer: &mut Buffer) {
+        self.reclaim(buffer);
+        if rarely(buffer.capacity() > SMALL_BYTES_MAX.max(4 * buffer.len())) {
+            self.shrink(buffer);
+        }
+    }
+
+    #[cold]
+    fn shrink(&self, buffer: &mut Buffer) {
+        let size = buffer.len();
+        self.move_to(buffer, self.take(size).unwrap_or_default(), size);
+    }
+
+    /// Moves the content of `buffer` to `bytes`, which grow to `size`, and pools its former memory.
+    fn move_to(&self, buffer: &mut Buffer, bytes: Vec<u8>, size: usize) {
+        let mut moved = Buffer { bytes, start: 0, end: 0 };
+        moved.make_room(size);
+        moved.push(buffer.filled());
+        self.put(std::mem::replace(buffer, moved));
+    }
+
+    /// Returns pooled memory of about `size` bytes.
+    fn take(&self, size: usize) -> Option<Vec<u8>> {
+        self.pooled(size)?.0.borrow_mut().pop()
+    }
+
+    /// Returns the list for buffers of this size, and its maximum length.
+    #[inline(always)]
+    fn pooled(&self, size: usize) -> Option<(&RefCell<Vec<Vec<u8>>>, usize)> {
+        if size <= SMALL_BYTES_MAX {
+            return Some((&self.small, SMALL_POOLED_MAX));
+        }
+        let class = ((size - 1) / SMALL_BYTES_MAX).ilog2() as usize;
+        self.large.get(class).zip(LARGE_POOLED_MAX.get(class).copied())
     }
 
     /// Returns the memory of a buffer to the pool. The buffer's content is discarded.
     #[inline(always)]
     pub fn put(&self, buffer: Buffer) {
-        let is_large = buffer.bytes.len() > SMALL_BYTES_MAX;
-        let (pooled, pooled_max) =
-            if is_large { (&self.large, LARGE_POOLED_MAX) } else { (&self.small, SMALL_POOLED_MAX) };
+        let Some((pooled, pooled_max)) = self.pooled(buffer.bytes.len()) else { return };
         let mut pooled = pooled.borrow_mut();
         if !buffer.bytes.is_empty() && pooled.len() < pooled_max {
             pooled.push(buffer.bytes);
@@ -137,6 +191,12 @@ impl BufferPool {
             head.clear();
             pooled.push(head);
         }
+    }
+}
+
+impl From<Vec<u8>> for Buffer {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self { end: bytes.len(), bytes, start: 0 }
     }
 }
 
@@ -214,6 +274,8 @@ impl Buffer {
 mod tests {
     use std::task::Waker;
 
+    use proptest::prelude::*;
+
     use super::*;
 
     fn fill(buffer: &mut Buffer, mut from: &[u8]) -> usize {
@@ -244,15 +306,43 @@ mod tests {
         pool.make_room(&mut buffer, 2 * SMALL_BYTES_MAX);
         assert_eq!(buffer.filled(), b"secret", "moved");
         pool.put(buffer);
-        assert_eq!((pool.small.borrow().len(), pool.large.borrow().len()), (0, 1));
+        assert_eq!((pool.small.borrow().len(), pool.large[0].borrow().len()), (0, 1));
         let mut again = Buffer::default();
         pool.make_room(&mut again, SMALL_BYTES_MAX + 1);
         assert!(again.is_empty() && again.capacity() == 2 * SMALL_BYTES_MAX);
         pool.reclaim(&mut again);
-        assert_eq!((again.capacity(), pool.large.borrow().len()), (0, 1));
+        assert_eq!((again.capacity(), pool.large[0].borrow().len()), (0, 1));
         for size in [1, 2 * SMALL_BYTES_MAX] {
             (0..2 * SMALL_POOLED_MAX).for_each(|_| pool.put(Buffer { bytes: vec![0; size], start: 0, end: 0 }));
         }
-        assert_eq!((pool.small.borrow().len(), pool.large.borrow().len()), (SMALL_POOLED_MAX, LARGE_POOLED_MAX));
+        assert_eq!((pool.small.borrow().len(), pool.large[0].borrow().len()), (SMALL_POOLED_MAX, LARGE_POOLED_MAX[0]));
+    }
+
+    proptest! {
+        /// Each step reads into one of four buffers and consumes a part, before its connection waits.
+        #[test]
+        fn a_waiting_buffer_keeps_its_bytes_and_costs_about_what_it_holds(
+            steps in prop::collection::vec((0..4_usize, 1..300_000_usize, 0..=100_usize, any::<bool>()), 0..40),
+        ) {
+            let pool = BufferPool::default();
+            let mut buffers: [(Buffer, Vec<u8>); 4] = Default::default();
+            for (step, (index, arrived, consumed_percent, is_scarce)) in steps.into_iter().enumerate() {
+                let (buffer, expected) = &mut buffers[index];
+                let was_empty = buffer.is_empty();
+                pool.is_scarce.set(is_scarce);
+                pool.make_room_for_body(buffer, buffer.len() + (128 << 10));
+                let read = fill(buffer, &vec![step as u8; arrived]);
+                prop_assert!(read > 0 && (read <= SCARCE_READ_BYTES || !is_scarce || !was_empty));
+                expected.extend(vec![step as u8; read]);
+
+                let consumed = expected.len() * consumed_percent / 100;
+                buffer.consume(consumed);
+                expected.drain(..consumed);
+                pool.fit(buffer);
+                prop_assert!(buffer.filled() == &expected[..]);
+                let capacity_max = if expected.is_empty() { 0 } else { SMALL_BYTES_MAX.max(4 * expected.len()) };
+                prop_assert!(buffer.capacity() <= capacity_max);
+            }
+        }
     }
 }

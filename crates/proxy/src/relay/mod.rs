@@ -1,9 +1,11 @@
-//! Forwards the bytes of two connections in both directions.
+//! Forwards the bytes of two connections in both directions: a TCP or TLS stream, or a WebSocket.
 //!
 //! A direction reads again only after all its bytes were written, so a slow receiver slows the sender. It holds memory
 //! only while a write is pending. The end of one direction is passed on as a half-close, and the other one continues.
 //! Any other end, such as a reset or a timeout, is passed on as a reset, so that a cut transfer does not look complete.
 //! Between two connections without TLS, large amounts are moved by `splice`.
+
+pub mod pipe;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -16,17 +18,17 @@ use std::time::Duration;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::TcpStream;
-use tokio_rustls::server::TlsStream;
 
-use crate::client::tls_socket::{TLS_STATE_BYTES, TlsSocket};
 use crate::exchange::connection::open_connections::OpenConnection;
 use crate::io::buffer::{Buffer, BufferPool};
 use crate::io::deadline::IdleTimeout;
 use crate::io::socket::{follows_orderly_end, reset_on_close};
-use crate::stream::pipe::{Pipe, PipePool};
+use crate::relay::pipe::{Pipe, PipePool};
 use crate::upstream::stream::UpstreamStream;
 
-/// Size in bytes of a buffer. rustls holds as many encrypted bytes for a slow receiver.
+/// Maximum number of encrypted bytes that rustls holds for a slow receiver.
+pub const TLS_OUTPUT_BYTES_MAX: usize = 64 * 1024;
+/// Size in bytes of a read.
 const BUFFER_BYTES: usize = 64 * 1024;
 /// After a read of this many bytes, the next one uses `splice`. For fewer bytes, a copy is cheaper.
 const BULK_BYTES: usize = 16 * 1024;
@@ -34,7 +36,7 @@ const BULK_BYTES: usize = 16 * 1024;
 const READS_PER_TURN: usize = 4;
 
 /// One of the two connections.
-pub(super) trait RelaySide: AsyncRead + AsyncWrite + Unpin {
+pub trait RelaySide: AsyncRead + AsyncWrite + Unpin {
     /// Returns the socket, which may carry TLS.
     fn socket(&self) -> &TcpStream;
 
@@ -49,13 +51,13 @@ pub(super) trait RelaySide: AsyncRead + AsyncWrite + Unpin {
 
 /// Numbers of the bytes in one direction of a stream.
 #[derive(Default)]
-pub(super) struct ByteCounts {
+pub struct ByteCounts {
     pub read: Cell<u64>,
     pub written: Cell<u64>,
 }
 
 /// The resources and limits of a relay.
-pub(super) struct Relay<'a> {
+pub struct Relay<'a> {
     pub buffers: &'a BufferPool,
     pub pipes: &'a PipePool,
     /// The client's connection, which the memory counts for.
@@ -95,7 +97,7 @@ enum Progress {
     Ended,
     /// The receiver has reset its connection. What it has sent is still forwarded, and followed by a reset.
     Rejected,
-    /// The sender has reset its connection.
+    /// The sender has reset its connection, or a write has timed out.
     Broken,
 }
 
@@ -106,20 +108,6 @@ impl RelaySide for TcpStream {
 
     fn plain(&self) -> Option<&TcpStream> {
         Some(self)
-    }
-}
-
-impl RelaySide for TlsStream<TlsSocket> {
-    fn socket(&self) -> &TcpStream {
-        self.get_ref().0.tcp()
-    }
-
-    fn plain(&self) -> Option<&TcpStream> {
-        None
-    }
-
-    fn partial_input_bytes(&self) -> usize {
-        if self.get_ref().0.is_within_record() { TLS_STATE_BYTES } else { 0 }
     }
 }
 
@@ -143,37 +131,41 @@ impl Progress {
     }
 
     fn after_write_error(error: &io::Error) -> Self {
-        if follows_orderly_end(error) { Self::Ended } else { Self::Rejected }
+        match error.kind() {
+            _ if follows_orderly_end(error) => Self::Ended,
+            io::ErrorKind::TimedOut => Self::Broken,
+            _ => Self::Rejected,
+        }
     }
 }
 
 impl ByteCounts {
-    pub(super) fn add_read(&self, bytes: usize) {
+    pub fn add_read(&self, bytes: usize) {
         self.read.set(self.read.get() + bytes as u64);
     }
 
-    pub(super) fn add_written(&self, bytes: usize) {
+    pub fn add_written(&self, bytes: usize) {
         self.written.set(self.written.get() + bytes as u64);
     }
 }
 
 impl Relay<'_> {
     /// Forwards bytes until both directions have ended, a connection is reset, or the relay is idle for too long.
-    /// `received`: bytes that were already read from the client. `on_transfer` is called after bytes were moved.
-    pub(super) async fn run(
+    /// `received`: bytes that were already read from the client, and from the upstream. `on_transfer` is called after
+    /// bytes were moved. Returns whether the upstream's side has ended in order.
+    pub async fn run(
         &self,
         client: &mut dyn RelaySide,
         upstream: &mut dyn RelaySide,
-        received: Vec<u8>,
+        received: [Buffer; 2],
         on_transfer: impl Fn(),
-    ) {
+    ) -> bool {
         // Set beforehand, because a limit or the node's stop can end this task at any time.
         reset_on_close(client.socket(), true);
         reset_on_close(upstream.socket(), true);
         let mut up = Direction::new(self, self.upload);
         let mut down = Direction::new(self, self.download);
-        up.buffer.push(&received);
-        drop(received);
+        [up.buffer, down.buffer] = received;
         let mut idle = IdleTimeout::default();
         let mut held_bytes = 0;
         let mut poll_is_over = |cx: &mut Context<'_>| {
@@ -199,6 +191,7 @@ impl Relay<'_> {
         while !poll_fn(&mut poll_is_over).await {
             tokio::task::yield_now().await;
         }
+        down.progress == Progress::Ended
     }
 
     fn moved_bytes(&self) -> u64 {
@@ -228,7 +221,7 @@ impl<'a> Direction<'a> {
                 Poll::Ready(progress) => progress,
                 Poll::Pending => Progress::Waiting,
             };
-            self.relay.buffers.reclaim(&mut self.buffer);
+            self.relay.buffers.fit(&mut self.buffer);
         }
         self.progress
     }
@@ -289,7 +282,7 @@ impl<'a> Direction<'a> {
                 return Poll::Ready(Ok(self.pipe.insert(pipe).len()));
             }
         }
-        self.relay.buffers.make_room(&mut self.buffer, BUFFER_BYTES);
+        self.relay.buffers.make_room_for_body(&mut self.buffer, BUFFER_BYTES);
         self.buffer.poll_fill(cx, Pin::new(&mut from))
     }
 
@@ -324,7 +317,7 @@ impl<'a> Direction<'a> {
 
     /// Returns the memory in bytes that waits for the receiver.
     fn held_bytes(&self) -> usize {
-        let encrypted = if self.needs_flush { BUFFER_BYTES } else { 0 };
+        let encrypted = if self.needs_flush { TLS_OUTPUT_BYTES_MAX } else { 0 };
         self.buffer.capacity() + self.pipe.as_ref().map_or(0, Pipe::len) + encrypted
     }
 }
@@ -356,7 +349,7 @@ mod tests {
         let (buffers, pipes) = (&BufferPool::default(), &PipePool::new(pipes));
         let (upload, download) = (&ByteCounts::default(), &ByteCounts::default());
         let relay = Relay { buffers, pipes, open: &open, upload, download, idle_timeout };
-        let relaying = async move { relay.run(&mut from_client, &mut to_server, Vec::new(), || {}).await };
+        let relaying = async move { relay.run(&mut from_client, &mut to_server, Default::default(), || {}).await };
         tokio::join!(relaying, peers(client, server));
         [download.written.get(), upload.written.get()]
     }

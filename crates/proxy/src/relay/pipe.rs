@@ -14,7 +14,7 @@ const CONNECTION_FAILURES: [Errno; 5] =
     [Errno::CONNRESET, Errno::CONNABORTED, Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
 
 /// The pipes of one worker. They are opened when they are first needed.
-pub(super) struct PipePool {
+pub struct PipePool {
     empty: RefCell<Vec<PipeEnds>>,
     /// Number of further pipes that may be opened.
     unopened: Cell<usize>,
@@ -24,7 +24,7 @@ pub(super) struct PipePool {
 type PipeEnds = (OwnedFd, OwnedFd);
 
 /// A pipe with bytes from a socket. Dropping it returns it to its pool if it is empty, and closes it otherwise.
-pub(super) struct Pipe<'a> {
+pub struct Pipe<'a> {
     pool: &'a PipePool,
     /// `None` only while the pipe is dropped.
     ends: Option<PipeEnds>,
@@ -32,7 +32,7 @@ pub(super) struct Pipe<'a> {
 }
 
 impl PipePool {
-    pub(super) fn new(pipes_max: usize) -> Self {
+    pub fn new(pipes_max: usize) -> Self {
         Self { empty: RefCell::default(), unopened: Cell::new(pipes_max) }
     }
 
@@ -40,7 +40,7 @@ impl PipePool {
     ///
     /// Only an ordinary read can then tell the reason, because `splice` also stops at urgent data. The failure of the
     /// connection is an error, because a socket reports it only once.
-    pub(super) fn fill_from(&self, socket: impl AsFd) -> io::Result<Option<Pipe<'_>>> {
+    pub fn fill_from(&self, socket: impl AsFd) -> io::Result<Option<Pipe<'_>>> {
         let Some(ends) = self.empty.borrow_mut().pop().or_else(|| self.open()) else { return Ok(None) };
         let moved = splice(socket, None, &ends.1, None, PIPE_BYTES, SpliceFlags::NONBLOCK);
         let pipe = Pipe { pool: self, ends: Some(ends), len: moved.unwrap_or(0) };
@@ -62,12 +62,12 @@ impl PipePool {
 
 impl Pipe<'_> {
     /// Returns the number of bytes in the pipe.
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.len
     }
 
     /// Moves as many bytes to a socket as it accepts, and returns their number.
-    pub(super) fn drain_to(&mut self, socket: impl AsFd) -> io::Result<usize> {
+    pub fn drain_to(&mut self, socket: impl AsFd) -> io::Result<usize> {
         let (reading, _) = self.ends.as_ref().ok_or(io::ErrorKind::BrokenPipe)?;
         let moved = splice(reading, None, socket, None, self.len, SpliceFlags::NONBLOCK)?;
         self.len -= moved;

@@ -13,10 +13,12 @@ const BLAMELESS_PARTS: usize = 16;
 
 /// The part of a resource that one waiting request holds.
 ///
-/// Of one service, the greatest is shed first: the most expensive, then that of the most expensive client connection,
-/// then the newest. Not the oldest, because an overloaded service would then finish no request at all.
+/// Of one service, the greatest is shed first: one without a response, then the most expensive, then that of the most
+/// expensive client connection, then the newest. Not the oldest, because an overloaded service would then finish no request at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Holding {
+    /// Whether the client can still get a 503. If not, its response is cut off.
+    pub is_refusable: bool,
     pub amount: usize,
     pub connection_bytes: usize,
     pub since: Instant,
@@ -47,12 +49,21 @@ impl ResourceUse {
     pub fn blameless(self) -> usize {
         (self.total / BLAMELESS_PARTS).max(self.without_request)
     }
+
+    /// Whether responses that have begun and hold this amount are cut off. Closing idle connections comes first.
+    fn is_taken_by(self, responses: usize) -> bool {
+        responses > self.total / 2 && self.without_request <= self.total / BLAMELESS_PARTS
+    }
 }
 
 impl SheddingOrder {
     pub fn new(holdings: impl Iterator<Item = Holding>, usage: ResourceUse) -> Self {
+        let holdings: Vec<_> = holdings.filter(|holding| holding.amount > 0).collect();
+        let responses = holdings.iter().filter(|holding| !holding.is_refusable).map(|holding| holding.amount);
+        let cuts_responses = usage.is_taken_by(responses.sum());
+
         let mut by_service = HashMap::<Uuid, BinaryHeap<Holding>>::default();
-        for holding in holdings.filter(|holding| holding.amount > 0) {
+        for holding in holdings.into_iter().filter(|holding| holding.is_refusable || cuts_responses) {
             by_service.entry(holding.service).or_default().push(holding);
         }
 
@@ -119,7 +130,8 @@ mod tests {
             let mut left = Vec::new();
             for (key, (service, amount, ms)) in requests.into_iter().enumerate() {
                 let since = start + Duration::from_millis(ms);
-                left.push(Holding { amount, connection_bytes: 0, since, service: Uuid::from_u128(service), key });
+                let service = Uuid::from_u128(service);
+                left.push(Holding { is_refusable: true, amount, connection_bytes: 0, since, service, key });
             }
             let is_cause = |left: &[Holding]| {
                 let held: usize = left.iter().map(|it| it.amount).sum();
@@ -136,6 +148,26 @@ mod tests {
             }
             prop_assert!(!is_cause(&left));
         }
+    }
+
+    #[test]
+    fn responses_are_cut_last_and_only_while_they_hold_most() {
+        let since = Instant::now();
+        let first_keys = |total, without_request| {
+            let holdings = [(true, 10, 1), (false, 60, 1), (true, 20, 2)].into_iter().enumerate();
+            let holdings = holdings.map(|(key, (is_refusable, amount, service))| Holding {
+                is_refusable,
+                amount,
+                connection_bytes: 0,
+                since,
+                service: Uuid::from_u128(service),
+                key,
+            });
+            Vec::from_iter(SheddingOrder::new(holdings, ResourceUse { total, without_request }).map(|it| it.key))
+        };
+        assert_eq!(first_keys(100, 0), [0, 1, 2]);
+        assert_eq!(first_keys(130, 0), [2, 0]);
+        assert_eq!(first_keys(100, 9), [2, 0]);
     }
 
     #[test]

@@ -60,8 +60,8 @@ impl ShortageLog {
         tracing::warn!(
             service = service.map(|service| shown(service.name.as_deref(), service.id)),
             route = plan.map(|plan| shown(plan.route_name.as_deref(), plan.route_id)),
-            "{}: responding to some with status 503; check the service and the servers that its plugins call, shorten \
-             their timeouts, or {remedy}",
+            "{}: refusing some with status 503, or ending their responses; check the service and the servers that its \
+             plugins call, shorten their timeouts, or {remedy}",
             shortage.cause()
         );
     }

@@ -37,7 +37,8 @@ impl SpooledRequests {
         let shed = CancellationToken::new();
         let mut files = self.0.locked();
         let key = files.vacant_key();
-        files.insert((Holding { amount: bytes as usize, connection_bytes: 0, since, service, key }, shed.clone()));
+        let holding = Holding { is_refusable: true, amount: bytes as usize, connection_bytes: 0, since, service, key };
+        files.insert((holding, shed.clone()));
         ListedFile { list: Arc::clone(self), key, shed }
     }
 

@@ -1,8 +1,8 @@
-//! The requests of one worker that wait for a service or a plugin.
+//! The requests of one worker that wait for a service or a plugin, and its quiet responses.
 //!
 //! A request only adds and removes its entry. Sums by service are computed when there is a shortage.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use crate::hint::rarely;
 use crate::shedding::choice::{Holding, ResourceUse, SheddingOrder, stalled_services};
+use crate::shedding::quiet::QuietResponses;
 use crate::shedding::shortage::{SHORTAGES, Shortage};
 use crate::shedding::silence::SilentServices;
 
@@ -29,6 +30,7 @@ pub struct WaitingRequests {
     /// The amount that those requests hold, by the shortage for which they are shed.
     leaving_amounts: [Cell<usize>; SHORTAGES],
     silent: RefCell<SilentServices>,
+    quiet: RefCell<QuietResponses>,
     /// Number of requests for stalled services by client connection.
     stalled: RefCell<HashMap<usize, u32>>,
     /// Time at which `stalled` was computed.
@@ -77,6 +79,8 @@ pub struct ListedWait<'a> {
 
 struct ListEntry {
     waiter: Waiter,
+    /// Whether the response has begun.
+    is_quiet: bool,
     waker: Option<Waker>,
     /// Why the request is shed, and the amount that this frees.
     shed: Option<(Shortage, usize)>,
@@ -91,8 +95,40 @@ impl BodyMemory {
 impl WaitingRequests {
     #[inline(always)]
     pub fn add(&self, waiter: Waiter) -> ListedWait<'_> {
-        let key = self.entries.borrow_mut().insert(ListEntry { waiter, waker: None, shed: None });
+        let key = self.entries.borrow_mut().insert(ListEntry { waiter, is_quiet: false, waker: None, shed: None });
         ListedWait { list: self, key }
+    }
+
+    /// Lists a response that has begun, until `remove_quiet` is called with the returned key.
+    pub fn add_quiet(&self, waiter: Waiter, waker: &Waker) -> usize {
+        self.quiet.borrow_mut().add(waiter.service, waiter.awaited == Awaited::Socket);
+        self.entries.borrow_mut().insert(ListEntry { waiter, is_quiet: true, waker: Some(waker.clone()), shed: None })
+    }
+
+    pub fn remove_quiet(&self, key: usize) {
+        if let Some(ListEntry { waiter, .. }) = self.entries.borrow().get(key) {
+            self.quiet.borrow_mut().remove(waiter.service, waiter.awaited == Awaited::Socket);
+        }
+        self.remove(key);
+    }
+
+    #[inline(always)]
+    fn remove(&self, key: usize) {
+        let entry = self.entries.borrow_mut().try_remove(key);
+        if let Some((shortage, amount)) = entry.and_then(|entry| entry.shed) {
+            self.leaving.update(|count| count - 1);
+            self.leaving_amounts[shortage as usize].update(|total| total - amount);
+        }
+    }
+
+    #[inline(always)]
+    pub fn quiet(&self) -> Ref<'_, QuietResponses> {
+        self.quiet.borrow()
+    }
+
+    /// Returns the shortage for which the request with this key is shed.
+    pub fn shortage(&self, key: usize) -> Option<Shortage> {
+        self.entries.borrow().get(key)?.shed.map(|(shortage, _)| shortage)
     }
 
     pub fn count(&self) -> usize {
@@ -125,9 +161,10 @@ impl WaitingRequests {
     pub fn order(&self, usage: ResourceUse, measure: impl Fn(&Waiter) -> (usize, usize)) -> SheddingOrder {
         let entries = self.entries.borrow();
         let staying = entries.iter().filter(|(_, entry)| entry.shed.is_none());
-        let holdings = staying.map(|(key, ListEntry { waiter, .. })| {
+        let holdings = staying.map(|(key, ListEntry { waiter, is_quiet, .. })| {
             let (amount, connection_bytes) = measure(waiter);
-            Holding { amount, connection_bytes, since: waiter.since, service: waiter.service, key }
+            let Waiter { since, service, .. } = *waiter;
+            Holding { is_refusable: !is_quiet, amount, connection_bytes, since, service, key }
         });
         SheddingOrder::new(holdings, usage)
     }
@@ -185,7 +222,7 @@ impl ListedWait<'_> {
     /// Returns the shortage for which the request is shed.
     #[cold]
     pub fn shortage(&self) -> Option<Shortage> {
-        self.list.entries.borrow().get(self.key)?.shed.map(|(shortage, _)| shortage)
+        self.list.shortage(self.key)
     }
 
     /// Returns when the request is shed.
@@ -218,10 +255,6 @@ impl ListedWait<'_> {
 impl Drop for ListedWait<'_> {
     #[inline(always)]
     fn drop(&mut self) {
-        let entry = self.list.entries.borrow_mut().try_remove(self.key);
-        if let Some((shortage, amount)) = entry.and_then(|entry| entry.shed) {
-            self.list.leaving.update(|count| count - 1);
-            self.list.leaving_amounts[shortage as usize].update(|total| total - amount);
-        }
+        self.list.remove(self.key);
     }
 }

@@ -9,8 +9,8 @@ use tidegate_core::listen::log_interval::LogInterval;
 
 use crate::client::accept::HandshakePermits;
 use crate::exchange::connection::context::WorkerContext;
+use crate::relay::pipe::PipePool;
 use crate::stream::options::StreamOptions;
-use crate::stream::pipe::PipePool;
 use crate::upstream::dial::StreamTls;
 
 /// Maximum number of pipes of a worker. Only streams whose receiver is slow hold one for longer than a system call.

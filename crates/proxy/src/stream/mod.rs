@@ -11,8 +11,6 @@ mod hello;
 pub(super) mod listener;
 pub mod options;
 mod phases;
-mod pipe;
-mod relay;
 mod session;
 pub(super) mod tcp;
 pub(super) mod udp;

@@ -20,11 +20,12 @@ use crate::client::accept::complete_handshake;
 use crate::client::proxy_header::{self, ProxiedAddresses};
 use crate::client::tls_socket::TlsSocket;
 use crate::exchange::connection::open_connections::OpenConnection;
+use crate::io::buffer::Buffer;
 use crate::io::socket::reset_on_close;
+use crate::relay::{Relay, RelaySide};
 use crate::stream::context::StreamContext;
 use crate::stream::hello::ReceivedHello;
 use crate::stream::listener::StreamListener;
-use crate::stream::relay::{Relay, RelaySide};
 use crate::stream::session::{Dispatch, Refused, StreamRecord};
 use crate::upstream::dial::StreamConnection;
 
@@ -137,7 +138,7 @@ async fn forward(
         download: &session.download,
         idle_timeout: dispatch.idle_timeout,
     };
-    relay.run(client, &mut upstream, received, || session.note_transfer()).await;
+    relay.run(client, &mut upstream, [received.into(), Buffer::default()], || session.note_transfer()).await;
     Ok(())
 }
 

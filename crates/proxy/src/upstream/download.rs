@@ -60,12 +60,18 @@ impl Download {
     }
 
     /// Does the work that must not wait for a slow client: HTTP/2 goes on sending the request body, and takes what
-    /// arrives off the shared connection. Call it whenever the transfer of the response is pending.
+    /// arrives off the shared connection. HTTP/1 gives up the memory that holds no data. Call it whenever the transfer of
+    /// the response is pending.
     pub(crate) fn keep_moving<B: BodySource>(&mut self, cx: &mut Context<'_>, source: &mut B) {
         match &mut self.0 {
-            Transfer::Http1(_) => {}
+            Transfer::Http1(download) => download.keep_moving(),
             Transfer::Http2(download) => download.keep_moving(cx, source),
         }
+    }
+
+    /// Whether the response has a connection to the upstream for itself.
+    pub(crate) fn has_own_socket(&self) -> bool {
+        matches!(self.0, Transfer::Http1(_))
     }
 
     /// Returns the status with which a gRPC call has ended.

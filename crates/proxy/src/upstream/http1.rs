@@ -295,8 +295,8 @@ impl Http1Connection {
         Ok(None)
     }
 
-    /// Reads once into the buffer, which is first enlarged to at least `size` bytes. Returns 0 if the upstream closed
-    /// the connection.
+    /// Reads once into the buffer, which is first enlarged to `size` bytes if memory allows. Returns 0 if the upstream
+    /// closed the connection.
     #[inline(always)]
     pub(super) fn poll_read_more(
         &mut self,
@@ -304,8 +304,16 @@ impl Http1Connection {
         size: usize,
         buffers: &BufferPool,
     ) -> Poll<io::Result<usize>> {
-        buffers.make_room(&mut self.input, size);
+        buffers.make_room_for_body(&mut self.input, size);
         self.input.poll_fill(cx, Pin::new(&mut self.stream))
+    }
+
+    /// Gives up the memory that holds no data. Call it before a wait.
+    pub(super) fn fit_buffers(&mut self, buffers: &BufferPool) {
+        buffers.fit(&mut self.input);
+        if self.upload.is_finished() {
+            buffers.reclaim_output(&mut self.upload.output);
+        }
     }
 
     /// Returns the size of the read buffer in bytes.

@@ -112,6 +112,7 @@ impl Http1Download {
                 }
                 Poll::Ready(Err(error)) => return self.fail(ResponseFault::Broken(error.to_string().into())),
                 Poll::Pending => {
+                    connection.fit_buffers(&self.buffers);
                     deadline.set(if waits_for_client {
                         source.fails_at()
                     } else {
@@ -124,6 +125,12 @@ impl Http1Download {
                     };
                 }
             }
+        }
+    }
+
+    pub(super) fn keep_moving(&mut self) {
+        if let Some(connection) = &mut self.connection {
+            connection.fit_buffers(&self.buffers);
         }
     }
 

@@ -42,8 +42,7 @@ const USUAL_FIELDS_MAX: usize = 32;
 const READ_AHEAD_BYTES_MAX: usize = 8 * 1024;
 /// Maximum number of bytes of a body that are buffered while its exchange waits for a plugin.
 const WAITING_BODY_BYTES_MAX: usize = 1024 * 1024;
-/// Initial size in bytes of one read of a long body. The size doubles while the client fills the buffer, so a slow
-/// client occupies little memory.
+/// Initial size in bytes of one read of a long body. The size doubles while the client fills the buffer.
 const BODY_READ_BYTES: usize = 64 * 1024;
 /// Maximum size in bytes of one read of a long body.
 const BODY_READ_BYTES_MAX: usize = 256 * 1024;
@@ -79,6 +78,8 @@ pub struct Http1Client<S> {
     /// Memory in bytes that is reported to the worker's list of connections. Only memory that the connection holds
     /// while it waits is reported.
     reported_bytes: usize,
+    /// The part of `reported_bytes` that is outside this connection's buffers.
+    more_bytes: usize,
     /// Memory in bytes of the current request's head, if it is unusually large; otherwise 0.
     head_bytes: usize,
     /// Whether the connection has not received its first byte.
@@ -114,6 +115,7 @@ impl<S: Transport> Http1Client<S> {
             continue_left: 0,
             interim: InterimAllowance::default(),
             reported_bytes: 0,
+            more_bytes: 0,
             head_bytes: 0,
             awaits_first_byte,
             body_idle_time: IdleTime::default(),
@@ -236,11 +238,13 @@ impl<S: Transport> Http1Client<S> {
     /// Reports the memory of this connection's buffers and `more_bytes` to the worker's list of connections.
     #[inline(always)]
     pub(super) fn report_memory(&mut self, more_bytes: usize) {
-        let bytes = self.input.capacity() + self.copied.capacity() + self.head_bytes + more_bytes;
+        let unsent = self.output.bytes.capacity() + self.stream.unsent_bytes();
+        let bytes = self.input.capacity() + self.copied.capacity() + unsent + self.head_bytes + more_bytes;
+        self.more_bytes = more_bytes;
         self.connection.open.change_held(std::mem::replace(&mut self.reported_bytes, bytes), bytes);
     }
 
-    /// Reads once into `input`, which is grown to hold `size` bytes in total.
+    /// Reads once into `input`, which is grown to hold `size` bytes in total if memory allows.
     #[inline(always)]
     fn poll_read(&mut self, cx: &mut Context<'_>, size: usize) -> Poll<io::Result<usize>> {
         // With TLS even a short read takes memory, because a whole record is decrypted.
@@ -249,7 +253,7 @@ impl<S: Transport> Http1Client<S> {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        self.connection.worker.buffers.make_room(&mut self.input, size);
+        self.connection.worker.buffers.make_room_for_body(&mut self.input, size);
         self.input.poll_fill(cx, Pin::new(&mut self.stream))
     }
 
@@ -277,7 +281,11 @@ impl<S: Transport> Http1Client<S> {
                 let _ = Pin::new(&mut self.stream).poll_flush(cx).map_err(broken)?;
             }
         }
-        match ready!(self.poll_read(cx, size)) {
+        let Poll::Ready(read) = self.poll_read(cx, size) else {
+            self.connection.worker.buffers.fit(&mut self.input);
+            return Poll::Pending;
+        };
+        match read {
             Ok(1..) => {
                 self.body_idle_time.reset();
                 if self.input.is_full() {
@@ -319,6 +327,8 @@ impl<S: Transport> Http1Client<S> {
                 self.copy_decoded();
                 continue;
             }
+            // The buffer grows with the data, and not with the announced length.
+            let size = size.min((self.input.len() + 1).next_power_of_two().max(2 * BODY_READ_BYTES));
             match self.poll_read_body(cx, size) {
                 Poll::Ready(outcome) => outcome?,
                 Poll::Pending => {
@@ -451,6 +461,9 @@ impl<S: Transport> BodySource for Http1Client<S> {
     fn consume(&mut self, length: usize) {
         let copied = length.min(self.copied.len());
         self.copied.consume(copied);
+        if rarely(copied > 0) {
+            self.connection.worker.buffers.reclaim(&mut self.copied);
+        }
         let used = self.decoder.consume(length - copied);
         self.input.consume(used);
     }
@@ -482,6 +495,9 @@ impl<S: Transport> BodySource for Http1Client<S> {
                 Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(()),
                 Poll::Pending => {
                     self.connection.worker.buffers.reclaim(&mut self.input);
+                    if rarely(self.reported_bytes > 0) {
+                        self.report_memory(self.more_bytes);
+                    }
                     return Poll::Pending;
                 }
             }

@@ -15,6 +15,7 @@ use crate::client::client_stream::Transport;
 use crate::client::http1::codec::Http1Client;
 use crate::client::http1::outcome::AfterResponse;
 use crate::client::recall::BodyRecall;
+use crate::exchange::quiet_response::QuietResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::hint::rarely;
@@ -57,9 +58,14 @@ where
     let mut transfer =
         BodyTransfer { body, record, deadline, is_first_write: true, has_last_chunk: false, state: State::Running };
     let mut recall = BodyRecall::default();
+    let mut quiet = QuietResponse::default();
     let sent = poll_fn(|cx| match transfer.poll(cx, client) {
         Poll::Ready(sent) => Poll::Ready(sent),
-        Poll::Pending => recall.poll(cx, transfer.record, &transfer.body).map(|()| Err(ClientGone)),
+        Poll::Pending if recall.poll(cx, transfer.record, &transfer.body).is_ready() => Poll::Ready(Err(ClientGone)),
+        Poll::Pending => {
+            let awaited = transfer.body.awaited().filter(|_| client.output.is_empty());
+            quiet.poll_shed(cx, transfer.record, awaited).map(|()| Err(ClientGone))
+        }
     })
     .await;
     client.deadline = transfer.deadline;
@@ -72,7 +78,7 @@ where
     }
 }
 
-/// The client has closed the connection or does not read, or the exchange is recalled.
+/// The client has closed the connection or does not read, or the exchange is recalled or shed.
 struct ClientGone;
 
 impl BodyTransfer<'_> {
@@ -95,6 +101,7 @@ impl BodyTransfer<'_> {
                             return Poll::Ready(Err(ClientGone));
                         }
                         self.body.keep_moving(cx, client);
+                        client.connection.worker.buffers.reclaim_output(&mut client.output);
                         client.report_memory(self.body.buffer_bytes());
                         return Poll::Pending;
                     }
@@ -133,6 +140,7 @@ impl BodyTransfer<'_> {
     where
         S: Transport,
     {
+        client.connection.worker.buffers.equip_output(&mut client.output);
         let ready = self.body.ready();
         let last = ready > 0 && self.body.is_last();
         let framing = DataFraming::of(client.is_chunked, last);

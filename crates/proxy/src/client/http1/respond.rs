@@ -11,15 +11,14 @@ use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::hot_name::HotName;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::write::{write_line, write_response_head};
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWrite;
 
 use crate::client::client_stream::Transport;
 use crate::client::date::write_date;
 use crate::client::http1::codec::{Http1Client, READ_BYTES_MIN};
 use crate::client::http1::outcome::AfterResponse;
 use crate::client::http1::relay;
-use crate::client::recall;
-use crate::client::tunnel::{self, TunnelSide};
+use crate::client::tunnel;
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::record::ExchangeRecord;
@@ -130,33 +129,18 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
             relay::send(self, body, record).await;
             // For HTTP/1.0, an orderly end of the connection can mean that the body is complete.
             if rarely(!record.is_complete && record.facts.version < Version::HTTP_11) {
-                self.stream.transport().reset_on_close(true);
+                reset_on_close(self.stream.transport().tcp(), true);
             }
         }
     }
 
     async fn tunnel(&mut self, body: ResponseBody, record: &mut Option<ExchangeRecord>) {
         self.after_response = AfterResponse::Abort;
-        let Some(download) = body.into_download() else { return };
-        let idle_timeout = download.idle_timeout();
-        let Some((mut upstream, upstream_prefix, _permit)) = download.into_tunnel() else { return };
+        let Some((download, record)) = body.into_download().zip(record.as_mut()) else { return };
         let head = std::mem::take(&mut self.output.bytes);
-        if self.stream.write_all(&head).await.is_err() || self.stream.flush().await.is_err() {
-            return;
-        }
-        self.stream.allow_half_close();
-        // Set beforehand, because a limit or the node's stop can end this task at any time.
-        self.stream.transport().reset_on_close(true);
-        reset_on_close(upstream.tcp(), true);
-        let client = TunnelSide { stream: &mut self.stream, prefix: self.input.filled() };
-        let service = TunnelSide { stream: &mut upstream, prefix: upstream_prefix.filled() };
-        let end = Box::pin(tunnel::run(client, service, idle_timeout, recall::of_tunnel(record.as_ref()))).await;
-        self.stream.transport().reset_on_close(!end.is_download_complete);
-        reset_on_close(upstream.tcp(), !end.is_upload_complete);
-        if let Some(record) = record {
-            record.add_response_bytes(end.bytes_to_client);
-            record.is_complete = end.is_download_complete;
-        }
+        let received = std::mem::take(&mut self.input);
+        self.report_memory(0);
+        Box::pin(tunnel::run(&mut self.stream, head, received, download, record)).await;
     }
 
     fn abort(&mut self) {

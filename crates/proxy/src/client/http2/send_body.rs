@@ -17,10 +17,11 @@ use crate::client::http2::connection::Http2Connection;
 use crate::client::http2::memory::UnsentData;
 use crate::client::http2::request_body::Http2RequestBody;
 use crate::client::recall::BodyRecall;
+use crate::exchange::quiet_response::QuietResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::io::deadline::Deadline;
-use crate::upstream::body_source::ClientFault;
+use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::failure::ResponseFault;
 
 /// Maximum payload of one DATA frame in bytes; the initial limit of HTTP/2 (RFC 9113 §6.5.2).
@@ -37,6 +38,7 @@ pub(super) struct ResponseTransfer {
     /// Set while the body waits for the upstream.
     busy: Option<BusyGuard>,
     recall: BodyRecall,
+    quiet: QuietResponse,
 }
 
 /// Why a transfer ended.
@@ -44,7 +46,7 @@ enum TransferEnd {
     Complete,
     /// The client has reset the stream or closed the connection.
     ClientGone,
-    /// The upstream failed or the exchange is recalled, so the response is incomplete.
+    /// The upstream failed or the exchange is recalled or shed, so the response is incomplete.
     Incomplete,
 }
 
@@ -64,6 +66,7 @@ impl ResponseTransfer {
             connection,
             busy: None,
             recall: BodyRecall::default(),
+            quiet: QuietResponse::default(),
         }
     }
 
@@ -99,6 +102,11 @@ impl ResponseTransfer {
             return Poll::Ready(TransferEnd::Incomplete);
         }
         self.body.keep_moving(cx, &mut self.source);
+        self.source.report_upstream_buffer(self.body.buffer_bytes());
+        let awaited = self.body.awaited().filter(|_| self.busy.is_some());
+        if self.quiet.poll_shed(cx, &self.record, awaited).is_ready() {
+            return Poll::Ready(TransferEnd::Incomplete);
+        }
         stream.poll_reset(cx).map(|_| TransferEnd::ClientGone)
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use tidegate_base::memory::MemoryLoan;
 use tidegate_core::listen::log_interval::LogInterval;
 
 use crate::io::receive_window::WindowBudget;
@@ -12,7 +13,9 @@ use crate::shedding::shortage::ShortageLog;
 /// The node's memory limit for client connections, of which each worker claims a part.
 #[derive(Debug)]
 pub struct ClientMemory {
-    pub limit_bytes: usize,
+    /// The limit without a loan.
+    guaranteed_bytes: usize,
+    loan: Option<&'static MemoryLoan>,
     workers: usize,
     /// Sum of all workers' claims in bytes.
     claimed_bytes: AtomicUsize,
@@ -34,7 +37,8 @@ pub struct ClientMemory {
 impl ClientMemory {
     pub fn new(limit_bytes: usize, workers: usize) -> Self {
         Self {
-            limit_bytes,
+            guaranteed_bytes: limit_bytes,
+            loan: None,
             workers: workers.max(1),
             claimed_bytes: AtomicUsize::new(0),
             request_windows: WindowBudget::new(limit_bytes / 4),
@@ -47,9 +51,24 @@ impl ClientMemory {
         }
     }
 
+    /// Lets the limit follow a loan, as far as that is larger.
+    pub fn borrowing(self, loan: Option<&'static MemoryLoan>) -> Self {
+        Self { loan, ..self }
+    }
+
+    pub fn limit_bytes(&self) -> usize {
+        self.loan.map_or(0, |loan| loan.room_bytes.load(Relaxed)).max(self.guaranteed_bytes)
+    }
+
     /// Returns one worker's equal share of the limit.
     pub fn share_bytes(&self) -> usize {
-        self.limit_bytes / self.workers
+        self.limit_bytes() / self.workers
+    }
+
+    /// Returns the claim up to which a worker frees nothing, given its present one.
+    pub fn room_bytes(&self, own_claim: usize) -> usize {
+        let others = self.claimed_bytes.load(Relaxed).saturating_sub(own_claim);
+        self.limit_bytes().saturating_sub(others).max(self.share_bytes())
     }
 
     /// Replaces one worker's claim. Returns the number of bytes that this worker must free.
@@ -63,7 +82,10 @@ impl ClientMemory {
         } else {
             self.claimed_bytes.fetch_sub(before - now, Relaxed).saturating_sub(before - now)
         };
-        claimed.saturating_sub(self.limit_bytes).min(now.saturating_sub(self.share_bytes()))
+        if let Some(loan) = self.loan {
+            loan.held_bytes.store(claimed, Relaxed);
+        }
+        now.saturating_sub(self.room_bytes(now))
     }
 }
 

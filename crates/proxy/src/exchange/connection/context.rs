@@ -130,9 +130,10 @@ impl WorkerContext {
     ) -> io::Result<Self> {
         let SharedResources { client_memory, spool, gzip, pools, retries } = shared;
         let connections_max = (options.client_limits.connections_max / options.workers.max(1)).min(CONNECTIONS_MAX);
-        let buffers = Rc::new(BufferPool::default());
         let open_connections = OpenConnections::new(connections_max, Arc::clone(&client_memory), Arc::clone(&traffic));
+        let buffers = Rc::new(BufferPool::new(Rc::clone(&open_connections.is_memory_scarce)));
         let clients = Rc::clone(&open_connections);
+        let detached_fills = DetachedFills::new(open_connections.capacity());
         let sockets_max = options.upstream.connections_max;
         let make_room =
             move || clients.shed_for_upstreams(sockets_max, Instant::now()) || clients.close_for_upstreams();
@@ -161,7 +162,7 @@ impl WorkerContext {
             identity_headers: IdentityHeaders::new(),
             tasks: TaskTracker::new(),
             task_memory: Rc::default(),
-            detached_fills: DetachedFills::new(connections_max),
+            detached_fills,
             shutdown: WorkerShutdown::default(),
             drain_end: CancellationToken::new(),
             request_heads: ObjectPool::default(),

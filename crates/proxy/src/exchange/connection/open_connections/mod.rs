@@ -31,8 +31,14 @@ use crate::exchange::connection::client_memory::ClientMemory;
 use crate::shedding::shortage::Shortage;
 use crate::shedding::waiting::WaitingRequests;
 
-/// Estimated memory in bytes of an exchange: its future, its record, and the small buffers of both connections.
+/// Estimated memory in bytes of an exchange: its future, its record, its connection to the upstream, and a part of
+/// what the kernel needs for the sockets.
 const EXCHANGE_BYTES: usize = 16 * 1024;
+/// Memory in bytes that is planned for each connection, from which their maximum number follows. An idle connection takes
+/// about as much without TLS, and three times as much with TLS.
+const IDLE_CONNECTION_BYTES: usize = 8 * 1024;
+/// Memory is scarce while a worker's connections hold more than one of this many parts of its share.
+const PLENTIFUL_PARTS: usize = 4;
 /// A worker claims memory from the node's limit, and returns it, in steps of this many bytes. So most changes touch no
 /// memory that workers share.
 const CLAIM_BYTES: usize = 1024 * 1024;
@@ -58,7 +64,12 @@ pub struct OpenConnections {
     vacant: RefCell<Vec<usize>>,
     /// Number of open connections, without those that are being closed.
     open: Cell<usize>,
-    connections_max: usize,
+    /// Maximum number of open connections, whatever the memory.
+    capacity: usize,
+    /// The part of `capacity` for which there is memory.
+    connections_max: Cell<usize>,
+    /// Tells the worker's `BufferPool` to read bodies in small pieces.
+    pub is_memory_scarce: Rc<Cell<bool>>,
     /// Number of connections without an exchange in progress.
     idle: Cell<usize>,
     /// Number of times that a connection became idle. It orders idle connections without reading a clock.
@@ -69,7 +80,7 @@ pub struct OpenConnections {
     room: Notify,
     /// Memory in bytes that the open connections hold.
     held_bytes: Cell<usize>,
-    /// The part of `memory.limit_bytes` that this worker has claimed; at least `held_bytes`.
+    /// The part of the node's limit that this worker has claimed; at least `held_bytes`.
     claimed_bytes: Cell<usize>,
     /// Memory in bytes of connections that are being closed.
     closing_bytes: Cell<usize>,
@@ -98,14 +109,16 @@ pub struct OpenConnection {
 impl OpenConnections {
     /// `connections_max`: maximum number of open connections, at least 1.
     pub fn new(connections_max: usize, memory: Arc<ClientMemory>, traffic: Arc<Traffic>) -> Rc<Self> {
-        Rc::new(Self {
+        let connections = Rc::new(Self {
             waiting: WaitingRequests::default(),
             next_survey_at: Cell::new(None),
             watched_since: Cell::new(None),
             slots: RefCell::default(),
             vacant: RefCell::default(),
             open: Cell::new(0),
-            connections_max: connections_max.max(1),
+            capacity: connections_max.max(1),
+            connections_max: Cell::new(1),
+            is_memory_scarce: Rc::default(),
             idle: Cell::new(0),
             idle_events: Cell::new(0),
             longest_idle: RefCell::default(),
@@ -115,21 +128,31 @@ impl OpenConnections {
             closing_bytes: Cell::new(0),
             memory,
             traffic,
-        })
+        });
+        connections.follow_memory_limit();
+        connections
+    }
+
+    /// Updates what depends on the node's limit of memory, which changes with its loan.
+    fn follow_memory_limit(&self) {
+        let share_bytes = self.memory.share_bytes();
+        self.connections_max.set((share_bytes / IDLE_CONNECTION_BYTES).clamp(1, self.capacity));
+        self.is_memory_scarce.set(self.held_bytes.get() > share_bytes / PLENTIFUL_PARTS);
     }
 
     /// Returns the maximum number of open connections.
     pub fn capacity(&self) -> usize {
-        self.connections_max
+        self.connections_max.get()
     }
 
     pub fn is_full(&self) -> bool {
-        self.open.get() >= self.connections_max
+        self.open.get() >= self.connections_max.get()
     }
 
     /// Waits until a connection can be accepted: fewer than the maximum are open, an idle one can be closed, or a
     /// request can perhaps be shed.
     pub async fn wait_for_room(&self) {
+        self.follow_memory_limit();
         while self.is_full() && self.idle.get() == 0 && !self.has_many_waiting() {
             self.changed().await;
         }
@@ -142,6 +165,7 @@ impl OpenConnections {
 
     /// Adds a connection, which is idle at first.
     pub fn open(self: &Rc<Self>) -> OpenConnection {
+        self.follow_memory_limit();
         let new = ConnectionSlot {
             idle_since: self.next_idle_event(),
             held_bytes: 0,
@@ -267,6 +291,7 @@ impl OpenConnections {
     /// Replaces the worker's claim on the node's memory. Frees memory if all claims together exceed the limit.
     #[cold]
     fn claim(&self, bytes: usize) {
+        self.follow_memory_limit();
         let before = self.claimed_bytes.replace(bytes);
         let excess = self.memory.update_claim_and_excess(before, bytes);
         if bytes > before && excess > self.leaving_bytes() {
@@ -302,7 +327,7 @@ impl OpenConnections {
         if closed > 0 && self.memory.report_memory.is_due() {
             tracing::warn!(
                 closed,
-                limit_mb = self.memory.limit_bytes >> 20,
+                limit_mb = self.memory.limit_bytes() >> 20,
                 "client connections exceed their memory limit: closing the most expensive ones; raise \
                  client_memory_max to allow more"
             );

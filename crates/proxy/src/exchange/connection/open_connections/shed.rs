@@ -3,9 +3,11 @@
 use std::time::Instant;
 
 use tidegate_snapshot::plan::RoutePlan;
+use uuid::Uuid;
 
 use crate::exchange::connection::open_connections::{ConnectionSlot, EXCHANGE_BYTES, NOT_IDLE, OpenConnections};
 use crate::shedding::choice::{ResourceUse, STALL_TIME, SheddingOrder};
+use crate::shedding::quiet::ResourceLoad;
 use crate::shedding::shortage::Shortage;
 use crate::shedding::waiting::{Awaited, SURVEY_INTERVAL, Waiter};
 
@@ -17,6 +19,29 @@ const REQUESTS_PER_SHARED_SOCKET: usize = 100;
 const SHED_PARTS: usize = 32;
 
 impl OpenConnections {
+    /// Returns the shortage for which a new request is not sent to its service. `sockets_max`: as below.
+    #[inline(always)]
+    pub fn refusal(&self, service: &Uuid, sockets_max: usize) -> Option<Shortage> {
+        let crowded = if self.waiting.quiet().count > 0 { self.crowded_by(service, sockets_max) } else { None };
+        crowded.or_else(|| self.waiting.refusal(service))
+    }
+
+    /// Returns a resource that the quiet responses of this service are about to use up.
+    #[inline(never)]
+    fn crowded_by(&self, service: &Uuid, sockets_max: usize) -> Option<Shortage> {
+        let quiet = self.waiting.quiet();
+        let busy = self.open.get().saturating_sub(self.idle.get());
+        let sockets = self.waiting.count() - quiet.count + quiet.sockets;
+        let room_bytes = self.memory.room_bytes(self.claimed_bytes.get());
+        let loads = [
+            (Shortage::Memory, room_bytes, self.claimed_bytes.get(), quiet.count * EXCHANGE_BYTES),
+            (Shortage::Connections, self.connections_max.get(), busy, quiet.count),
+            (Shortage::Upstreams, sockets_max, sockets, quiet.sockets),
+        ];
+        let crowded = loads.into_iter().find(|&(_, max, used, quiet)| ResourceLoad { max, used, quiet }.is_crowded());
+        crowded.filter(|_| quiet.has_most(service)).map(|(shortage, ..)| shortage)
+    }
+
     /// Sheds requests of a stalled service to free their client connections. Returns whether the caller should wait
     /// instead of closing an idle connection.
     ///
