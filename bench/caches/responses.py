@@ -33,6 +33,8 @@ async def after_error(fleet: Fleet) -> Cell:
 
 
 async def slow_service(fleet: Fleet) -> Cell:
+    """A similar response is stored first. Without one, tidegate lets requests wait only briefly."""
+    await fleet.fill(fleet.service.add())
     resource = fleet.service.add()
     resource.delay_s = 6
     responses = await send(200, lambda number: fleet.get(number, resource))

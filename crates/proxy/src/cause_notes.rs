@@ -33,6 +33,8 @@ pub(crate) struct CauseNotes {
     is_over_budget: Cell<bool>,
     /// Whether a try has begun to send the request to the upstream, and has not failed. The request can then be charged.
     pub is_under_way: Cell<bool>,
+    /// Whether a try has failed after it had begun to send the request.
+    pub has_failed_under_way: Cell<bool>,
 }
 
 /// Who has answered, and why.
@@ -176,6 +178,11 @@ impl CauseNotes {
     /// Returns the status that the last try got.
     pub(crate) fn service_status(&self) -> Option<u16> {
         self.response.get()?.1
+    }
+
+    /// Whether the service may have received the request, and has not answered it.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        (self.is_under_way.get() || self.has_failed_under_way.get()) && self.service_status().is_none()
     }
 
     /// Returns the address of the last try.

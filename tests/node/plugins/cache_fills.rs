@@ -3,139 +3,17 @@
 //! A header `Age` makes a response stale at once, so no test waits for an expiry.
 
 use std::io::{BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::sync::mpsc::{Receiver, channel};
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
-use crate::harness::http2_frames::{
-    DATA, END_HEADERS, END_STREAM, FrameClient, HEADERS, INITIAL_WINDOW_SIZE, frame, request,
-};
-use crate::harness::process::{Node, free_address};
-use crate::scenario::client::{Client, Response};
+use crate::harness::backend::read_head;
+use crate::harness::http2_frames::{DATA, END_STREAM, FrameClient, frame};
+use crate::harness::process::Node;
+use crate::plugins::cached_service::{CachedService, FRESH, LIMIT, summary};
 
-const LIMIT: Duration = Duration::from_secs(60);
-const FRESH: &str = "Cache-Control: max-age=600\r\n";
 const WINDOW_UPDATE: u8 = 8;
-
-struct CachedService {
-    node: Node,
-    http2: SocketAddr,
-    requests: Receiver<ServiceRequest>,
-    backend: Backend,
-}
-
-/// A request that has reached the service. Dropping it closes the connection.
-struct ServiceRequest {
-    /// In lower case.
-    head: String,
-    stream: TcpStream,
-}
-
-impl CachedService {
-    fn start(settings: &[(&str, &str)]) -> Self {
-        let (sender, requests) = channel();
-        let backend = Backend::with_handler(move |stream| {
-            if let Some(head) = read_head(&mut BufReader::new(stream.try_clone().unwrap())) {
-                let _ = sender.send(ServiceRequest { head: head.text.to_lowercase(), stream });
-            }
-        });
-        let plain = free_address();
-        let http2 = free_address();
-        let listen = format!("{plain}, {http2} http2");
-        let own = [("database", "embedded"), ("proxy_listen", &listen), ("proxy_access_log", "/dev/stderr")];
-        let mut node = Node::new([&own, settings].concat());
-        node.proxy = plain;
-        node.start();
-        node.wait_ready(LIMIT);
-
-        let config = json!({"strategy": "memory", "cache_control": true});
-        node.admin_ok(
-            "POST",
-            "/services",
-            &json!({"name": "s", "url": backend.url(), "tags": ["warm-connections:off"]}),
-        );
-        node.admin_ok("POST", "/plugins", &json!({"name": "proxy-cache", "instance_name": "cache", "config": config}));
-        node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
-        Self { node, http2, requests, backend }
-    }
-
-    /// Sends a request such as `GET /a` in the background.
-    fn begin(&self, line: &str, headers: &[(&str, &str)]) -> JoinHandle<Response> {
-        let mut client = Client::new(self.node.proxy, false);
-        let line = line.to_owned();
-        let headers = [&[("Host", "a.test")], headers].concat();
-        let headers: Vec<_> = headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        thread::spawn(move || {
-            let (method, path) = line.split_once(' ').unwrap();
-            client.request(method, path, &headers, b"", LIMIT).unwrap_or_else(|error| panic!("{line}: {}", error.text))
-        })
-    }
-
-    fn next(&self) -> ServiceRequest {
-        self.requests.recv_timeout(LIMIT).expect("a request reaches the service")
-    }
-
-    /// Returns the summary of a response that needs no answer of the service.
-    fn send(&self, line: &str, headers: &[(&str, &str)]) -> String {
-        summary(self.begin(line, headers))
-    }
-
-    /// Returns the summary of a response for which the service gives this answer.
-    fn fetch(&self, line: &str, headers: &[(&str, &str)], (status, lines, body): (u16, &str, &str)) -> String {
-        let client = self.begin(line, headers);
-        self.next().answer(status, lines, body);
-        summary(client)
-    }
-
-    fn open(&self, path: &str) -> TcpStream {
-        let mut stream = TcpStream::connect(self.node.proxy).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n").unwrap();
-        stream
-    }
-
-    /// Sends a request by HTTP/2 that accepts no data until `read_http2`.
-    fn open_http2(&self, path: &str) -> FrameClient {
-        let mut client = FrameClient::connect(self.http2, &[(INITIAL_WINDOW_SIZE, 0)]).unwrap();
-        client.send(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &request("GET", path))).unwrap();
-        client
-    }
-
-    fn wait_for_metric(&mut self, line: &str) {
-        let has_line = |node: &mut Node| node.get(node.status, "/metrics").unwrap().text().lines().any(|it| it == line);
-        self.node.wait_for(&format!("the metrics lack {line}"), LIMIT, has_line);
-    }
-
-    fn explain(&self, query: &str) -> String {
-        self.node.admin_ok("GET", &format!("/debug/match?{query}"), &Value::Null)["cache"].as_str().unwrap().to_owned()
-    }
-
-    fn assert_no_request(&self) {
-        assert_eq!(self.requests.try_recv().ok().map(|request| request.head), None);
-    }
-}
-
-impl ServiceRequest {
-    fn answer(self, status: u16, lines: &str, body: &str) {
-        self.answer_unframed(status, &format!("{lines}Content-Length: {}\r\n", body.len()), body);
-    }
-
-    /// Writes in the background, because the gateway may read no faster than its client.
-    fn answer_unframed(mut self, status: u16, lines: &str, body: &str) {
-        let text = format!("HTTP/1.1 {status} S\r\n{lines}Content-Type: text/plain\r\nConnection: close\r\n\r\n{body}");
-        thread::spawn(move || self.stream.write_all(text.as_bytes()));
-    }
-}
-
-/// Returns the status, `X-Cache-Status` and the body.
-fn summary(client: JoinHandle<Response>) -> String {
-    let response = client.join().unwrap();
-    format!("{} {} {}", response.status, response.header("x-cache-status").unwrap_or("-"), response.text())
-}
 
 fn read_http2(mut client: FrameClient) -> String {
     client.send(&[0, 1].map(|stream| frame(WINDOW_UPDATE, 0, stream, &(1_u32 << 30).to_be_bytes())).concat()).unwrap();
@@ -192,6 +70,25 @@ fn validators_work_in_both_directions() {
 }
 
 #[test]
+fn the_service_gets_the_conditions_that_a_signature_covers() {
+    let service = CachedService::start(&[]);
+    let signature = ("Authorization", "AWS4-HMAC-SHA256 Credential=a, SignedHeaders=host;if-none-match, Signature=0");
+    let stale = "Cache-Control: max-age=5, stale-if-error=600\r\nAge: 9\r\nETag: \"v1\"\r\n";
+    // The second request finds a stored response, whose tag must not replace the signed one.
+    for (status, lines, body, expected) in [(200, stale, "one", "200 Miss one"), (304, "", "", "304 Bypass ")] {
+        let client = service.begin("GET /a", &[signature, ("If-None-Match", "\"v0\"")]);
+        let request = service.next();
+        assert!(
+            request.head.contains("if-none-match: \"v0\"\r\n") && !request.head.contains("\"v1\""),
+            "{}",
+            request.head
+        );
+        request.answer(status, lines, body);
+        assert_eq!(summary(client), expected);
+    }
+}
+
+#[test]
 fn a_stale_response_bridges_a_refresh_and_a_failure() {
     let mut service = CachedService::start(&[]);
     let stale = |directive: &str| format!("Cache-Control: max-age=5, {directive}=600\r\nAge: 9\r\nETag: \"v\"\r\n");
@@ -231,31 +128,33 @@ fn a_fill_outlasts_its_client_and_obeys_the_other_plugins() {
     let mut service = CachedService::start(&[]);
     let config = json!({"add": {"headers": ["Cache-Control:max-age=600"]}});
     service.node.admin_ok("POST", "/plugins", &json!({"name": "response-transformer", "config": config}));
-
-    let client = service.open("/a");
-    let fill = service.next();
-    drop(client);
-    service.node.wait_for_log("GET /a HTTP/1.1\" 499");
-    fill.answer(200, "", "first");
+    service.fetch("GET /0", &[], (200, "", "similar"));
     service.wait_for_metric("tidegate_cache_entries 1");
-    assert_eq!(service.send("GET /a", &[]), "200 Hit first");
 
-    let client = service.open_http2("/b");
+    let client = service.open("/1");
     let fill = service.next();
     drop(client);
-    service.node.wait_for_log("GET /b HTTP/2.0\" 499");
-    fill.answer(200, "", "second");
+    service.node.wait_for_log("GET /1 HTTP/1.1\" 499");
+    fill.answer(200, "", "first");
     service.wait_for_metric("tidegate_cache_entries 2");
-    assert_eq!(read_http2(service.open_http2("/b")), "second");
+    assert_eq!(service.send("GET /1", &[]), "200 Hit first");
 
-    let mut client = service.open("/c");
+    let client = service.open_http2("/2");
+    let fill = service.next();
+    drop(client);
+    service.node.wait_for_log("GET /2 HTTP/2.0\" 499");
+    fill.answer(200, "", "second");
+    service.wait_for_metric("tidegate_cache_entries 3");
+    assert_eq!(read_http2(service.open_http2("/2")), "second");
+
+    let mut client = service.open("/3");
     let mut fill = service.next().stream;
     fill.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nth").unwrap();
     client.read_exact(&mut [0; 12]).unwrap();
     drop(client);
-    service.node.wait_for_log("GET /c HTTP/1.1\" 200");
+    service.node.wait_for_log("GET /3 HTTP/1.1\" 200");
     fill.write_all(b"ird").unwrap();
-    assert_eq!(service.send("GET /c", &[]), "200 Hit third");
+    assert_eq!(service.send("GET /3", &[]), "200 Hit third");
     service.assert_no_request();
 }
 
@@ -269,11 +168,13 @@ fn an_abandoned_fill_holds_nobody_up() {
         service.node.wait_for_log(&format!("GET {path} HTTP/1.1\" 499"));
         fill
     };
-    let _lost = abandon(&service, "/a");
-    assert_eq!(service.fetch("GET /a", &[], (200, FRESH, "again")), "200 Miss again");
+    service.fetch("GET /0", &[], (200, FRESH, "similar"));
+    service.wait_for_metric("tidegate_cache_entries 1");
+    let _lost = abandon(&service, "/1");
+    assert_eq!(service.fetch("GET /1", &[], (200, FRESH, "again")), "200 Miss again");
 
-    let late = abandon(&service, "/late");
-    let client = service.begin("GET /late", &[]);
+    let late = abandon(&service, "/2");
+    let client = service.begin("GET /2", &[]);
     let _slower = service.next();
     late.answer(200, FRESH, "first");
     assert_eq!(summary(client), "200 Hit first");
@@ -284,7 +185,7 @@ fn an_abandoned_fill_holds_nobody_up() {
 
     // Its time limit still applies.
     service.node.admin_ok("PATCH", "/services/s", &json!({"read_timeout": 1_000, "retries": 0}));
-    let client = service.open("/c");
+    let client = service.open("/3");
     let _silent = service.next();
     drop(client);
     service.wait_for_metric("tidegate_cache_bypasses_total{reason=\"failure\"} 1");

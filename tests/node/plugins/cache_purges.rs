@@ -88,6 +88,30 @@ fn purges_and_writes_reach_all_nodes_without_the_database() {
 }
 
 #[test]
+fn a_written_url_stays_out_of_the_cache_of_all_nodes_while_replicas_lag() {
+    let fleet = Fleet::start(2, |_| vec![("database".to_owned(), "embedded".to_owned())]);
+    let backend = service();
+    configure(&fleet.nodes[0], &backend);
+    let plugins = fleet.nodes[0].admin_ok("GET", "/plugins", &Value::Null);
+    let plugin = format!("/plugins/{}?wait=all&timeout_ms=20000", plugins["data"][0]["id"].as_str().unwrap());
+    let set_lag =
+        |lag: &str| fleet.nodes[0].admin_ok("PATCH", &plugin, &json!({"tags": [format!("replica-lag:{lag}")]}));
+    let status = |node: &Node, path| send(node, "GET", path, "de").header("x-cache-status").unwrap().to_owned();
+    set_lag("60s");
+
+    send(&fleet.nodes[0], "PUT", "/x", "de");
+    fleet.until("the write has not arrived", |fleet| status(&fleet.nodes[1], "/x") == "Bypass");
+    for node in &fleet.nodes {
+        assert_eq!(["/x", "/x", "/y", "/y"].map(|path| status(node, path)), ["Bypass", "Bypass", "Miss", "Hit"]);
+    }
+
+    set_lag("100ms");
+    for node in &fleet.nodes {
+        fleet.until("the URL is not stored again", |_| status(node, "/x") == "Hit");
+    }
+}
+
+#[test]
 fn a_node_outside_the_cluster_gets_purges_through_the_database() {
     let database = Server::shared().create_database();
     let settings = [settings_of(&database), vec![("db_update_frequency".to_owned(), "0.2".to_owned())]].concat();

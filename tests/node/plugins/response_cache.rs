@@ -94,7 +94,7 @@ fn a_stored_response_equals_that_of_the_service_behind_other_plugins() {
 fn requests_at_once_for_a_missing_response_cause_one_upstream_request() {
     let connections = CONNECTIONS[usize::from(other_program().is_some())];
     // The backend responds when all requests were sent.
-    let (upstream_requests, all_sent) = (Arc::new(AtomicUsize::new(0)), Arc::new((Mutex::new(false), Condvar::new())));
+    let (upstream_requests, all_sent) = (Arc::new(AtomicUsize::new(0)), Arc::new((Mutex::new(true), Condvar::new())));
     let (received, released) = (upstream_requests.clone(), all_sent.clone());
     let backend = Backend::with_handler(move |stream| {
         let (mut reader, mut stream) = (BufReader::new(stream.try_clone().unwrap()), stream);
@@ -107,10 +107,17 @@ fn requests_at_once_for_a_missing_response_cause_one_upstream_request() {
             }
         }
     });
-    let (_node, address) = caching_node(&backend);
+    let (node, address) = caching_node(&backend);
+    // Requests wait long for each other only after a similar response was stored.
+    for expected in ["Miss", "Hit"] {
+        assert_eq!(node.get(node.proxy, "/0").unwrap().header("x-cache-status"), Some(expected));
+    }
+    upstream_requests.store(0, Ordering::SeqCst);
+    *all_sent.0.lock().unwrap() = false;
+
     let send = |_| {
         let mut client = FrameClient::connect(address, &[]).unwrap();
-        let request = |stream| frame(HEADERS, END_HEADERS | END_STREAM, 2 * stream + 1, &request("GET", "/cold"));
+        let request = |stream| frame(HEADERS, END_HEADERS | END_STREAM, 2 * stream + 1, &request("GET", "/1"));
         client.send(&(0..STREAMS).flat_map(request).collect::<Vec<_>>()).unwrap();
         client
     };

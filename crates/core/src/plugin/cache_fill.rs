@@ -1,5 +1,7 @@
 //! The interface through which the proxy fetches a response for the cache.
 
+use std::time::Duration;
+
 use futures_util::future::LocalBoxFuture;
 
 use crate::http1::response::ResponseHead;
@@ -25,6 +27,11 @@ pub trait CacheFill {
 
     /// Declares that the client has left before the head of the response.
     fn lose_client(&mut self);
+
+    /// Returns how much longer the head of the response is worth waiting for, once no client waits for it.
+    fn wait_without_client(&self) -> Duration {
+        Duration::MAX
+    }
 
     /// Receives the head of the service's response; `None` if there is none. Returns the response that replaces it.
     fn conclude(

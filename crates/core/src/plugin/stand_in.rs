@@ -8,6 +8,11 @@ pub trait StandIn {
     /// Whether a write outdates the responses of this instance.
     fn follows_writes(&self) -> bool;
 
+    /// Whether a request with this method is a write on the routes of this instance.
+    fn is_write(&self, method: &Method) -> bool {
+        !method.is_safe()
+    }
+
     /// Outdates the responses of all such instances for a URL.
     fn note_write(&self, host: &str, path: &[u8]);
 

@@ -5,6 +5,7 @@ pub mod automatic_weights;
 pub mod billing_tags;
 pub mod ca_certificate;
 pub mod cache_purge;
+pub mod cache_tags;
 pub mod certificate;
 pub mod consumer;
 pub mod consumer_group;

@@ -5,7 +5,8 @@ use std::time::Duration;
 use crate::declare::rules::value_at;
 use crate::doc::Doc;
 use crate::kinds::setting_tags::{
-    FLY_REPLAY, FLY_REPLAY_CACHE, HTTP_VERSION, INTERIM_RESPONSES, LOCALITY, SERVER_KEEPALIVE, WARM_CONNECTIONS, tags,
+    FLY_REPLAY, FLY_REPLAY_CACHE, HTTP_VERSION, INTERIM_RESPONSES, LOCALITY, SERVER_KEEPALIVE, WARM_CONNECTIONS,
+    duration, tags,
 };
 use crate::kinds::upstream_tags::{LocalityTag, UpstreamTags};
 use crate::syntax::fly_names::app_of;
@@ -57,7 +58,7 @@ impl KeepaliveTags {
     pub fn of(service: &Doc) -> Self {
         let spares_max = WARM_CONNECTIONS.values(service).filter_map(spare_count).min();
         Self {
-            server_idle_time: SERVER_KEEPALIVE.values(service).filter_map(idle_time).min(),
+            server_idle_time: SERVER_KEEPALIVE.values(service).filter_map(duration).min(),
             bears_spares: spares_max.map(|max| max > 0),
             spares_max,
         }
@@ -86,7 +87,7 @@ pub(crate) fn warnings(service: &Doc) -> impl Iterator<Item = &'static str> {
         (FLY_REPLAY_CACHE.has_unlisted_value(service), FLY_REPLAY_CACHE.warning),
         (WARM_CONNECTIONS.values(service).any(|value| spare_count(value).is_none()), WARM_CONNECTIONS.warning),
         (INTERIM_RESPONSES.has_unlisted_value(service), INTERIM_RESPONSES.warning),
-        (SERVER_KEEPALIVE.values(service).any(|value| idle_time(value).is_none()), SERVER_KEEPALIVE.warning),
+        (SERVER_KEEPALIVE.values(service).any(|value| duration(value).is_none()), SERVER_KEEPALIVE.warning),
         (
             tags.locality.is_some() && !has_regions,
             "the tag locality has no effect on a service, unless its host is an app on Fly.io such as my-app.internal \
@@ -110,10 +111,4 @@ fn spare_count(text: &str) -> Option<u8> {
         "off" => Some(0),
         number => number.parse().ok().filter(|count| (1..=SPARES_MAX).contains(count)),
     }
-}
-
-/// Parses a time above 0, such as `5s` or `500ms`.
-fn idle_time(text: &str) -> Option<Duration> {
-    let (number, unit_ms) = text.strip_suffix("ms").map(|ms| (ms, 1)).or(text.strip_suffix('s').map(|s| (s, 1_000)))?;
-    number.parse::<u32>().ok().filter(|number| *number > 0).map(|number| Duration::from_millis(unit_ms) * number)
 }

@@ -2,6 +2,8 @@
 //!
 //! The parsers, the warnings about misspelt tags and `docs/reference/tags.md` all use these declarations.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use crate::doc::Doc;
@@ -38,6 +40,7 @@ pub const ALL: &[SettingTag] = &[
     PROBES,
     REGION,
     PUBLIC_RESPONSES,
+    REPLICA_LAG,
     COST,
     BILLING_DAY,
 ];
@@ -178,6 +181,14 @@ pub const PUBLIC_RESPONSES: SettingTag = SettingTag {
     warning: "the tag public-responses must have the value shared",
 };
 
+pub(crate) const REPLICA_LAG: SettingTag = SettingTag {
+    prefix: "replica-lag:",
+    kinds: &["plugins"],
+    effects: &[("2s", "After a write, `proxy-cache` stores nothing for its URL for this time, at most 60 seconds")],
+    guide: "docs/reference/cache.md#how-writes-invalidate-responses",
+    warning: "the tag replica-lag must have a whole number above 0 with s or ms as value, such as 2s or 500ms",
+};
+
 pub(crate) const COST: SettingTag = SettingTag {
     prefix: "cost:",
     kinds: &["routes"],
@@ -229,6 +240,12 @@ pub(crate) fn misspelt(entity: &Doc, kind: &str) -> Vec<String> {
         (meant != tag).then(|| format!("the tag '{tag}' has no effect: did you mean '{meant}'?"))
     };
     tags(entity).filter_map(warning).collect()
+}
+
+/// Parses a value that is a time above 0, such as `5s` or `500ms`.
+pub(crate) fn duration(text: &str) -> Option<Duration> {
+    let (number, unit_ms) = text.strip_suffix("ms").map(|ms| (ms, 1)).or(text.strip_suffix('s').map(|s| (s, 1_000)))?;
+    number.parse::<u32>().ok().filter(|number| *number > 0).map(|number| Duration::from_millis(unit_ms) * number)
 }
 
 /// Returns all tags of an entity.

@@ -1,4 +1,4 @@
-//! Runs fills of the cache that no client waits for.
+//! Runs fills of the cache that no client waits for, and the invalidations after writes that no client waits for.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -22,10 +22,17 @@ const FILLS_MAX: usize = 64;
 const CONNECTIONS_PER_FILL: usize = 16;
 /// Maximum time of a fill after its client has left.
 const FILL_TIME_MAX: Duration = Duration::from_secs(60);
+/// Maximum number of unanswered writes that a worker follows. Further ones outdate their URL only once.
+const WRITES_MAX: usize = 256;
 
-/// The places of one worker for fills without a client.
+/// The places of one worker for fills and writes without a client.
 #[derive(Clone)]
-pub struct DetachedFills(Arc<Semaphore>);
+pub struct DetachedFills(Arc<Places>);
+
+struct Places {
+    fills: Arc<Semaphore>,
+    writes: Arc<Semaphore>,
+}
 
 pub struct FillPlace(OwnedSemaphorePermit);
 
@@ -42,16 +49,27 @@ pub struct NoClient {
 
 impl DetachedFills {
     pub fn new(connections_max: usize) -> Self {
-        Self(Arc::new(Semaphore::new((connections_max / CONNECTIONS_PER_FILL).clamp(1, FILLS_MAX))))
+        let fills = Arc::new(Semaphore::new((connections_max / CONNECTIONS_PER_FILL).clamp(1, FILLS_MAX)));
+        Self(Arc::new(Places { fills, writes: Arc::new(Semaphore::new(WRITES_MAX)) }))
     }
 
     pub fn reserve(&self) -> Option<FillPlace> {
-        Arc::clone(&self.0).try_acquire_owned().ok().map(FillPlace)
+        Arc::clone(&self.0.fills).try_acquire_owned().ok().map(FillPlace)
     }
 
-    /// Refuses further fills, because the worker stops.
+    /// Runs the later invalidations for a write, if there is a place, in a task for which the worker's stop does not wait.
+    pub(crate) fn follow_write(&self, invalidations: impl Future<Output = ()> + 'static) {
+        let Ok(place) = Arc::clone(&self.0.writes).try_acquire_owned() else { return };
+        tokio::task::spawn_local(async move {
+            invalidations.await;
+            drop(place);
+        });
+    }
+
+    /// Refuses further tasks, because the worker stops.
     pub fn close(&self) {
-        self.0.close();
+        self.0.fills.close();
+        self.0.writes.close();
     }
 }
 

@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
-use crate::exchange::steps::route_query;
+use crate::exchange::routing::route_query;
 use crate::hint::rarely;
 
 /// Time in which a response of unknown length can still end by itself, as most do.

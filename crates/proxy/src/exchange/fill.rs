@@ -24,6 +24,7 @@ use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 use tidegate_core::traffic::cause::Responder;
 use tidegate_snapshot::plan::ServiceBackend;
+use tokio::time::timeout;
 
 use crate::cache::body::CachedBody;
 use crate::cache::detached::{DetachedFills, NoClient};
@@ -37,7 +38,7 @@ use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::exchange::whole_response::is_sent_as_head;
-use crate::exchange::{handover, replay, response_headers};
+use crate::exchange::{handover, replay, response_headers, writes};
 use crate::interim::InterimAllowance;
 use crate::io::deadline::Deadline;
 use crate::shedding::waiting::BodyMemory;
@@ -252,7 +253,12 @@ impl TwinRequest {
 
     /// Passes the response through the plugins into the cache.
     async fn complete(mut self) {
-        let Some((twin, outcome)) = self.fetching.next().await else { return };
+        let fetched = timeout(self.fill.wait_without_client(), self.fetching.next()).await;
+        let Ok(Some((twin, outcome))) = fetched else { return };
+        if let Ok(response) = &outcome {
+            writes::outdate_after_response(&twin, &response.head);
+        }
+
         let usable = outcome.ok().filter(|response| !handover::applies(response.head.fields()));
         let framed = usable.and_then(|it| Some((Framing::of_response(&it.head, is_sent_as_head(&twin)).ok()?, it)));
         let Some((framing, UpstreamResponse { mut head, mut download, .. })) = framed else {

@@ -31,9 +31,11 @@ mod request_view;
 mod respond;
 pub mod response_body;
 mod response_headers;
+pub(crate) mod routing;
 mod spooling;
 pub mod steps;
 mod whole_response;
+mod writes;
 
 use std::hint::cold_path;
 use std::net::IpAddr;
@@ -85,7 +87,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
     if rarely(record.plugins.snapshot().has_cache)
         && let Ok(response) = &outcome
     {
-        steps::outdate_other_route(record, response.head.status);
+        writes::outdate_after_response(record, &response.head);
     }
     if let Ok(response) = &mut outcome
         && rarely(handover::applies(response.head.fields()))

@@ -1,19 +1,16 @@
 //! The steps of an exchange, from the checks of the request's head to the head of the upstream's response.
 
 use std::hint::cold_path;
-use std::net::IpAddr;
-use std::sync::LazyLock;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use http::{HeaderMap, HeaderValue, StatusCode, Version};
+use http::{HeaderValue, StatusCode, Version};
 use tidegate_core::http1::body::Slices;
 use tidegate_core::plugin::chain::Selected;
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use tidegate_core::plugin::{Resume, Step};
-use tidegate_core::router::{RequestOrigin, RouteQuery};
 use tidegate_snapshot::evaded_route;
 
 use crate::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
@@ -26,7 +23,7 @@ use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::{InvalidRequest, RequestHost, admit};
 use crate::exchange::request::forwarded;
-use crate::exchange::request_view::host_name;
+use crate::exchange::routing::route_query;
 use crate::exchange::{fill, replay};
 use crate::grpc;
 use crate::hint::rarely;
@@ -149,49 +146,6 @@ fn check_body_length(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     Ok(())
 }
 
-impl RequestOrigin for ExchangeRecord {
-    fn headers(&self) -> Option<&HeaderMap> {
-        Some(self.head.header_map())
-    }
-
-    fn is_https(&self) -> bool {
-        forwarded::is_https(self.head.fields(), self.facts.is_peer_trusted, self.facts.connection.is_tls())
-    }
-
-    fn source_address(&self) -> IpAddr {
-        self.facts.client_ip
-    }
-
-    fn source_port(&self) -> u16 {
-        self.facts.connection.peer_port
-    }
-
-    fn destination_address(&self) -> Option<IpAddr> {
-        self.facts.connection.local_ip
-    }
-
-    fn query_string(&self) -> &[u8] {
-        self.head.target.query().unwrap_or_default()
-    }
-}
-
-/// Returns the request as the router takes it.
-#[inline(always)]
-pub fn route_query(record: &ExchangeRecord) -> RouteQuery<'_> {
-    // The router asks `origin` for the headers.
-    static NO_HEADERS: LazyLock<HeaderMap> = LazyLock::new(HeaderMap::new);
-    let connection = &record.facts.connection;
-    RouteQuery {
-        method: record.head.method.as_str(),
-        host: RequestHost::of(&record.head).as_str(),
-        path: record.path(),
-        headers: &NO_HEADERS,
-        sni: connection.tls_session.as_ref().map(|session| &*session.server_name),
-        port: connection.listener.port,
-        origin: Some(record),
-    }
-}
-
 /// Shows the exchange to the guard of a rollout, until `finish::trial` ends that.
 #[inline(never)]
 fn begin_in_trial(record: &ExchangeRecord) {
@@ -201,24 +155,6 @@ fn begin_in_trial(record: &ExchangeRecord) {
             snapshot.begin_in_trial(Some(&route_query(record)), Some(record.facts.client_ip), record.facts.started)
     {
         record.plugins.keep(watched);
-    }
-}
-
-/// After a successful write, outdates the stored responses of the route that a GET for the same URL takes. A cache that
-/// has run for this exchange does that itself.
-#[inline(never)]
-pub(super) fn outdate_other_route(record: &ExchangeRecord, status: StatusCode) {
-    if record.head.method.is_safe() || record.facts.is_grpc || !(status.is_success() || status.is_redirection()) {
-        return;
-    }
-    let query = RouteQuery { method: "GET", ..route_query(record) };
-    let Some(found) = record.plugins.snapshot().find(&query) else { return };
-    let is_own = record.plugins.plan().is_some_and(|plan| plan.route_id == found.plan.route_id);
-    if is_own && record.plugins.stand_in().is_some() {
-        return;
-    }
-    if let Some(cache) = found.plan.chain.stand_ins().find(|cache| cache.follows_writes()) {
-        cache.note_write(&host_name(&record.head), record.path());
     }
 }
 

@@ -27,7 +27,7 @@ const HELD_MAX: Duration = Duration::from_secs(2);
 
 #[test]
 fn ten_thousand_requests_for_a_missing_response_are_one_for_the_service() {
-    let all_arrived = Arc::new(AtomicBool::new(false));
+    let all_arrived = Arc::new(AtomicBool::new(true));
     let seen = Arc::clone(&all_arrived);
     let backend = TestBackend::start(move |_, _| {
         let end = Instant::now() + HELD_MAX;
@@ -46,30 +46,36 @@ fn ten_thousand_requests_for_a_missing_response_are_one_for_the_service() {
     ];
     let gateway = Gateway::with_entities(entities, |options| options.listen[0].http2 = true);
     let address = gateway.address();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    // Requests wait long for each other only after a similar response was stored.
+    runtime.block_on(fetch_all(address, "http://a.test/0"));
+    let earlier_fills = backend.requests().len();
+    all_arrived.store(false, Relaxed);
+
     let clients = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let statuses = runtime.block_on(async { join_all((0..CONNECTIONS).map(|_| fetch_all(address))).await });
+        let statuses =
+            runtime.block_on(async { join_all((0..CONNECTIONS).map(|_| fetch_all(address, "http://a.test/1"))).await });
         statuses.into_iter().flatten().collect::<Vec<_>>()
     });
-    let requests = (CONNECTIONS * STREAMS) as u64;
+    let requests = ((CONNECTIONS + 1) * STREAMS) as u64;
     until(|| gateway.traffic.requests.load(Relaxed) == requests);
     all_arrived.store(true, Relaxed);
     let statuses = clients.join().unwrap();
-    assert_eq!(backend.requests().len(), 1);
+    assert_eq!(backend.requests().len(), earlier_fills + 1);
     assert_eq!(statuses.len(), CONNECTIONS * STREAMS);
     assert_eq!(statuses.iter().filter(|status| **status == "Miss").count(), 1);
     assert_eq!(statuses.iter().filter(|status| **status == "Hit").count(), CONNECTIONS * STREAMS - 1);
 }
 
 /// Sends `STREAMS` requests at once on one connection. Returns the cache status of each response.
-async fn fetch_all(address: std::net::SocketAddr) -> Vec<String> {
+async fn fetch_all(address: std::net::SocketAddr, url: &str) -> Vec<String> {
     let stream = TcpStream::connect(address).await.unwrap();
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
     let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
     let fetch = || {
         let mut sender = sender.clone();
         async move {
-            let request = Request::get("http://a.test/").body(Empty::<Bytes>::new()).unwrap();
+            let request = Request::get(url).body(Empty::<Bytes>::new()).unwrap();
             let (head, body) = sender.send_request(request).await.unwrap().into_parts();
             assert_eq!((head.status, &body.collect().await.unwrap().to_bytes()[..]), (StatusCode::OK, &b"hello"[..]));
             head.headers["x-cache-status"].to_str().unwrap().to_owned()

@@ -160,6 +160,7 @@ where
         };
         cold_path();
         let failed = try_error.failed_try;
+        notes.has_failed_under_way.set(notes.has_failed_under_way.get() || has_sent.get());
         // A try that sent nothing ends with its attempt to connect. The access log recognises it by that.
         let failed_connect = attempt.connecting.filter(|_| !failed.was_sent());
         let ended = failed_connect.map_or_else(Instant::now, |(_, ended)| ended.into());

@@ -12,8 +12,8 @@ use crate::declare::{
 };
 use crate::doc::{Doc, Reference};
 use crate::kinds::enterprise::unknown_plugin;
-use crate::kinds::setting_tags::{self, PUBLIC_RESPONSES};
 use crate::kinds::streams::{STREAM_PROTOCOLS, has_stream_protocol, runs_for_streams, strings};
+use crate::kinds::{cache_tags, setting_tags};
 
 pub static DECLARATION: Declaration = Declaration {
     name: "plugins",
@@ -58,10 +58,7 @@ pub static DECLARATION: Declaration = Declaration {
         },
     ],
     file_aliases: &["consumer_group_plugins"],
-    notices: Some(|plugin| {
-        let of_tag = PUBLIC_RESPONSES.has_unlisted_value(plugin).then_some(PUBLIC_RESPONSES.warning);
-        notices(plugin).into_iter().chain(of_tag).collect()
-    }),
+    notices: Some(|plugin| notices(plugin).into_iter().chain(cache_tags::warnings(plugin)).collect()),
     tag_warnings: Some(|plugin| setting_tags::misspelt(plugin, "plugins")),
     ..Declaration::EMPTY
 };

@@ -1,19 +1,25 @@
 //! The request for a missing or stale response: its conditions, and the stored response that may replace its result.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::{Method, StatusCode};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::cache_fill::CacheFill;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::exchange::response_control::ResponseBuffering;
+use tidegate_core::plugin::tools::response_cache::outlook::FillOutlook;
 use tidegate_core::plugin::tools::response_cache::statistics::{BypassReason, CacheResult};
 use tidegate_core::plugin::{Exchange, PluginResponse};
 
 use crate::traffic::proxy_cache::freshness::{FoundResponse, Usability};
-use crate::traffic::proxy_cache::hit;
 use crate::traffic::proxy_cache::pending::PendingResponse;
 use crate::traffic::proxy_cache::validators::{self, CONDITIONS, ClientCopy};
+use crate::traffic::proxy_cache::{hit, signatures};
+
+/// Age up to which a fill with an uncertain outlook runs without its client. It may be a long poll, to which the service
+/// would hand an event or a job that no client then gets.
+const UNCERTAIN_FILL_AGE_MAX: Duration = Duration::from_secs(5);
 
 struct ServiceRequest {
     pending: PendingResponse,
@@ -29,6 +35,7 @@ pub(super) fn begin(mut pending: PendingResponse, exchange: &mut Exchange<'_>, u
     }
     let has_own_conditions = (pending.guard.is_some() || pending.old.is_some())
         && [&exchange.request.method, exchange.method()] == [Method::GET; 2]
+        && !signatures::covers_conditions(exchange)
         // The phase `response` may have changed the stored validators.
         && exchange.extensions.find() != Some(&ResponseBuffering::ForResponsePhase);
     if has_own_conditions {
@@ -85,6 +92,14 @@ impl CacheFill for ServiceRequest {
         }
         if let Some(old) = self.fallback() {
             old.entry.note_failed_refresh(self.pending.now_ms() / 1_000);
+        }
+    }
+
+    fn wait_without_client(&self) -> Duration {
+        match self.pending.outlook {
+            FillOutlook::Reusable => Duration::MAX,
+            FillOutlook::Uncertain => UNCERTAIN_FILL_AGE_MAX.saturating_sub(self.pending.elapsed()),
+            FillOutlook::NotReusable => Duration::ZERO,
         }
     }
 

@@ -10,19 +10,21 @@ use tidegate_core::plugin::exchange::body_members::MemberEdits;
 use tidegate_core::plugin::tools::response_cache::CacheContent;
 use tidegate_core::plugin::tools::response_cache::fills::{FillGuard, FillTurn, FillWatch};
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
+use tidegate_core::plugin::tools::response_cache::outlook::FillOutlook;
 use tidegate_core::plugin::tools::response_cache::statistics::{BypassReason, CacheResult};
 use tidegate_core::plugin::{Exchange, PluginResponse, Resume, Step};
 use tokio::time::{Instant, timeout};
 
 use crate::traffic::proxy_cache::directives::CacheDirectives;
-use crate::traffic::proxy_cache::fill;
 use crate::traffic::proxy_cache::freshness::{FoundResponse, Usability};
 use crate::traffic::proxy_cache::hit::{self, RANGE_HEADER};
 use crate::traffic::proxy_cache::key_rules::{RequestKeys, is_fully_known, variant};
 use crate::traffic::proxy_cache::patience::{Patience, WAIT_STEP};
-use crate::traffic::proxy_cache::pending::{FillKeys, PendingResponse};
+use crate::traffic::proxy_cache::pending::{FillKeys, PendingResponse, for_all_users};
+use crate::traffic::proxy_cache::request_class::class_of;
 use crate::traffic::proxy_cache::rules::CacheRules;
 use crate::traffic::proxy_cache::validators::ClientCopy;
+use crate::traffic::proxy_cache::{fill, signatures};
 
 /// One request that may get a stored response.
 struct CacheLookup {
@@ -80,14 +82,22 @@ impl CacheLookup {
         let may_fill = exchange.request.method != Method::HEAD
             && exchange.header_bytes(&RANGE_HEADER).next().is_none()
             && !self.directives.only_if_cached;
-        let turn = if may_fill { self.join(rules, &search, exchange.now_s) } else { FillTurn::Pass };
+        let class = class_of(exchange);
+        let outlook = search.outlook(rules, class, exchange.now_s);
+        // The response to signed conditions may be a 304, which fills nothing.
+        let is_shared = may_fill
+            && outlook != FillOutlook::NotReusable
+            && !rules.awaits_replicas(exchange)
+            && !signatures::covers_conditions(exchange);
+        let turn = if is_shared { self.join(rules, &search, class, exchange.now_s) } else { FillTurn::Pass };
         let usable = search.found.as_ref().filter(|found| {
             // A service that does not respond has failed, too.
             let is_failing = self.patience.has_met_delay || self.patience.setbacks > 0;
             search.usability == Usability::StaleWhileRefreshed
                 || (is_failing && found.replaces_errors(rules, exchange.now_ms))
         });
-        let may_wait = self.patience.may_wait() && search.found.as_ref().is_none_or(|found| found.was_reusable(rules));
+        let may_wait =
+            self.patience.may_wait(outlook) && search.found.as_ref().is_none_or(|found| found.was_reusable(rules));
         match (turn, usable) {
             (FillTurn::Fill(mut guard), _) => {
                 // A fill on another worker may have ended since the search.
@@ -114,15 +124,17 @@ impl CacheLookup {
     }
 
     /// Joins the fill of all users while the response may be public, and else that of this user.
-    fn join(&self, rules: &CacheRules, search: &SearchResult, now_s: u64) -> FillTurn {
+    fn join(&self, rules: &CacheRules, search: &SearchResult, class: CacheKey, now_s: u64) -> FillTurn {
         let keys = search.fill_keys;
         let fills = rules.cache.fills();
         if self.patience.has_met_stream {
             keys.all().for_each(|key| fills.begin_passing(key, now_s));
+            rules.cache.classes().note(class, false, now_s);
         }
         // Unless the last response was public, the request of another user is worth only a short wait.
+        let may_be_public = || search.outlook(rules, for_all_users(class), now_s) != FillOutlook::NotReusable;
         let may_share = search.found.is_some() || !self.patience.has_met_delay;
-        match keys.shared().filter(|_| may_share).map(|key| fills.join(key, now_s)) {
+        match keys.shared().filter(|_| may_share && may_be_public()).map(|key| fills.join(key, now_s)) {
             None | Some(FillTurn::Pass) => fills.join(keys.own, now_s),
             Some(turn) => turn,
         }
@@ -169,6 +181,7 @@ impl CacheLookup {
             Some(_) => CacheResult::Refresh,
             None => CacheResult::Miss,
         };
+        pending.outlook = search.outlook(rules, pending.class, exchange.now_s);
         pending.old = search.found;
         pending.guard = guard;
         pending.follows_setback = self.patience.setbacks > 0;
@@ -194,6 +207,11 @@ impl CacheLookup {
 }
 
 impl SearchResult {
+    /// A stale response for the same key says more than those of the class.
+    fn outlook(&self, rules: &CacheRules, class: CacheKey, now_s: u64) -> FillOutlook {
+        if self.found.is_some() { FillOutlook::Reusable } else { rules.cache.classes().outlook(class, now_s) }
+    }
+
     fn needing_no_fill(&self) -> Option<&FoundResponse> {
         self.found.as_ref().filter(|_| matches!(self.usability, Usability::Fresh | Usability::Stale))
     }

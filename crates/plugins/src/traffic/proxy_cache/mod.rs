@@ -21,7 +21,9 @@ mod outcome;
 mod patience;
 mod pending;
 mod personal;
+mod request_class;
 mod rules;
+mod signatures;
 mod storing;
 mod validators;
 
@@ -31,11 +33,13 @@ use http::{HeaderMap, Method};
 use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::stand_in::StandIn;
+use tidegate_core::plugin::tools::response_cache::written_paths::written_paths;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::Entity;
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::cache_tags;
 use tidegate_entity::kinds::setting_tags::PUBLIC_RESPONSES;
 use tidegate_plugin_kit::fields::{TEXT, flag};
 use tidegate_plugin_kit::unfiltered_headers::UnfilteredHeaders;
@@ -116,7 +120,9 @@ impl Plugin for ProxyCache {
 
     fn read_tags(&mut self, entity: &Entity) {
         if let Some(rules) = Arc::get_mut(&mut self.0) {
-            rules.key.shares_public = PUBLIC_RESPONSES.is_set_to(&entity.doc(), "shared");
+            let plugin = entity.doc();
+            rules.key.shares_public = PUBLIC_RESPONSES.is_set_to(&plugin, "shared");
+            rules.replica_lag = cache_tags::replica_lag(&plugin);
         }
     }
 
@@ -133,8 +139,12 @@ impl Plugin for ProxyCache {
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-        if self.follows_writes() && self.0.is_successful_write(&exchange.request.method, head.status) {
-            self.note_write(&exchange.details.host(), exchange.path);
+        let has_succeeded = head.status.is_success() || head.status.is_redirection();
+        if self.follows_writes() && self.is_write(&exchange.request.method) && has_succeeded {
+            let host = exchange.details.host();
+            for path in written_paths(&host, exchange.path, head.fields()) {
+                self.note_write(&host, &path);
+            }
         }
         if let Some(pending) = exchange.extensions.remove() {
             storing::judge_head(pending, exchange, head);
@@ -149,6 +159,11 @@ impl Plugin for ProxyCache {
 impl StandIn for ProxyCache {
     fn follows_writes(&self) -> bool {
         self.0.obeys_directives
+    }
+
+    /// A POST whose response is stored is a query.
+    fn is_write(&self, method: &Method) -> bool {
+        !(method.is_safe() || (method == Method::POST && self.0.has_method(method)))
     }
 
     fn note_write(&self, host: &str, path: &[u8]) {

@@ -1,15 +1,19 @@
 //! Decides how long a request waits for the fills of others before it goes to the service itself.
 //!
-//! Waiting spares the service, but is lost time if the fill brings nothing. So it ends early after each sign of that.
+//! Waiting spares the service, but is lost time if the fill brings nothing. So it is brief unless similar responses were
+//! reusable, and ends early after each sign that this one is not.
 
 use std::time::Duration;
 
 use tidegate_core::plugin::tools::response_cache::fills::FillProgress;
+use tidegate_core::plugin::tools::response_cache::outlook::FillOutlook;
 
 /// Interval at which a waiting request looks at its fill.
 pub(super) const WAIT_STEP: Duration = Duration::from_secs(2);
 /// Maximum time in milliseconds for which a request waits in all.
 const WAIT_MS_MAX: u64 = 60_000;
+/// Maximum time in milliseconds that a request may have waited to wait again, if the response may not be reusable.
+const UNCERTAIN_MS: u64 = 1_000;
 /// Maximum time in milliseconds that a request may have waited to wait again after a fill has failed.
 const SECOND_CHANCE_MS: u64 = 1_000;
 /// Number of seconds after which a body of unknown length counts as endless.
@@ -42,9 +46,10 @@ impl Patience {
         }
     }
 
-    pub(super) fn may_wait(&self) -> bool {
+    pub(super) fn may_wait(&self, outlook: FillOutlook) -> bool {
         let wait_ms_max = match self.setbacks {
-            0 => WAIT_MS_MAX,
+            0 if outlook == FillOutlook::Reusable => WAIT_MS_MAX,
+            0 => UNCERTAIN_MS,
             1 => SECOND_CHANCE_MS,
             _ => 0,
         };

@@ -1,6 +1,7 @@
 //! The config in the form that requests need: which requests and responses use the cache, and what clients see of it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, UPGRADE};
 use http::{Method, StatusCode};
@@ -11,6 +12,7 @@ use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
 use tidegate_core::plugin::tools::response_cache::statistics::{BypassReason, CacheResult};
+use tidegate_core::plugin::tools::response_cache::url::CachedUrl;
 use tidegate_core::plugin::{BuildContext, Exchange};
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_plugin_kit::decode::header_config;
@@ -59,6 +61,8 @@ pub(super) struct CacheRules {
     pub(super) storage_ttl_s: Option<u64>,
     /// Whether `Cache-Control` in requests and responses is obeyed.
     pub(super) obeys_directives: bool,
+    /// Time after a write in which no response for its URL is stored.
+    pub(super) replica_lag: Duration,
     pub(super) key: KeyRules,
     shown: ShownHeaders,
 }
@@ -76,6 +80,7 @@ impl CacheRules {
             ttl_s: config.cache_ttl.ok_or("cache_ttl is not set")?,
             storage_ttl_s: config.storage_ttl.filter(|seconds| *seconds > 0).map(i64::unsigned_abs),
             obeys_directives: config.cache_control,
+            replica_lag: Duration::ZERO,
             key: KeyRules {
                 obeys_directives: config.cache_control,
                 shares_public: false,
@@ -87,11 +92,10 @@ impl CacheRules {
         })
     }
 
-    /// Whether an exchange outdates the stored responses for its path (RFC 9111 §4.4). A POST whose response is stored
-    /// is a query.
-    pub(super) fn is_successful_write(&self, method: &Method, status: StatusCode) -> bool {
-        let is_query = method.is_safe() || (method == Method::POST && self.has_method(method));
-        !is_query && (status.is_success() || status.is_redirection())
+    /// Whether the service may still answer from a replica that lacks the last write to the URL of a request.
+    pub(super) fn awaits_replicas(&self, exchange: &Exchange<'_>) -> bool {
+        let url = || CachedUrl::new(&exchange.details.host(), exchange.path);
+        self.obeys_directives && !self.replica_lag.is_zero() && self.cache.has_write_within(&url(), self.replica_lag)
     }
 
     pub(super) fn request_directives(&self, headers: HeadFields<'_>) -> CacheDirectives {
@@ -167,7 +171,7 @@ impl CacheRules {
         exchange.response_headers.extend(status.map(|status| (&CACHE_STATUS, status)));
     }
 
-    fn has_method(&self, method: &Method) -> bool {
+    pub(super) fn has_method(&self, method: &Method) -> bool {
         self.methods.iter().any(|name| name == method.as_str())
     }
 }

@@ -54,6 +54,8 @@ struct NewEntry {
     response: StoredResponse,
     notes: EntryNotes,
     times: EntryTimes,
+    /// Whether the response is stored for more than one client, and not only to replace errors.
+    is_reusable: bool,
 }
 
 /// Copies a body that the proxy does not receive from the service as it is, at the pace of the client.
@@ -161,6 +163,9 @@ fn check(pending: &PendingResponse, head: &ResponseHead, exchange: &Exchange<'_>
     if is_gateway_error || pending.heads(&head.headers).any(is_without_result) {
         return Err(BypassReason::Failure);
     }
+    if pending.awaits_replicas {
+        return Err(BypassReason::RecentWrite);
+    }
     pending.rules.check_response(head.status, &head.headers, pending.now_ms() / 1_000)
 }
 
@@ -238,19 +243,22 @@ impl NewEntry {
             is_of_service: !pending.is_diverted && exchange.details.response_source() == Some(ResponseSource::Service),
             ..EntryNotes::default()
         };
-        Ok(Self { place, response, notes, times })
+        let is_reusable =
+            !place.vary.contains(&WHOLE_REQUEST) && age_s < ttl_s.saturating_add(times.while_revalidate_s);
+        Ok(Self { place, response, notes, times, is_reusable })
     }
 
     fn end(self, pending: PendingResponse, body: CopyResult) {
         let is_public = self.place.is_public;
+        let is_reusable = self.is_reusable;
         match body.and_then(|(body, trailers)| self.store(&pending, body, trailers)) {
-            Ok(()) => pending.succeed(is_public),
+            Ok(()) => pending.succeed(is_public, is_reusable),
             Err(reason) => pending.fail(reason),
         }
     }
 
     fn store(self, pending: &PendingResponse, body: Bytes, trailers: Option<HeaderMap>) -> Result<(), BypassReason> {
-        let Self { place, response, mut notes, times } = self;
+        let Self { place, response, mut notes, times, .. } = self;
         if trailers.as_ref().is_some_and(|fields| has_session(fields) || is_personal(fields)) {
             return Err(BypassReason::Forbidden);
         }

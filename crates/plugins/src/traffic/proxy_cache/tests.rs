@@ -35,6 +35,15 @@ fn conclude(exchange: &mut Exchange<'_>) {
     }
 }
 
+/// Passes a response that is stored through the plugin.
+fn answer(plugin: &dyn Plugin, exchange: &mut Exchange<'_>) {
+    conclude(exchange);
+    let mut head = ResponseHead::default();
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    plugin.header_filter(exchange, &mut head);
+    plugin.body_filter(exchange, &head).unwrap().filter(b"x", true, &mut Vec::new());
+}
+
 fn set_time(exchange: &mut Exchange<'_>, now_s: u64) {
     exchange.now_s = now_s;
     exchange.now_ms = now_s * 1_000;
@@ -177,11 +186,7 @@ fn users_do_not_share_responses() {
         (exchange.consumer, exchange.credential) = (Some(&**consumer), Some(CredentialRef { id: consumer.id }));
         let is_missing = matches!(plugin.access(&mut exchange), Step::Continue);
         if expected {
-            conclude(&mut exchange);
-            let mut head = ResponseHead::default();
-            head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-            plugin.header_filter(&mut exchange, &mut head);
-            plugin.body_filter(&mut exchange, &head).unwrap().filter(b"x", true, &mut Vec::new());
+            answer(&*plugin, &mut exchange);
         }
         assert_eq!(is_missing, expected);
     }
@@ -396,6 +401,70 @@ fn requests_wait_for_each_other_only_if_the_last_response_gives_hope() {
 }
 
 #[test]
+fn a_response_that_is_not_reusable_ends_the_waiting_of_its_class_only() {
+    let check = |cache_control: bool, (earlier, status): (&str, u16), target: &str, expected: bool| {
+        let plugin = cache(json!({"cache_control": cache_control}));
+        fetch(&*plugin, &mut get(earlier), (status, &[("content-type", "text/plain"), ("cache-control", "no-store")]));
+        let waits =
+            [target; 2].map(get).each_mut().map(|it| matches!(plugin.access(&mut it.exchange()), Step::Wait(_)));
+        assert_eq!(waits, [false, expected], "{cache_control} {earlier} {status} {target}");
+    };
+    for cache_control in [false, true] {
+        check(cache_control, ("/poll?since=1&a", 200), "/poll?a&since=2", false);
+        check(cache_control, ("/jobs/1/wait", 204), "/jobs/f47ac10b-58cc-4372-a567-0e02b2c3d479/wait", false);
+        check(cache_control, ("/jobs/1/wait", 200), "/jobs/1/result", true);
+        check(cache_control, ("/v1/jobs", 200), "/v2/jobs", true);
+        check(cache_control, ("/jobs?watch=1", 200), "/jobs?page=1", true);
+        check(cache_control, ("/jobs/1", 403), "/jobs/2", true);
+    }
+}
+
+#[test]
+fn users_do_not_wait_for_each_other_where_responses_are_not_public() {
+    for (control, expected) in [("max-age=60", false), ("public, max-age=60", true)] {
+        let plugin = cache(json!({"cache_control": true}));
+        let headers = [("content-type", "text/plain"), ("cache-control", control)];
+        fetch(&*plugin, &mut get("/?q=1").with_header("cookie", "a"), (200, &headers));
+        let mut requests = ["a", "b"].map(|cookie| get("/?q=2").with_header("cookie", cookie));
+        let waits = requests.each_mut().map(|it| matches!(plugin.access(&mut it.exchange()), Step::Wait(_)));
+        assert_eq!(waits, [false, expected], "{control}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_similar_response_a_fill_is_waited_for_only_briefly() {
+    let plugin = cache(json!({}));
+    let mut first = get("/");
+    assert!(matches!(plugin.access(&mut first.exchange()), Step::Continue));
+    let Step::Wait(wait) = plugin.access(&mut get("/").exchange()) else { panic!("does not wait") };
+    let resume = wait.await;
+    assert!(matches!(resume(&mut get("/").exchange()), Step::Continue));
+
+    let fill = first.exchange().extensions.remove::<Box<dyn CacheFill>>().unwrap();
+    assert_eq!(fill.wait_without_client().as_millis().div_ceil(1_000), 3);
+}
+
+#[test]
+fn signed_conditions_are_left_as_they_are() {
+    let aws = |names| format!("AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders={names}, Signature=0");
+    for (target, name, value, is_kept) in [
+        ("/", "authorization", &*aws("host;if-none-match;x-amz-date"), true),
+        ("/", "authorization", &*aws("host;x-amz-date"), false),
+        ("/", "authorization", "SharedKey account:c2ln", true),
+        ("/", "signature", r#"keyId="a",headers="date If-Modified-Since""#, true),
+        ("/", "signature-input", r#"sig=("@method" "if-none-match")"#, true),
+        ("/?X-Amz-SignedHeaders=host%3Bif-none-match", "accept", "*/*", true),
+        ("/?X-Amz-SignedHeaders=host&q=if-none-match", "accept", "*/*", false),
+    ] {
+        let mut fixture = get(target).with_header("if-none-match", "\"v\"").with_header(name, value);
+        let mut exchange = fixture.exchange();
+        assert!(matches!(cache(json!({})).access(&mut exchange), Step::Continue));
+        exchange.extensions.remove::<Box<dyn CacheFill>>().unwrap().edit_request(exchange.request_edits);
+        assert_eq!(fixture.header("if-none-match").is_some(), is_kept, "{target} {value}");
+    }
+}
+
+#[test]
 fn a_successful_write_outdates_the_responses_of_all_users() {
     let headers = [("content-type", "text/plain"), ("cache-control", "max-age=60"), ("vary", "accept")];
     for (cache_control, method, status, expected) in [
@@ -442,10 +511,14 @@ fn request_headers_in_vary_distinguish_responses() {
 #[tokio::test(start_paused = true)]
 async fn requests_wait_for_the_response_to_an_earlier_request() {
     let plugin = cache(json!({}));
-    let mut first = get("/");
+    let mut similar = get("/0");
+    assert!(matches!(plugin.access(&mut similar.exchange()), Step::Continue));
+    answer(&*plugin, &mut similar.exchange());
+
+    let mut first = get("/1");
     let mut exchange = first.exchange();
     assert!(matches!(plugin.access(&mut exchange), Step::Continue));
-    let wait = || match plugin.access(&mut get("/").exchange()) {
+    let wait = || match plugin.access(&mut get("/1").exchange()) {
         Step::Wait(wait) => wait,
         other => panic!("{other:?}"),
     };
@@ -456,23 +529,19 @@ async fn requests_wait_for_the_response_to_an_earlier_request() {
         set_time(&mut exchange, NOW_S + after_s);
         resume(&mut exchange)
     };
-    let mut second = get("/");
-    assert!(matches!(resume_at(wait().await, &mut get("/"), 9), Step::Wait(_)), "a slow service gets one request");
+    let mut second = get("/1");
+    assert!(matches!(resume_at(wait().await, &mut get("/1"), 9), Step::Wait(_)), "a slow service gets one request");
     assert!(matches!(resume_at(wait().await, &mut second, 10), Step::Continue), "an overdue one is repeated");
     let mut step = Step::Wait(wait());
     for _ in 0..30 {
         let Step::Wait(wait) = step else { panic!("others wait for either") };
-        step = resume_at(wait.await, &mut get("/"), 10);
+        step = resume_at(wait.await, &mut get("/1"), 10);
     }
     assert!(matches!(step, Step::Continue), "no request waits longer than 60 s");
 
-    conclude(&mut exchange);
-    let mut head = ResponseHead::default();
-    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
-    plugin.header_filter(&mut exchange, &mut head);
-    plugin.body_filter(&mut exchange, &head).unwrap().filter(b"x", true, &mut Vec::new());
+    answer(&*plugin, &mut exchange);
     let resume = waits.await;
-    assert!(matches!(resume(&mut get("/").exchange()), Step::Respond(PluginResponse::Stored { .. })));
+    assert!(matches!(resume(&mut get("/1").exchange()), Step::Respond(PluginResponse::Stored { .. })));
 }
 
 #[tokio::test]

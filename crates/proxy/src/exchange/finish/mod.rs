@@ -22,11 +22,15 @@ use crate::exchange::finish::access_line::write_access_line;
 use crate::exchange::finish::log_entry::{entry, milliseconds, summary};
 use crate::exchange::finish::report::report;
 use crate::exchange::record::ExchangeRecord;
+use crate::exchange::writes;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 
 impl Drop for ExchangeRecord {
     fn drop(&mut self) {
+        if rarely(self.plugins.snapshot().has_cache) {
+            writes::outdate_if_unanswered(self);
+        }
         if rarely(self.is_twin) {
             return;
         }

@@ -1,8 +1,6 @@
 //! Coalesces requests for the same missing response. One of them, the *fill*, goes to the service, and the others wait.
 
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
@@ -11,20 +9,18 @@ use tidegate_base::lock::Lock;
 use tokio::sync::watch;
 
 use crate::plugin::tools::response_cache::key::CacheKey;
+use crate::plugin::tools::response_cache::recent_keys::RecentKeys;
 
 /// Number of seconds after which a fill gets a second one beside it, in case the service has lost its request.
 const OVERDUE_S: u64 = 10;
 /// Number of seconds for which requests pass without waiting, after a response that could not be stored.
 const PASSING_S: u64 = 120;
-/// Number of slots for the keys whose requests pass; they occupy 256 KiB. A key displaces another in its slot.
-const PASSING_SLOTS: usize = 1 << 15;
 
 /// The running fills of a node. Each belongs to an exchange or to one of a bounded number of tasks.
 #[derive(Default)]
 pub struct FillTable {
     running: Mutex<HashMap<CacheKey, RunningFill, RandomState>>,
-    /// Each slot has 32 bits of a key, followed by 32 bits of the Unix time in seconds at which it was set.
-    passing: OnceLock<Box<[AtomicU64]>>,
+    passing: RecentKeys,
 }
 
 struct RunningFill {
@@ -100,15 +96,11 @@ impl FillTable {
 
     /// Lets the requests for this key pass, for two minutes or until `end_passing`.
     pub fn begin_passing(&self, key: CacheKey, now_s: u64) {
-        let allocate = || std::iter::repeat_with(AtomicU64::default).take(PASSING_SLOTS).collect();
-        let slot = &self.passing.get_or_init(allocate)[key.bits() as usize % PASSING_SLOTS];
-        slot.store((key.bits() >> 32 << 32) | u64::from(now_s as u32), Relaxed);
+        self.passing.add(key, now_s);
     }
 
     pub fn end_passing(&self, key: CacheKey) {
-        if let Some(slot) = self.slot_of(key) {
-            slot.store(0, Relaxed);
-        }
+        self.passing.remove(key);
     }
 
     pub(super) fn is_running(&self, key: CacheKey) -> bool {
@@ -116,12 +108,7 @@ impl FillTable {
     }
 
     fn is_passing(&self, key: CacheKey, now_s: u64) -> bool {
-        self.slot_of(key).is_some_and(|slot| u64::from((slot.load(Relaxed) as u32).abs_diff(now_s as u32)) < PASSING_S)
-    }
-
-    fn slot_of(&self, key: CacheKey) -> Option<&AtomicU64> {
-        let slot = &self.passing.get()?[key.bits() as usize % PASSING_SLOTS];
-        (slot.load(Relaxed) >> 32 == key.bits() >> 32).then_some(slot)
+        self.passing.age_s(key, now_s).is_some_and(|age_s| age_s < PASSING_S)
     }
 }
 

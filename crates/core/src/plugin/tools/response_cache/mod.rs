@@ -7,14 +7,18 @@ pub mod body_copy;
 pub mod entry;
 pub mod fills;
 pub mod key;
+pub mod outlook;
 pub mod purge_entity;
 mod purge_log;
 pub mod purge_marks;
+mod recent_keys;
 mod released;
 mod shard;
 pub mod statistics;
 mod store;
 pub mod url;
+mod write_times;
+pub mod written_paths;
 
 pub use crate::plugin::tools::response_cache::entry::{CacheContent, EntryNotes, StoredResponse};
 #[doc(hidden)]

@@ -10,14 +10,17 @@ use std::hash::BuildHasher;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
 
 use foldhash::quality::RandomState;
+use tidegate_base::clock::aging_now;
 use tidegate_base::lock::Lock;
 use tidegate_proto::call::messages::{CachePurge, OfRoutes};
 use uuid::Uuid;
 
 use crate::plugin::tools::response_cache::key::CacheKey;
 use crate::plugin::tools::response_cache::url::CachedUrl;
+use crate::plugin::tools::response_cache::write_times::WriteTimes;
 
 /// Number of marks for writes, and of those for purges; together they occupy 2.5 MiB. With writes to 100 other URLs
 /// per second, a response is outdated without need after 44 minutes on average.
@@ -43,6 +46,7 @@ pub(super) struct PurgeMarks {
     /// Allocated by the first purge that needs one.
     marks: OnceLock<Box<[AtomicU64]>>,
     wide: Mutex<WidePurges>,
+    write_times: WriteTimes,
     hasher: RandomState,
 }
 
@@ -114,7 +118,13 @@ impl PurgeMarks {
     }
 
     pub(super) fn record_write(&self, hash: u64) {
+        // The time comes first: a request that finds no time then has a smaller number than the mark.
+        self.write_times.record(hash, aging_now());
         self.set(&MarkName::Written(hash));
+    }
+
+    pub(super) fn has_write_within(&self, url: &CachedUrl, span: Duration) -> bool {
+        self.write_times.has_write_within(url.shared_hash(), span, aging_now())
     }
 
     /// Returns the number of the last write to the URL with this hash.

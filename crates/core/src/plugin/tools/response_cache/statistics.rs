@@ -48,6 +48,7 @@ pub enum BypassReason {
     LongBody,
     NoRoom,
     Purged,
+    RecentWrite,
 }
 
 #[derive(Default)]
@@ -126,7 +127,7 @@ impl BypassReason {
             Self::Failure => "failure",
             Self::LongBody => "long_body",
             Self::NoRoom => "no_room",
-            Self::Purged => "purged",
+            Self::Purged | Self::RecentWrite => "purged",
         }
     }
 }
@@ -152,6 +153,7 @@ impl fmt::Display for BypassReason {
             Self::LongBody => "its body is longer than the setting proxy_cache_body_max",
             Self::NoRoom => "running downloads have used up the memory: raise the setting proxy_cache_memory_max",
             Self::Purged => "a purge or a write has outdated it while it was on its way",
+            Self::RecentWrite => "its URL was written within the time of the tag replica-lag",
         })
     }
 }

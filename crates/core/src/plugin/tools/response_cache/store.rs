@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use tidegate_base::lock::Lock;
 use tidegate_base::memory::MemoryShare;
@@ -14,6 +15,7 @@ use crate::plugin::tools::response_cache::body_copy::{BodyCopy, BodyMemory, Copy
 use crate::plugin::tools::response_cache::entry::{CacheEntry, StoredResponse};
 use crate::plugin::tools::response_cache::fills::FillTable;
 use crate::plugin::tools::response_cache::key::CacheKey;
+use crate::plugin::tools::response_cache::outlook::ClassHistory;
 use crate::plugin::tools::response_cache::purge_log::{LOG_BYTES_MAX, PurgeLog};
 use crate::plugin::tools::response_cache::purge_marks::{EntryOrigin, PurgeMarks};
 use crate::plugin::tools::response_cache::shard::CacheShard;
@@ -35,6 +37,7 @@ pub struct ResponseCache {
     shard_room_bytes: AtomicUsize,
     bodies: Arc<BodyMemory>,
     fills: Arc<FillTable>,
+    classes: ClassHistory,
     pub(super) marks: PurgeMarks,
     /// Locked while a record is applied, so that no node confirms a purge that another task has only begun.
     pub(super) log: Mutex<PurgeLog>,
@@ -76,6 +79,7 @@ impl ResponseCache {
             shard_room_bytes: AtomicUsize::new(bytes_max / shards),
             bodies: Arc::new(BodyMemory::new(bytes_max, body_bytes_max)),
             fills: Arc::default(),
+            classes: ClassHistory::default(),
             marks: PurgeMarks::default(),
             log: Mutex::new(PurgeLog::new(Uuid::new_v4().as_u64_pair().0, LOG_BYTES_MAX)),
             written: watch::Sender::new(()),
@@ -100,6 +104,10 @@ impl ResponseCache {
 
     pub fn fills(&self) -> &Arc<FillTable> {
         &self.fills
+    }
+
+    pub fn classes(&self) -> &ClassHistory {
+        &self.classes
     }
 
     #[inline]
@@ -211,6 +219,11 @@ impl ResponseCache {
         if self.log.locked().note_write(hash) {
             self.written.send_replace(());
         }
+    }
+
+    /// Whether this node has applied a write to the URL, its own or that of a peer, at most `span` ago.
+    pub fn has_write_within(&self, url: &CachedUrl, span: Duration) -> bool {
+        self.marks.has_write_within(url, span)
     }
 
     /// Returns a channel that changes when `take_writes` has a batch.
