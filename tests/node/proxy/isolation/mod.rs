@@ -1,6 +1,7 @@
 //! A service that hangs exhausts a resource of the node. Its excess gets 503, and a healthy service loses nothing.
 
 mod clients;
+mod quiet_responses;
 mod servers;
 
 use std::net::{SocketAddr, TcpStream};
@@ -129,6 +130,9 @@ async fn ask_healthy(clients: Clients, case: Case) -> Result<()> {
 
 async fn ask_hung(clients: Clients, body: Bytes) -> Result<()> {
     let response = clients.send("/hung", body).await?;
+    if response.status() == 200 {
+        anyhow::bail!("a response that had begun has ended: {:?}", response.collect().await.map(drop));
+    }
     ensure!(response.status() == 503 && response.headers().contains_key("retry-after"), "{response:?}");
     Ok(())
 }
@@ -219,6 +223,13 @@ async fn shared_http2_connections_outlast_an_http2_service_that_hangs() {
 async fn uploads_that_are_never_read_block_no_others() {
     check(Case { hung: Server::NeverReads, upload_bytes: 16 << 20, rate: 100, ..MEMORY }).await;
     check(Case { is_http2: true, hung: Server::NeverAnswersHttp2, upload_bytes: 200_000, rate: 200, ..MEMORY }).await;
+}
+
+#[tokio::test]
+async fn a_service_that_stalls_after_its_head_gets_no_more_requests_and_no_response_is_cut() {
+    for case in [MEMORY, CONNECTIONS, SOCKETS] {
+        check(Case { hung: Server::Stalls, rate: 200, ..case }).await;
+    }
 }
 
 #[tokio::test]

@@ -13,6 +13,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::sleep;
 
@@ -24,6 +25,8 @@ pub enum Server {
     NeverAnswersHttp2,
     NeverAccepts,
     NeverReads,
+    /// Sends the head of a response and one byte of its body, or accepts a WebSocket and echoes its bytes.
+    Stalls,
 }
 
 impl Server {
@@ -57,8 +60,23 @@ impl Server {
                 let _ = builder.serve_connection(TokioIo::new(stream), hang).await;
             }
             Self::NeverAccepts | Self::NeverReads => pending().await,
+            Self::Stalls => drop(stall(stream).await),
         }
     }
+}
+
+async fn stall(mut stream: TcpStream) -> std::io::Result<u64> {
+    let mut request = Vec::new();
+    while !request.ends_with(b"\r\n\r\n") {
+        request.push(stream.read_u8().await?);
+    }
+    let response = match String::from_utf8_lossy(&request).contains("websocket") {
+        true => "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\n",
+        false => "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n[\r\n",
+    };
+    stream.write_all(response.as_bytes()).await?;
+    let (mut reader, mut writer) = stream.split();
+    tokio::io::copy(&mut reader, &mut writer).await
 }
 
 async fn serve_healthy(stream: TcpStream) {
