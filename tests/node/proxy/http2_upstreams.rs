@@ -258,6 +258,26 @@ fn a_call_that_breaks_off_ends_with_a_status() {
 }
 
 #[test]
+fn an_idle_call_ends_as_unavailable_unless_its_own_deadline_has_passed() {
+    let node = one_worker();
+    for (name, timeout_ms) in [("idle", 2_000), ("patient", 600_000)] {
+        add_upstream(&node, (name, "grpc", timeout_ms), 9, |peer| {
+            peer.next(DATA).and_then(|(stream, _)| peer.send(&[head(stream), frame(DATA, 0, stream, b"first")]))
+        });
+    }
+    let idle = begin(&node, "idle", b"hello");
+    let mut client = TcpStream::connect(node.proxy).unwrap();
+    client.set_read_timeout(Some(WAIT_MAX)).unwrap();
+    let fields = "Connection: close, TE\r\nTE: trailers\r\nContent-Type: application/grpc\r\ngrpc-timeout: 2S";
+    write!(client, "POST /patient HTTP/1.1\r\nHost: a\r\n{fields}\r\nContent-Length: 5\r\n\r\nhello").unwrap();
+
+    for (client, status) in [(idle, 14), (client, 4)] {
+        let response = finish(client);
+        assert!(response.contains(&format!("first\r\n0\r\ngrpc-status: {status}\r\n")), "{response}");
+    }
+}
+
+#[test]
 fn a_call_that_exceeds_the_size_limit_after_its_response_began_ends_with_a_status() {
     let node = one_worker();
     add_upstream(&node, ("chat", "grpc", 60_000), 9, |peer| {

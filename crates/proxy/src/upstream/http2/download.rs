@@ -203,7 +203,12 @@ impl Http2Download {
             return Err(fault);
         }
         tracing::info!(%fault, "gRPC call is incomplete");
-        (self.status, self.trailers) = (Some(status), Some(status.fields(message)));
+        // Clients take an exceeded deadline as final, but reconnect after `UNAVAILABLE`. Statistics and prices keep the
+        // timeout, so that a client cannot make its messages free by falling silent.
+        let is_idle = fault == ResponseFault::Timeout && !is_expired;
+        let sent = if is_idle { GrpcStatus::UNAVAILABLE } else { status };
+        self.status = Some(status);
+        self.trailers = Some(sent.fields(message));
         self.fault = Some(Box::new(fault));
         Ok(())
     }
