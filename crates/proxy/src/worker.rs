@@ -1,6 +1,6 @@
 //! The accept loop of one worker thread.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::pin;
@@ -29,7 +29,10 @@ use crate::stream::udp::UdpListener;
 const ACCEPT_PAUSES: ExponentialBuilder = retry_pauses(Duration::from_millis(10), Duration::from_secs(1));
 /// Maximum number of connections accepted per round of the event loop. A thousand connections accepted at once would
 /// delay all exchanges.
-const ACCEPTS_PER_ROUND: u32 = 16;
+const ACCEPTS_PER_ROUND: usize = 16;
+/// While requests wait for their turn, a round may accept this many connections per turn instead. The accept queue has to
+/// drain, because it would keep a new client behind all connections of the heaviest one.
+const ACCEPTS_PER_TURN: usize = 2;
 /// Time after the limit of the shutdown in which the requests that still wait for a plugin get their refusal.
 const REFUSAL_TIME: Duration = Duration::from_millis(100);
 /// Maximum time for which a hand-over waits until the accepted connections have passed their plugins: about a distant TLS
@@ -128,20 +131,25 @@ impl Worker {
             Err(error) => return tracing::error!(%error, "cannot use listening socket"),
         };
         let mut pauses = None;
-        let mut accepts = 0_u32;
+        let mut accepts = 0;
+        let mut backlog_since = None;
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = self.context.shutdown.requested() => break,
-                accepted = self.accept(&socket) => accepted,
+                accepted = self.accept(&socket, &mut backlog_since) => accepted,
             };
             match accepted {
                 Ok((stream, peer)) => {
                     pauses = None;
                     self.make_room().await;
                     self.spawn_connection(stream, peer, &listener);
-                    accepts = accepts.wrapping_add(1);
-                    if accepts.is_multiple_of(ACCEPTS_PER_ROUND) {
+                    accepts += 1;
+                    let turns = &self.context.turns;
+                    if accepts >= ACCEPTS_PER_ROUND.max(ACCEPTS_PER_TURN * turns.turns_max()) {
+                        accepts = 0;
+                        let now = Instant::now();
+                        turns.report_accept_backlog(*backlog_since.get_or_insert(now), now);
                         tokio::task::yield_now().await;
                     }
                 }
@@ -156,14 +164,28 @@ impl Worker {
         self.accept_queued(&socket, &listener).await;
     }
 
-    /// Accepts a connection. While no room can be made for it, it waits in the kernel's accept queue.
-    async fn accept(&self, socket: &tokio::net::TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    /// Accepts a connection. While no room can be made for it, it waits in the kernel's accept queue. Clears
+    /// `backlog_since` if that queue is empty.
+    async fn accept(
+        &self,
+        socket: &tokio::net::TcpListener,
+        backlog_since: &mut Option<Instant>,
+    ) -> io::Result<(TcpStream, SocketAddr)> {
         let connections = &self.context.open_connections;
         // A request that begins to wait sends no signal.
         while connections.is_full() && tokio::time::timeout(SURVEY_INTERVAL, connections.wait_for_room()).await.is_err()
         {
+            self.count_accept_pause();
         }
-        socket.accept().await
+        let accepting = poll_fn(|cx| {
+            let polled = socket.poll_accept(cx);
+            if polled.is_pending() {
+                *backlog_since = None;
+            }
+            polled
+        });
+        // A used-up budget of the task would look like an empty queue. `listen` yields by itself.
+        tokio::task::unconstrained(accepting).await
     }
 
     /// Waits until fewer than the maximum number of connections are open. Sheds requests of a stalled service for that,
@@ -175,8 +197,13 @@ impl Worker {
                 // The runtime closes the socket of the aborted task before it polls this one again.
                 return tokio::task::yield_now().await;
             }
+            self.count_accept_pause();
             let _ = tokio::time::timeout(SURVEY_INTERVAL, connections.changed()).await;
         }
+    }
+
+    fn count_accept_pause(&self) {
+        self.context.traffic.shed().accept_pauses.fetch_add(1, Relaxed);
     }
 
     /// Frees sockets whenever plugins lack them because of a stalled service. Never returns.
@@ -196,7 +223,7 @@ impl Worker {
                 self.spawn_connection(stream, peer, listener);
             }
         });
-        std::future::poll_fn(|cx| {
+        poll_fn(|cx| {
             let _ = accepting.as_mut().poll(cx);
             std::task::Poll::Ready(())
         })

@@ -14,6 +14,7 @@ mod isolation;
 mod look_around;
 mod names;
 mod open_files;
+mod overload;
 mod regions;
 mod replays;
 mod resets;

@@ -34,6 +34,7 @@ mod response_headers;
 pub(crate) mod routing;
 mod spooling;
 pub mod steps;
+mod turn;
 mod whole_response;
 mod writes;
 

@@ -375,6 +375,16 @@ impl PluginRun {
         state.credential = None;
     }
 
+    /// Ends `access` without a route and with no instance selected, so that not even global plugins run.
+    pub(super) fn skip_all(&self) {
+        self.has_run_access.set(true);
+    }
+
+    /// Whether `skip_all` was called.
+    pub(super) fn is_skipped(&self) -> bool {
+        self.matched.is_none() && self.has_run_access.get()
+    }
+
     /// Returns the instance that has diverted the request.
     pub fn diverter(&self) -> Option<Selected> {
         self.scope().chain.diverter(&self.state.borrow().run)

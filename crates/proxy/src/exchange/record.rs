@@ -228,7 +228,7 @@ impl ExchangeRecord {
         self.facts.connection.worker.open_connections.report_shed(shortage, self.plugins.plan());
         self.cause.gateway_answers(shortage.cause());
         self.facts.fields.close |= shortage == Shortage::Connections;
-        let refusal = LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "too many requests wait for the service");
+        let refusal = LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, shortage.message());
         refusal.with(http::header::RETRY_AFTER, HeaderValue::from_static("1"))
     }
 

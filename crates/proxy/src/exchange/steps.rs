@@ -24,7 +24,7 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::{InvalidRequest, RequestHost, admit};
 use crate::exchange::request::forwarded;
 use crate::exchange::routing::route_query;
-use crate::exchange::{fill, replay};
+use crate::exchange::{fill, replay, turn};
 use crate::grpc;
 use crate::hint::rarely;
 use crate::shedding::waiting::Awaited;
@@ -35,6 +35,13 @@ pub(super) async fn run<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
 ) -> Result<UpstreamResponse, EarlyEnd> {
+    let turns = &record.facts.connection.worker.turns;
+    if rarely(turns.is_due(record.facts.started))
+        && let Some(turn) = turns.join(record.facts.client_ip, record.facts.started)
+    {
+        // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+        Box::pin(turn::wait(client, record, turn)).await?;
+    }
     admit(&record.head, record.facts.fields.host_count).map_err(|reason| refuse_invalid(record, reason))?;
     check_body_length(record)?;
     if rarely(record.plugins.snapshot().is_observed) {

@@ -4,8 +4,11 @@
 //! waiting requests hold most of it loses some: they are *shed*, and get 503. No response has begun for them, so no
 //! client is cut off. Connections are closed only for a shortage that waiting requests have not caused. Responses that
 //! have begun are the last to be shed; see `quiet`.
+//!
+//! A lack of CPU time falls on the clients that send most instead; see `cpu`.
 
 pub mod choice;
+pub mod cpu;
 pub mod quiet;
 pub mod shortage;
 mod silence;

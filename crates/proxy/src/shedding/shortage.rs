@@ -8,7 +8,7 @@ use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
 /// Number of variants of `Shortage`.
-pub const SHORTAGES: usize = 4;
+pub const SHORTAGES: usize = 5;
 
 /// A resource that has run out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub enum Shortage {
     Upstreams,
     /// Space for the temporary files of request bodies.
     Disk,
+    /// The CPU time of a worker.
+    Cpu,
 }
 
 /// Limits the log lines of a node about each shortage.
@@ -34,7 +36,13 @@ impl Shortage {
             Self::Connections => "too many requests wait for the service: no client connection is left",
             Self::Upstreams => "too many requests wait for the service: no outgoing socket is left",
             Self::Disk => "too many requests wait for the service: no space for request bodies is left",
+            Self::Cpu => "the node lacks CPU time, and the client sends more than its share",
         }
+    }
+
+    /// Returns the message for the client of a shed request.
+    pub fn message(self) -> &'static str {
+        if self == Self::Cpu { "the gateway is overloaded" } else { "too many requests wait for the service" }
     }
 }
 
@@ -45,10 +53,15 @@ impl ShortageLog {
         let (counter, remedy) = match shortage {
             Shortage::Memory => (&shed.memory, "raise client_memory_max"),
             Shortage::Connections => {
-                (&shed.connections, "raise the limit of open files (ulimit -n) and client_memory_max")
+                (&shed.connections, "add nodes, or raise the limit of open files and client_memory_max")
             }
-            Shortage::Upstreams => (&shed.upstreams, "raise the limit of open files (ulimit -n)"),
+            Shortage::Upstreams => (&shed.upstreams, "add nodes, or raise the limit of open files"),
             Shortage::Disk => (&shed.disk, "free space under prefix"),
+            Shortage::Cpu => {
+                // No service is the cause, and the problem `node_full` is logged.
+                shed.cpu.fetch_add(1, Relaxed);
+                return;
+            }
         };
         counter.fetch_add(1, Relaxed);
         if !self.0[shortage as usize].is_due() {

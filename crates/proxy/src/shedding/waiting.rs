@@ -56,7 +56,7 @@ pub enum Awaited {
     Socket,
     /// Its service, over a shared HTTP/2 connection.
     SharedSocket,
-    /// A plugin, or the next round of a replay.
+    /// A plugin, its turn on the CPU, or the next round of a replay.
     Other,
 }
 

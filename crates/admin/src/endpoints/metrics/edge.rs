@@ -17,7 +17,8 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
         ("fields", &traffic.closed_for_fields),
     ];
     page.by("limit", closed.map(|(limit, counter)| (limit, counter.load(Relaxed))));
-    let help = "Requests that got 503 at a limit of the node, because their service had the most waiting requests.";
+    let help = "Requests that got 503 at a limit of the node, because their service had the most waiting requests, or \
+        their client sent most while CPU time was scarce.";
     page.counter("tidegate_requests_shed_total", help);
     let shed = traffic.shed();
     let shed = [
@@ -25,6 +26,7 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
         ("memory", &shed.memory),
         ("upstreams", &shed.upstreams),
         ("disk", &shed.disk),
+        ("cpu", &shed.cpu),
     ];
     page.by("limit", shed.map(|(limit, counter)| (limit, counter.load(Relaxed))));
     let help = "HTTP/2 streams refused because their connection held too much memory.";

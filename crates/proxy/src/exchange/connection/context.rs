@@ -39,6 +39,7 @@ use crate::io::slow_lane::SlowLane;
 use crate::io::spool::Spool;
 use crate::io::task_memory::TaskMemory;
 use crate::options::ProxyOptions;
+use crate::shedding::cpu::turns::RequestTurns;
 use crate::upstream::SharedNameCache;
 use crate::upstream::connector::UpstreamConnector;
 use crate::upstream::edited_destinations::EditedDestinations;
@@ -83,6 +84,7 @@ pub struct WorkerContext {
     pub phase_states: Rc<PhaseStatePool>,
     pub deadlines: DeadlinePool,
     pub slow_lane: Rc<SlowLane>,
+    pub turns: Rc<RequestTurns>,
     pub spool: Arc<Spool>,
     /// `None`: responses are not compressed.
     pub gzip: Option<Arc<GzipOptions>>,
@@ -169,6 +171,7 @@ impl WorkerContext {
             phase_states: Rc::default(),
             deadlines: DeadlinePool::default(),
             slow_lane: Rc::default(),
+            turns: Rc::default(),
             spool,
             gzip,
             reader: RefCell::new(live.reader()),

@@ -49,7 +49,7 @@ impl Drop for ExchangeRecord {
             );
         }
         // `head` is captured whenever a plugin has one of the phases `trace`, `measure` and `log`, and in a rollout.
-        if self.capture_needs().head {
+        if self.capture_needs().head && !self.plugins.is_skipped() {
             run_plugins(self, ended_at);
         }
         record_traffic(self, ended_at);

@@ -1,0 +1,89 @@
+//! A node that lacks CPU time refuses the requests of the heaviest client, serves the others, and reports a problem.
+
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::Instant;
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::Backend;
+use crate::harness::process::Node;
+use crate::harness::streams::WAIT_MAX;
+use crate::scenario::client::{Client, Response};
+
+/// Number of requests to `/costly` that take a worker 1.5 s.
+const CONNECTIONS: usize = 150;
+/// Keeps the worker busy for 10 ms.
+const COSTLY: &str = "ngx.update_time() local done = ngx.now() + 0.01 repeat ngx.update_time() until ngx.now() >= done";
+
+/// Starts a node with one worker and the routes `/cheap` and `/costly`.
+fn start(backend: &Backend) -> Node {
+    let node =
+        Node::started([("database", "embedded"), ("nginx_worker_processes", "1"), ("trusted_ips", "127.0.0.0/8")]);
+    node.admin_ok("PUT", "/services/app", &json!({"url": backend.url()}));
+    for name in ["cheap", "costly"] {
+        node.admin_ok("POST", "/services/app/routes", &json!({"name": name, "paths": [format!("/{name}")]}));
+    }
+    node.admin_ok("POST", "/routes/costly/plugins", &json!({"name": "pre-function", "config": {"access": [COSTLY]}}));
+    node
+}
+
+/// Sends a request of the client with this IP address, on a new connection.
+fn get(proxy: SocketAddr, client: &str, path: &str) -> Response {
+    let headers = [("X-Real-IP".to_owned(), client.to_owned())];
+    let response = Client::new(proxy, false).request("GET", path, &headers, b"", WAIT_MAX);
+    response.unwrap_or_else(|error| panic!("{}", error.text))
+}
+
+fn is_full(node: &Node) -> bool {
+    node.admin_ok("GET", "/cluster", &Value::Null)["problems"]
+        .to_string()
+        .contains("the node is full: it lacks CPU time")
+}
+
+#[test]
+fn the_heaviest_client_is_refused_and_a_bystander_is_served() {
+    let backend = Backend::responding_ok();
+    let node = start(&backend);
+    let proxy = node.proxy;
+    let has_ended = AtomicBool::new(false);
+    let began = Instant::now();
+    let goes_on = || !has_ended.load(Relaxed) && began.elapsed() < WAIT_MAX;
+
+    thread::scope(|scope| {
+        for _ in 0..CONNECTIONS {
+            scope.spawn(|| {
+                while goes_on() {
+                    let response = get(proxy, "192.0.2.1", "/costly");
+                    let outcome = (response.status, response.header("retry-after"));
+                    assert!(matches!(outcome, (200, None) | (503, Some("1"))), "{outcome:?}");
+                }
+            });
+        }
+        while goes_on() && !is_full(&node) {
+            assert_eq!(get(proxy, "192.0.2.2", "/cheap").status, 200);
+        }
+        has_ended.store(true, Relaxed);
+    });
+
+    assert!(is_full(&node), "{}", node.log());
+    let metrics = node.get(node.status, "/metrics").unwrap().text();
+    let shed = metrics.lines().find_map(|line| line.strip_prefix("tidegate_requests_shed_total{limit=\"cpu\"} "));
+    assert!(shed.is_some_and(|count| count != "0"), "{shed:?}");
+    assert_eq!(get(proxy, "192.0.2.1", "/costly").status, 200);
+}
+
+#[test]
+fn a_burst_is_served_whole() {
+    let backend = Backend::responding_ok();
+    let node = start(&backend);
+    let proxy = node.proxy;
+    thread::scope(|scope| {
+        for _ in 0..2 * CONNECTIONS {
+            scope.spawn(|| assert_eq!(get(proxy, "192.0.2.1", "/costly").status, 200));
+        }
+    });
+    assert!(!is_full(&node));
+}
