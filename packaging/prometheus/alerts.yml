@@ -55,7 +55,7 @@ groups:
 
       # The other codes have rules of their own.
       - alert: TidegateProblem
-        expr: tidegate_cluster_problem{code!~"nodes_dead|database_unreachable|memory_low|volume_low"} == 1
+        expr: tidegate_cluster_problem{code!~"nodes_dead|database_unreachable|memory_low|node_full|volume_low"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -103,7 +103,7 @@ groups:
           description: "Set admin_token, or let admin_listen have only loopback addresses."
 
   # The first two rules need the plugin `prometheus` with `config.status_code_metrics` turned on, globally or on the
-  # services to watch. Without it, a node does not count requests by status. The other two need no plugin.
+  # services to watch. Without it, a node does not count requests by status. The others need no plugin.
   - name: tidegate-services
     rules:
       # The 502, 503 and 504 that the gateway sends itself belong to the next rule. The minimum of five errors keeps
@@ -153,6 +153,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects requests with 503 at its limit for {{ $labels.limit }}"
           description: "A service is too slow, or the node is too small. See docs/operate/troubleshooting.md."
+
+      # A node that also sheds requests has the alert above.
+      - alert: TidegateNodeFull
+        expr: |
+          tidegate_cluster_problem{code="node_full"} == 1
+          unless on (job, instance) increase(tidegate_requests_shed_total[2m]) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} is full, and closes connections or leaves new ones waiting"
+          description: "`tidegate cluster status` on that node names the resource. Add nodes, or use larger ones."
 
   - name: tidegate-traffic
     rules:

@@ -143,6 +143,8 @@ tests:
       - { series: 'tidegate_cluster_problem{instance="a",code="clock_skew"}', values: 1x20 }
       - { series: 'tidegate_cluster_problem{instance="a",code="memory_low"}', values: 1x20 }
       - { series: 'tidegate_cluster_problem{instance="b",code="memory_low"}', values: 1x20 }
+      - { series: 'tidegate_cluster_problem{instance="a",code="node_full"}', values: 1x20 }
+      - { series: 'tidegate_cluster_problem{instance="b",code="node_full"}', values: 1x20 }
       - { series: 'tidegate_cluster_problem{instance="a",code="volume_low"}', values: 1x20 }
       - { series: 'tidegate_configuration_bytes{instance="a"}', values: 99x20 }
       - { series: 'tidegate_configuration_max_bytes{instance="a"}', values: 100x20 }
@@ -173,6 +175,7 @@ tests:
           - { labels: '{alertname="TidegateLogLinesDropped"}', value: 1 }
           - { labels: '{alertname="TidegateMembersMissing"}', value: 1 }
           - { labels: '{alertname="TidegateMemoryLow"}', value: 1 }
+          - { labels: '{alertname="TidegateNodeFull"}', value: 1 }
           - { labels: '{alertname="TidegatePluginEntriesDropped"}', value: 1 }
           - { labels: '{alertname="TidegateProblem"}', value: 1 }
           - { labels: '{alertname="TidegateRequestsShed"}', value: 1 }

@@ -39,6 +39,19 @@ impl ConnectionShares {
 mod tests {
     use super::*;
 
+    /// Workers get unequal shares of the connections, and each refuses some requests before its share is used up.
+    #[test]
+    fn the_hard_limit_of_fly_toml_fits_into_the_open_files_of_a_machine() {
+        const FILES_ON_FLY: u64 = 10_240;
+        let manifest = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/fly.toml")).unwrap();
+        let hard_limit = manifest.lines().find_map(|line| line.trim().strip_prefix("hard_limit = ")).unwrap();
+        let hard_limit: usize = hard_limit.parse().unwrap();
+
+        let shares = ConnectionShares::of_limit(FILES_ON_FLY);
+        let connections = shares.clients.min(shares.upstreams);
+        assert!((connections / 2..=connections * 3 / 4).contains(&hard_limit), "{hard_limit} of {connections}");
+    }
+
     #[test]
     fn files_are_reserved_for_everything_but_the_proxy() {
         for (limit, half) in [(256, 64), (100, 25), (1_024, 448), (20_000, 8_750), (1 << 20, 522_240), (0, 1)] {

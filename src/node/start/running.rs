@@ -36,6 +36,7 @@ use crate::node::process::signals::Signals;
 use crate::node::reload::targets::ReloadTargets;
 use crate::node::rollouts::runner::RolloutRunner;
 use crate::node::strict::StrictLimits;
+use crate::node::tasks::full_node;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::telemetry::Telemetry;
 use crate::node::{cluster, limits};
@@ -151,6 +152,7 @@ impl Node {
             .spawn_once("resets", self.supervisor.stopping().run_until_cancelled_owned(resets).map(drop).boxed());
         self.acme.prepare();
         let options = self.listener_resources.proxy_options(&self.settings)?;
+        full_node::start(&options, &self.traffic, self.ledger.problems(), &self.supervisor);
         let live = self.live.clone();
         let counters = self.counters.clone();
         let traffic = self.traffic.clone();

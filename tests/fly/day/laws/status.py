@@ -23,7 +23,7 @@ CHECK_FAILED = 2
 
 # A finding with such a code must report the fault. Missing rights do not count for a missing node: a cluster without
 # strict limits would look healthy.
-ABOUT_MEMBERS = r"(?!strict_|not_converged).*"
+ABOUT_MEMBERS = r"(?!strict_|not_converged|node_full).*"
 CAUSES = {
     State.DATABASE_STOPPED: r".*database.*",
     State.DATABASE_SILENT: r".*database.*",

@@ -1,0 +1,132 @@
+//! Reports a problem while the proxy lacks CPU time, connections or memory.
+//!
+//! Closing idle connections for new ones is no problem, because no request fails or waits for that.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tidegate_base::clock;
+use tidegate_base::problem_codes::NODE_FULL;
+use tidegate_base::problems::ProblemBoard;
+use tidegate_base::supervisor::Supervisor;
+use tidegate_core::traffic::Traffic;
+use tidegate_proxy::options::ProxyOptions;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of intervals for which the problem outlasts its cause. Fly.io reads the metrics every 15 s.
+const INTERVALS: usize = 20;
+
+/// The limits of the proxy that the sentence names.
+#[derive(Clone, Copy)]
+struct ProxyLimits {
+    connections: usize,
+    sockets: usize,
+}
+
+/// Numbers of requests and connections that were given up since the start, by the resource that was lacking.
+#[derive(Clone, Copy, Default)]
+struct Losses {
+    cpu: u64,
+    connections: u64,
+    sockets: u64,
+    memory: u64,
+    accept_pauses: u64,
+}
+
+pub fn start(options: &ProxyOptions, traffic: &Arc<Traffic>, board: &Arc<ProblemBoard>, supervisor: &Supervisor) {
+    let limits = ProxyLimits {
+        connections: options.client_limits.connections_max,
+        sockets: options.upstream.connections_max.saturating_mul(options.workers),
+    };
+    supervisor.spawn("full node", (limits, Arc::clone(traffic), Arc::clone(board)), |(limits, traffic, board)| {
+        Box::pin(watch(*limits, traffic, board))
+    });
+}
+
+async fn watch(limits: ProxyLimits, traffic: &Traffic, board: &ProblemBoard) {
+    let mut samples = VecDeque::from([Losses::of(traffic); INTERVALS]);
+    loop {
+        tokio::time::sleep(clock::until_next(SAMPLE_INTERVAL)).await;
+        let now = Losses::of(traffic);
+        let before = samples.pop_front().unwrap_or(now);
+        samples.push_back(now);
+        board.update(NODE_FULL, sentence(before, now, limits));
+    }
+}
+
+impl Losses {
+    fn of(traffic: &Traffic) -> Self {
+        let shed = traffic.shed();
+        Self {
+            cpu: shed.cpu.load(Relaxed),
+            connections: shed.connections.load(Relaxed),
+            sockets: shed.upstreams.load(Relaxed) + traffic.closed_for_upstreams.load(Relaxed),
+            memory: shed.memory.load(Relaxed) + traffic.closed_for_memory.load(Relaxed),
+            accept_pauses: shed.accept_pauses.load(Relaxed),
+        }
+    }
+}
+
+/// Returns the problem for the losses between two samples.
+fn sentence(before: Losses, now: Losses, ProxyLimits { connections, sockets }: ProxyLimits) -> Option<String> {
+    let mut causes = Vec::new();
+    if let Some(count) = magnitude(now.cpu - before.cpu) {
+        causes.push(format!("it lacks CPU time ({count} refused): limit the heaviest client, or add CPUs"));
+    }
+    if now.connections > before.connections || now.accept_pauses > before.accept_pauses {
+        causes.push(format!(
+            "a worker has used its share of the client connections ({connections}, or fewer with little memory)"
+        ));
+    }
+    if let Some(count) = magnitude(now.sockets - before.sockets) {
+        causes
+            .push(format!("a worker has used its share of the {sockets} outgoing sockets ({count} refused or closed)"));
+    }
+    if let Some(count) = magnitude(now.memory - before.memory) {
+        causes.push(format!(
+            "its clients lack memory ({count} refused or closed): add memory, or raise client_memory_max if it is set"
+        ));
+    }
+
+    let way_out = "Look for a slow service or a heavy client with `tidegate tail --failures`, or add nodes";
+    (!causes.is_empty()).then(|| format!("the node is full: {}. {way_out}", causes.join("; ")))
+}
+
+/// Rounds a count down to a power of ten, because each change of the sentence is logged.
+fn magnitude(count: u64) -> Option<String> {
+    Some(format!("{} or more", 10_u64.pow(count.checked_ilog10()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMITS: ProxyLimits = ProxyLimits { connections: 4_480, sockets: 4_000 };
+
+    #[test]
+    fn the_sentence_names_each_resource_with_new_losses() {
+        let before = Losses { cpu: 7, connections: 7, sockets: 7, memory: 7, accept_pauses: 7 };
+        assert_eq!(sentence(before, before, LIMITS), None);
+
+        let cases = [
+            (Losses { cpu: 2_500, ..before }, "CPU time (1000 or more refused)"),
+            (Losses { connections: 8, ..before }, "client connections (4480,"),
+            (Losses { accept_pauses: 8, ..before }, "client connections (4480,"),
+            (Losses { sockets: 8, ..before }, "4000 outgoing sockets (1 or more"),
+            (Losses { memory: 17, ..before }, "memory (10 or more"),
+        ];
+        for (now, expected) in cases {
+            let sentence = sentence(before, now, LIMITS).unwrap();
+            assert!(sentence.contains(expected) && !sentence.contains(';'), "{sentence}");
+        }
+    }
+
+    #[test]
+    fn closing_idle_connections_is_no_problem() {
+        let traffic = Traffic::default();
+        traffic.closed_idle.store(1_000, Relaxed);
+        assert_eq!(sentence(Losses::default(), Losses::of(&traffic), LIMITS), None);
+    }
+}
