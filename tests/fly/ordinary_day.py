@@ -27,6 +27,7 @@ def parse_options() -> Namespace:
     add("--moves", help="these moves instead of random ones, such as crash:syd,bluegreen,remove_dead")
     add("--plan", action="store_true", help="only print the moves of each day")
     add("--customers", type=int, default=100, help="customers in the steady traffic (%(default)s)")
+    add("--open-responses", type=int, default=20, help="quiet responses that stay open on each node (%(default)s)")
     add("--monthly-limit", type=int, default=100, help="the strict limit per month (%(default)s)")
     add("--month-left", type=int, help="seconds until the month of the plans ends; by default, the seed decides")
     add("--busy-host", action="store_true", help="give nodes more time, and let strict limits per minute admit less")

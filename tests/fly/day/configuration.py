@@ -18,9 +18,10 @@ PLANS = {"basic": {"limit": 2, "mode": "soft"}, "pro": {"limit": SHARED_LIMIT, "
 FIRST_PLAN = "basic"
 MEDIA_PORT = 8081
 HUNG_PORT = 8082
+FEEDS_PORT = 8083
 # The customers of the library. They are few, because each has stored responses of their own.
 READERS = ["reader-0", "reader-1"]
-# The customer of downloads, event streams and the hung service.
+# The customer of downloads, event streams, open responses and the hung service.
 CROWD = "crowd"
 # The customer of the service that rollouts change.
 BUYER = "buyer"
@@ -52,6 +53,7 @@ def declarative(customers: list[str]) -> dict:
         {"name": "library", "url": library.URL, "routes": documents},
         {"name": "files", "url": f"http://{ON_THE_HOST}:{MEDIA_PORT}", "routes": [route("files", CACHE)]},
         {"name": "events", "url": f"http://{ON_THE_HOST}:{MEDIA_PORT}", "routes": [route("events")]},
+        {"name": "feeds", "url": f"http://{ON_THE_HOST}:{FEEDS_PORT}", "routes": [route("feeds")]},
         {"name": "hung", "url": f"http://{ON_THE_HOST}:{HUNG_PORT}", "routes": [route("hung")]},
         {"name": "orders", "url": f"http://{ON_THE_HOST}:{orders.GOOD_PORTS[0]}", "routes": [route("orders")]},
     ]

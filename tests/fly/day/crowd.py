@@ -62,7 +62,7 @@ class MediaServer(socketserver.ThreadingTCPServer):
 
 
 class Crowd:
-    def __init__(self) -> None:
+    def __init__(self, reserved_files: int) -> None:
         # A sentence for each download or stream that was not served whole, until the laws take them.
         self.failures: list[str] = []
         self.file_numbers = itertools.count()
@@ -70,7 +70,7 @@ class Crowd:
         _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
         # With few files, a node's bound on connections is lower too.
-        self.waiting = min(WAITING, (files_max - OTHER_FILES) // 2)
+        self.waiting = min(WAITING, (files_max - OTHER_FILES - reserved_files) // 2)
 
         server = MediaServer((ON_THE_HOST, MEDIA_PORT), Media)
         threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -107,6 +107,7 @@ def arguments_of(options: Namespace, seed: int) -> list[str]:
         f"--seed={seed}",
         f"--moves={options.moves}" if options.moves else f"--length={options.length}",
         f"--customers={options.customers}",
+        f"--open-responses={options.open_responses}",
         f"--monthly-limit={options.monthly_limit}",
         *([f"--month-left={options.month_left}"] if options.month_left else []),
         *(["--busy-host"] if options.busy_host else []),

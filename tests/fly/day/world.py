@@ -22,9 +22,10 @@ from shop import ShopMachine
 from day import configuration
 from day.crowd import Crowd
 from day.library import Library
+from day.open_responses import OpenResponses
 from day.orders import Orders
 from day.sales import Sales
-from day.situation import FIRST_REGIONS, Situation
+from day.situation import FIRST_REGIONS, REGIONS, Situation
 from day.traffic import Request, Traffic
 
 # The counts of this many seconds before a crash may be lost.
@@ -65,6 +66,9 @@ class UsedCustomer(NamedTuple):
 class World:
     """All times are Unix times, because the windows of limits are."""
 
+    # Whether open responses stay until a stopping node cuts them, which adds `drain_timeout` to each stop.
+    responses_outlast_drain = False
+
     def __init__(self, folder: Path, options: Namespace, moves: int, cgroup: Cgroup | None):
         self.random = Random(options.seed)
         # On a busy host, a stopping node may run out of time to give up its share in the next minute.
@@ -78,7 +82,9 @@ class World:
         Service(self.network, "fra")
         self.shop = {region: ShopMachine(self.network, number, region) for number, region in enumerate(FIRST_REGIONS)}
         self.library = Library(self.network, "iad")
-        self.crowd = Crowd()
+        # An open response takes a socket of its client, and one of its service.
+        self.crowd = Crowd(reserved_files=2 * options.open_responses * len(REGIONS))
+        self.open_responses = OpenResponses(options.open_responses, self.crowd.failures, self.responses_outlast_drain)
         self.orders = Orders()
         self.app = App(folder, self.network, options.program, cgroup=cgroup)
         self.database = self.create_database(folder)
@@ -155,16 +161,19 @@ class World:
     def start(self, machine: Machine) -> None:
         machine.start()
         self.traffic.try_revoked_keys(machine)
+        self.open_responses.begin(machine)
         self.machines.append(machine)
         self.starts.append(machine)
         self.departures.pop(machine.id, None)
 
     def stop(self, machine: Machine) -> None:
+        self.open_responses.excuse(machine)
         machine.stop()
         self.machines.remove(machine)
         self.departures[machine.id] = time.time()
 
     def kill(self, machine: Machine) -> None:
+        self.open_responses.excuse(machine)
         machine.kill()
         self.machines.remove(machine)
         self.absent.append(machine)

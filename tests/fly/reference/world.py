@@ -25,6 +25,8 @@ SCRAPE_INTERVAL_S = 15
 
 
 class ReferenceWorld(World):
+    responses_outlast_drain = True
+
     def __init__(self, place: Workplace, options: Namespace, moves: int):
         self.place = place
         self.options = options

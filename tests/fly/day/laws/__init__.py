@@ -20,6 +20,7 @@ LAWS: list[Law] = [
     ("The numbers agree", numbers.counts_equal_what_was_served),
     ("The numbers agree", statements.statements_equal_what_was_sold),
     ("Bystanders are served", responses.bystanders_are_served),
+    ("Bystanders are served", responses.responses_are_open),
     ("Bystanders are served", responses.downloads_and_streams_are_whole),
     ("It fits", size.departed_members_vanish),
     ("It fits", size.files_and_rows_are_bounded),

@@ -1,9 +1,13 @@
 """Judges the responses that customers have got."""
 
+import time
 from collections.abc import Iterator
 
 from day.traffic import NO_RESPONSE, Excuse, Purpose, Request
 from day.world import World
+
+# Seconds after a move in which a node that has started must have all its open responses.
+OPENING_S = 15
 
 
 def bystanders_are_served(world: World) -> Iterator[str]:
@@ -17,6 +21,13 @@ def bystanders_are_served(world: World) -> Iterator[str]:
 def downloads_and_streams_are_whole(world: World) -> Iterator[str]:
     yield from world.crowd.failures
     world.crowd.failures.clear()
+
+
+def responses_are_open(world: World) -> Iterator[str]:
+    while (missing := world.open_responses.missing()) and time.time() < world.deadline(OPENING_S):
+        time.sleep(0.2)
+    if missing:
+        yield f"{missing} of the responses that should be open have not reached their service"
 
 
 def revoked_keys_are_refused(world: World) -> Iterator[str]:
