@@ -1,6 +1,7 @@
 """Limits the memory and the CPU time of Machines with cgroups of version 1 or 2. Needs root."""
 
 import contextlib
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -62,6 +63,11 @@ class Cgroup(NamedTuple):
     def add(self, pid: int) -> None:
         for folder in set(self):
             (folder / "cgroup.procs").write_text(str(pid))
+
+    def enter(self, command: list[str]) -> list[str]:
+        """Returns the command line that runs a command in this group from its first instruction."""
+        joins = [f"echo $$ >{shlex.quote(str(folder))}/cgroup.procs" for folder in set(self)]
+        return ["sh", "-ec", "; ".join([*joins, 'exec "$@"']), "-", *command]
 
     def remove(self) -> None:
         """Removes the group and its children, when their processes have ended."""

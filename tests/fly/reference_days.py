@@ -19,6 +19,7 @@ def parse_options() -> Namespace:
     add = parser.add_argument
     add("--days", type=int, default=5, help="days through which the deployment lives (%(default)s)")
     add("--addresses", type=int, default=1_000_000, help="client addresses on all days together (%(default)s)")
+    add("--open-responses", type=int, default=1000, help="quiet responses that stay open on each node (%(default)s)")
     add("--length", type=int, default=0, help="random moves at the end of each day (%(default)s)")
     add("--seed", type=int, default=1, help="seed of the traffic, and of the first day's random moves (%(default)s)")
     add("--month-left", type=int, default=120, help="seconds until the month of the plans ends (%(default)s)")
@@ -28,7 +29,7 @@ def parse_options() -> Namespace:
     # The load generators and decK keep the host busy.
     parser.set_defaults(busy_host=True, monthly_limit=100)
 
-    options = workplace.parse_options(parser)
+    options = workplace.parse_options_with_customers(parser)
     if options.days < 1 or options.customers < CUSTOMERS_MIN:
         parser.error(f"--days must be at least 1, and --customers at least {CUSTOMERS_MIN}")
     if not options.deck.is_file():

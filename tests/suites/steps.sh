@@ -73,6 +73,7 @@ run_lints() {
     check "$python" -m ruff check --no-cache
     check "$python" -m ruff format --no-cache --check
     check on_files '(bench/.*|crates/.*|packaging/site/.*|tests/launcher)\.py' "$python" -m mypy --strict --cache-dir /dev/null
+    check "$python" -m mypy --strict --cache-dir /dev/null --follow-imports silent tests/fly/{beside_nginx.py,beside,bulk}
     NODE_PATH=$modules check "$modules/.bin/eslint" --max-warnings 0
     check on_files 'crates/.*\.js' "$modules/.bin/tsc" \
         --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force
@@ -151,6 +152,10 @@ run_reference() {
         --deck "$tmp/go-programs/deck"
     check python3 -B tests/fly/reference_figures.py "${common[@]}" --logs "$logs/reference-figures" \
         ${BASELINE_PROGRAM:+--baseline "$BASELINE_PROGRAM"}
+}
+
+run_beside_nginx() {
+    check python3 -B tests/fly/beside_nginx.py --program "$release" --work "$tmp/reference" --logs "$logs/beside-nginx"
 }
 
 run_fuzz() { check tests/fuzz/run.sh "${SEARCH_SECONDS:-60}"; }

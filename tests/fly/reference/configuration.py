@@ -52,17 +52,16 @@ def declarative(routes: int = ROUTES, has_cors: bool = False) -> Document:
 def start_api(folder: Path) -> None:
     """Starts the service on the host of the Machines, because so many packets would delay all others in the relay."""
     (folder / "page").write_bytes(b"x" * PAGE_BYTES)
-    temporary = [f"{use}_temp_path {folder}/nginx;" for use in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]]
     (folder / "nginx.conf").write_text(f"""
 daemon off;
 master_process off;
 pid {folder}/nginx.pid;
-events {{ worker_connections 1000; }}
+events {{ worker_connections 10000; }}
 http {{
     access_log off;
-    {" ".join(temporary)}
+    {temporary_paths(folder)}
     server {{
-        listen {ON_THE_HOST}:{PORT};
+        listen {ON_THE_HOST}:{PORT} backlog=4096;
         root {folder};
         location / {{ return 200 ok; }}
         location /catalog/ {{ add_header Cache-Control max-age=7200; try_files /page =404; }}
@@ -70,3 +69,8 @@ http {{
 }}
 """)
     start("api", "nginx", "-e", "stderr", "-c", folder / "nginx.conf").wait_for_port(PORT, ON_THE_HOST)
+
+
+def temporary_paths(folder: Path) -> str:
+    """Returns the directives that keep all temporary files of nginx in a folder."""
+    return " ".join(f"{use}_temp_path {folder}/nginx;" for use in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"])

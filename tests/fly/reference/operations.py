@@ -2,7 +2,6 @@
 
 import contextlib
 import http.client
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -47,11 +46,9 @@ def export_by_api(machine: Machine, keys: int) -> None:
 
 def export_by_command(machine: Machine, keys: int) -> None:
     """As with `fly ssh console`, the command shares the memory and the CPU quota of the Machine with the node."""
-    cgroup = cgroup_of(machine)
-    joins = [f"echo $$ >{shlex.quote(str(folder))}/cgroup.procs" for folder in set(cgroup)]
     command = machine.enter(["tidegate", "config", "db_export", "/data/export.yml"], user="0")
     file = machine.volume / "export.yml"
-    run("sh", "-ec", "; ".join([*joins, 'exec "$@"']), "-", *command, timeout=OPERATION_S)
+    run(*cgroup_of(machine).enter(command), timeout=OPERATION_S)
     require_count("config db_export", int(run("grep", "--count", KEY_PREFIX, file)), keys)
     file.unlink()
 

@@ -34,10 +34,9 @@ class Workplace(NamedTuple):
 
 
 def parse_options(parser: ArgumentParser) -> Namespace:
-    """Adds the options that both scripts have."""
+    """Adds the options that all scripts have."""
     add = parser.add_argument
     add("--program", type=Path, default=REPOSITORY / "target/release/tidegate", help="a release build of tidegate")
-    add("--customers", type=int, default=100_000, help="customers, each with a key and a plan (%(default)s)")
     add("--work", type=Path, default=REPOSITORY / "target/tmp/reference", help="folder that keeps generated databases")
     add("--logs", type=Path, help="folder for the logs, which is emptied first; by default in the work folder")
 
@@ -48,6 +47,12 @@ def parse_options(parser: ArgumentParser) -> Namespace:
     if not IS_ROOT:
         parser.error("the limits of memory and CPU need root")
     return options
+
+
+def parse_options_with_customers(parser: ArgumentParser) -> Namespace:
+    add = parser.add_argument
+    add("--customers", type=int, default=100_000, help="customers, each with a key and a plan (%(default)s)")
+    return parse_options(parser)
 
 
 def enter(options: Namespace, month_left_s: int | None = None) -> Workplace:

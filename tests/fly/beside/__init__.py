@@ -1,0 +1,1 @@
+"""Many, slow and excessive clients at a node with the settings of fly.toml, and at nginx on the same Machine."""
