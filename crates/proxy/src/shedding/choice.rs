@@ -10,6 +10,9 @@ use uuid::Uuid;
 pub const STALL_TIME: Duration = Duration::from_millis(500);
 /// Waiting requests have not caused a shortage if together they hold at most one of this many parts of the resource.
 const BLAMELESS_PARTS: usize = 16;
+/// No response is cut off while clients without a request hold more than one of this many parts. With less, closing them
+/// would hit connections that are about to send one.
+const IDLE_PARTS: usize = 32;
 
 /// The part of a resource that one waiting request holds.
 ///
@@ -52,7 +55,7 @@ impl ResourceUse {
 
     /// Whether responses that have begun and hold this amount are cut off. Closing idle connections comes first.
     fn is_taken_by(self, responses: usize) -> bool {
-        responses > self.total / 2 && self.without_request <= self.total / BLAMELESS_PARTS
+        responses > self.total / 2 && self.without_request <= self.total / IDLE_PARTS
     }
 }
 

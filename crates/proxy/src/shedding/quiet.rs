@@ -8,7 +8,7 @@ use foldhash::HashMap;
 use uuid::Uuid;
 
 /// One of this many parts of each resource is kept for the services that have few quiet responses.
-const RESERVED_PARTS: usize = 8;
+const RESERVED_PARTS: usize = 16;
 
 #[derive(Default)]
 pub struct QuietResponses {
@@ -84,7 +84,7 @@ mod tests {
                 }
                 prop_assert!(!is_refused(&quiet, Uuid::max()));
             }
-            prop_assert_eq!(quiet.count, MAX / 8 * 7);
+            prop_assert_eq!(quiet.count, MAX / 16 * 15);
 
             quiet.remove(Uuid::nil(), true);
             prop_assert!(!is_refused(&quiet, Uuid::nil()));

@@ -170,7 +170,13 @@ impl WaitingRequests {
     }
 
     /// Sheds requests until they hold `needed` together or `order` ends. Returns the amount that they hold.
-    pub fn shed(&self, mut order: SheddingOrder, needed: usize, shortage: Shortage, now: Instant) -> usize {
+    pub fn shed(
+        &self,
+        mut order: impl Iterator<Item = Holding>,
+        needed: usize,
+        shortage: Shortage,
+        now: Instant,
+    ) -> usize {
         let mut freed = 0;
         while freed < needed
             && let Some(holding) = order.next()

@@ -80,12 +80,13 @@ impl OpenConnections {
         self.waiting.leaving(Shortage::Upstreams) > 0
     }
 
-    /// Sheds requests of a stalled service to free sockets for plugins, which cannot use the last eighth of them.
+    /// Sheds requests of a stalled service to free sockets for plugins, which cannot use the last eighth of them. No
+    /// response is cut off for that, because plugins always have a few.
     pub fn shed_for_plugins(&self, sockets_max: usize, now: Instant) {
         let total = sockets_max.saturating_mul(SOCKET);
         let order = self.upstream_order(total);
         if order.is_next_stalled(now) {
-            self.waiting.shed(order, total / 4, Shortage::Upstreams, now);
+            self.waiting.shed(order.take_while(|holding| holding.is_refusable), total / 4, Shortage::Upstreams, now);
         }
     }
 
