@@ -154,8 +154,8 @@ def stream_count(options: Namespace, protocol: Protocol) -> int:
         wanted = min(wanted, options.handshakes * (protocol.streams if protocol.is_http2 else 1))
 
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    # A node reserves an eighth of its files, and gives half of the rest to each side.
-    count = min(wanted, files * 17 // 40)
+    # A node reserves an eighth of its files, gives half of the rest to each side, and keeps a sixteenth for other services.
+    count = min(wanted, files * 39 // 100)
     if count < wanted:
         print(f"    NOT AT FULL SIZE: the host's limit of {files:,} open files allows only {count:,}", flush=True)
     return count
