@@ -1,7 +1,7 @@
 //! The plugin `request-size-limiting`: rejects requests whose body is too long.
 //!
 //! Departure from Kong: a body without `Content-Length` is measured while it is forwarded, not before. If it becomes
-//! too long, the request to the upstream is aborted and the client receives the same 413 response.
+//! too long, the request to the upstream is aborted and the client receives the same response.
 
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, EXPECT, HeaderMap, TRANSFER_ENCODING};
@@ -72,7 +72,7 @@ impl Plugin for RequestSizeLimiting {
             }
             // A later plugin, such as `aws-lambda`, may send a body that was already read.
             None if exchange.body.as_ref().is_some_and(|body| body.len() as u64 > self.bytes_max) => {
-                refuse(StatusCode::PAYLOAD_TOO_LARGE, BODY_LIMIT_EXCEEDED)
+                refuse(status_of_excess(headers), BODY_LIMIT_EXCEEDED)
             }
             None => {
                 exchange.request_edits.body_bytes_max = Some(self.bytes_max);

@@ -197,8 +197,14 @@ impl CachedBody {
         self.copy.is_none() && self.fault.is_none() && self.download().is_none_or(Download::is_ended)
     }
 
+    /// Removes the download if the client reads from it directly.
+    pub fn take_direct(&mut self) -> Option<Download> {
+        self.direct()?;
+        self.download.take()
+    }
+
     /// Returns the download while the client reads from it directly.
-    fn direct(&self) -> Option<&Download> {
+    pub fn direct(&self) -> Option<&Download> {
         let is_past_copy = self.copy.is_none() && self.rest.is_empty() && self.fault.is_none();
         self.download().filter(|download| is_past_copy && !download.is_ended())
     }

@@ -23,11 +23,11 @@ use crate::relay::{RelaySide, TLS_OUTPUT_BYTES_MAX};
 
 /// Maximum time for which a closing connection reads and discards input; nginx's `lingering_time`. The number of bytes
 /// has no limit, because many clients read the response only after they have sent the whole body.
-const LINGER_TIME_MAX: Duration = Duration::from_secs(30);
+pub(super) const LINGER_TIME_MAX: Duration = Duration::from_secs(30);
 /// Maximum time for which a closing connection waits for further input; nginx's `lingering_timeout`.
-const LINGER_IDLE_MAX: Duration = Duration::from_secs(5);
+pub(super) const LINGER_IDLE_MAX: Duration = Duration::from_secs(5);
 /// Size in bytes of one read of input that is discarded.
-const DISCARD_READ_BYTES: usize = 16 * 1024;
+pub(super) const DISCARD_READ_BYTES: usize = 16 * 1024;
 
 /// A TCP or TLS connection.
 pub trait Transport: AsyncRead + AsyncWrite + Unpin {

@@ -1,15 +1,13 @@
 //! Request bodies that are received whole before the upstream is contacted, so that the request can be retried.
 //!
-//! A small body is kept in memory. A larger one of known length is streamed, and its request is not retried once a part
-//! of the body was sent. These bodies do not go to temporary files as in Kong, because each upload would then be
-//! delayed until its last byte. Only a larger body of unknown length goes to a file; see `spooling`.
+//! A small body is kept in memory. A larger one goes to a file if its length is unknown (see `spooling`) or its client is
+//! slow (see `slow_upload`). Otherwise it is streamed, and its request is not retried once a part of the body was sent.
 
 use std::rc::Rc;
 
 use bytes::Bytes;
 use tidegate_core::http1::body::{Segments, Slices, slices_at};
 
-use crate::exchange::held_memory::HeldMemory;
 use crate::io::buffer::Buffer;
 use crate::upstream::spooled_body::SpooledBody;
 
@@ -25,8 +23,8 @@ pub enum BufferedBody {
     Buffer(Buffer, Segments),
     /// A body that was received by HTTP/2 or set by a plugin.
     Bytes(Bytes),
-    /// A body in a file, and the memory through which it is read.
-    Spooled { body: Rc<SpooledBody>, _memory: HeldMemory },
+    /// A long body, or only its start.
+    Spooled { body: Rc<SpooledBody> },
 }
 
 impl BufferedBody {
@@ -35,7 +33,7 @@ impl BufferedBody {
         let mut slices = Slices::new();
         self.slices(&mut slices);
         match self {
-            Self::Spooled { body, .. } => body.length(),
+            Self::Spooled { body } => body.length,
             Self::Empty | Self::Buffer(..) | Self::Bytes(_) => slices.iter().map(|slice| slice.len() as u64).sum(),
         }
     }

@@ -41,6 +41,6 @@ pub(super) fn try_outcome(outcome: &Result<UpstreamResponse, EarlyEnd>, tries: &
             // A try that sent nothing ends with its attempt to connect.
             was_sent: tries.iter().any(|tried| tried.connecting.is_none_or(|(_, ended)| ended != tried.ended)),
         }),
-        Err(EarlyEnd::ClientGone | EarlyEnd::Shed(_)) => None,
+        Err(EarlyEnd::ClientGone | EarlyEnd::OverPluginLimit | EarlyEnd::Shed(_)) => None,
     }
 }

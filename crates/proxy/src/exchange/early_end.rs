@@ -9,6 +9,8 @@ use crate::upstream::body_source::ClientFault;
 pub(super) enum EarlyEnd {
     /// The client gets this response, which the gateway generated.
     Respond(LocalResponse),
+    /// The body has become longer than a plugin allows. As in Kong, the status is 417 after `Expect: 100-continue`.
+    OverPluginLimit,
     /// The client has closed the connection, so no response is sent.
     ClientGone,
     /// The request was shed, and gets 503. The service may have received it, so it must not be sent again.
@@ -34,6 +36,7 @@ impl From<ClientFault> for EarlyEnd {
     fn from(fault: ClientFault) -> Self {
         match fault {
             ClientFault::Disconnected => Self::ClientGone,
+            ClientFault::OverPluginLimit => Self::OverPluginLimit,
             fault => Self::Respond(fault.into()),
         }
     }

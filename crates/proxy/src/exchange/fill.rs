@@ -178,7 +178,7 @@ fn conclude(record: &ExchangeRecord, fill: Box<dyn CacheFill>, mut outcome: Fetc
         Ok(response) => (Some(&mut *response.head), Some(response.timing)),
         Err(EarlyEnd::Respond(local)) if local.status.is_server_error() => (None, local.origin.timing()),
         Err(EarlyEnd::Shed(_)) => (None, None),
-        Err(EarlyEnd::Respond(_) | EarlyEnd::ClientGone) => return outcome,
+        Err(EarlyEnd::Respond(_) | EarlyEnd::OverPluginLimit | EarlyEnd::ClientGone) => return outcome,
     };
     let Some(stored) = offer_head(record, fill, head) else { return outcome };
 

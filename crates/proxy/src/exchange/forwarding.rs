@@ -29,6 +29,7 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::RequestHost;
 use crate::exchange::request::fly_proxy;
 use crate::exchange::request::forwarded::{ForwardedHeaders, passed_fields};
+use crate::exchange::slow_upload;
 use crate::exchange::spooling::{offer_space, spool_body};
 use crate::grpc::GrpcStatus;
 use crate::interim::InterimAllowance;
@@ -57,8 +58,8 @@ pub(super) fn destination<'a>(
     Cow::Owned(cache.find(service, (edits, verifies_certificate), upstreams))
 }
 
-/// Reads a body whole if it has at most `bytes_max` bytes or its length is unknown. Returns `None` for a body that will
-/// be streamed.
+/// Reads a body whole if it has at most `bytes_max` bytes, its length is unknown, or its client is slow. Returns `None`,
+/// or the start, for a body that will be streamed.
 pub(super) async fn buffer_body<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
@@ -81,11 +82,17 @@ pub(super) async fn buffer_body<C: ClientExchange>(
     if client.read_ahead(bytes_max).await? {
         return Ok(Some(client.take_body()));
     }
-    if bytes_max == 0 || client.framing() != Framing::Chunked || facts.fields.upgrades_to_websocket {
+    if bytes_max == 0 || facts.fields.upgrades_to_websocket {
         return Ok(None);
     }
-    // Boxed, because this future is rarely needed and would enlarge that of every exchange.
-    Box::pin(spool_body(client, &facts.connection, service_of(Some(plan)))).await
+    // Boxed, because these futures are rarely needed and would enlarge that of every exchange.
+    match client.framing() {
+        Framing::Chunked => Box::pin(spool_body(client, &facts.connection, service_of(Some(plan)))).await,
+        Framing::Length(length) if length > bytes_max as u64 => {
+            Ok(Box::pin(slow_upload::receive(client, &facts.connection, length)).await?)
+        }
+        Framing::Length(_) | Framing::None | Framing::UntilClose => Ok(None),
+    }
 }
 
 /// Sends the request to the upstream and waits for the head of the response.
@@ -126,14 +133,14 @@ pub(super) async fn forward<C: ClientExchange>(
     }
     let method = request_edits.method.as_ref().unwrap_or(&head.method);
     let framing = client.framing();
-    if buffered_body.is_none() && !plan.chain.is_empty() {
+    if matches!(buffered_body, None | Some(BufferedBody::Spooled { .. })) && !plan.chain.is_empty() {
         // Trailers arrive after the plugins have judged and edited the header fields.
         client.withhold_trailers();
     }
     let mut slices = Slices::new();
     let mut spooled = None;
     let (body, length) = match buffered_body {
-        Some(BufferedBody::Spooled { body, .. }) => (RequestBody::Length, Some(spooled.insert(body).length())),
+        Some(BufferedBody::Spooled { body }) => (RequestBody::Length, Some(spooled.insert(body).length)),
         Some(buffered) => {
             buffered.slices(&mut slices);
             let length = slices.iter().map(|slice| slice.len() as u64).sum();
@@ -214,9 +221,10 @@ pub(super) async fn forward<C: ClientExchange>(
     });
     client.allow_interim(interim_allowance(record, plan, origin.interim_tag));
     let mut deadline = client.lend_deadline();
-    let awaited = if http2.is_some() && spooled.is_none() { Awaited::SharedSocket } else { Awaited::Socket };
+    let in_file = spooled.filter(|body| body.has_file());
+    let awaited = if http2.is_some() && in_file.is_none() { Awaited::SharedSocket } else { Awaited::Socket };
     let listed = record.begin_wait(Some(plan), awaited, client.park_body());
-    let _offer = spooled.map(|body| offer_space(worker, service.id, body, &listed));
+    let _offer = in_file.map(|body| offer_space(worker, service.id, body, &listed));
     let outcome = {
         let mut sending = pin!(tries::send_from(
             &worker.connector,

@@ -33,6 +33,9 @@ const FLY_REPLAY_TYPE: &[u8] = b"application/vnd.fly.replay+json";
 /// Maximum size in bytes of the JSON form, and of a body that is read only to keep its connection.
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
+/// The value of a response's `X-Accel-Buffering`, which overrides the route's `response_buffering`.
+pub struct AccelBuffering(pub bool);
+
 /// Whether a response is a handover.
 #[inline(always)]
 pub(super) fn applies(headers: HeadFields<'_>) -> bool {
@@ -124,12 +127,22 @@ pub(super) fn remove_instructions(record: &ExchangeRecord, mut headers: HeadFiel
             && (line.begins_with("x-accel-") || line.begins_with("fly-replay"))
     };
     if rarely(headers.get().lines().any(is_instruction)) {
+        note_buffering(record, headers.get());
         let allowed = permissions(record);
         headers.remove_if(|line| {
             line.begins_with("x-accel-")
                 || (line.is("fly-replay") && !allowed.passes_replays)
                 || (line.begins_with("fly-replay-cache") && !allowed.passes_replay_caching)
         });
+    }
+}
+
+#[cold]
+fn note_buffering(record: &ExchangeRecord, headers: HeadFields<'_>) {
+    let Some(line) = headers.lines().find(|line| line.is("x-accel-buffering")) else { return };
+    let is_on = line.value.eq_ignore_ascii_case(b"yes");
+    if is_on || line.value.eq_ignore_ascii_case(b"no") {
+        record.plugins.keep(AccelBuffering(is_on));
     }
 }
 

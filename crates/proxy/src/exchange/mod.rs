@@ -17,7 +17,7 @@ mod fill;
 pub mod finish;
 mod forwarding;
 mod grpc_response;
-mod handover;
+pub(crate) mod handover;
 mod held_memory;
 mod local_response;
 pub mod log_capture;
@@ -32,6 +32,8 @@ mod respond;
 pub mod response_body;
 mod response_headers;
 pub(crate) mod routing;
+mod slow_upload;
+mod spooled_response;
 mod spooling;
 pub mod steps;
 mod turn;
@@ -43,6 +45,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Instant;
 
+use http::StatusCode;
 use tidegate_base::clock;
 use tidegate_core::http1::fields::RequestFields;
 use tidegate_core::http1::request::RequestHead;
@@ -50,10 +53,12 @@ use tidegate_core::http1::request::RequestHead;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::local_response::LocalResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::InvalidRequest;
 use crate::exchange::respond::StartedResponse;
 use crate::hint::rarely;
+use crate::upstream::body_source::ClientFault;
 
 /// A request whose head was received.
 pub struct ReceivedRequest {
@@ -132,6 +137,13 @@ fn end_early<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord, end
         EarlyEnd::Respond(withheld) => record.set_status(withheld.status),
         EarlyEnd::Shed(shortage) => {
             let refusal = record.shed(shortage);
+            return respond::start_local_response(client, record, refusal);
+        }
+        EarlyEnd::OverPluginLimit => {
+            let mut refusal = LocalResponse::from(ClientFault::OverPluginLimit);
+            if record.facts.fields.expects_continue {
+                refusal.status = StatusCode::EXPECTATION_FAILED;
+            }
             return respond::start_local_response(client, record, refusal);
         }
         EarlyEnd::ClientGone => {}

@@ -2,6 +2,7 @@
 //! compresses it.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
@@ -14,9 +15,11 @@ use tidegate_core::plugin::chain::BodyFilters;
 
 use crate::cache::body::CachedBody;
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
+use crate::exchange::spooled_response::SpooledResponse;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use crate::io::deadline::Deadline;
+use crate::io::spool::Spool;
 use crate::representation;
 use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::BodySource;
@@ -46,6 +49,8 @@ pub enum ResponseBodySource {
     Bytes(Bytes),
     Upstream(Download),
     Cached(Box<CachedBody>),
+    /// A download that runs ahead of a slow client.
+    Spooled(Box<SpooledResponse>),
     /// A stream that a plugin generates, or `None` after its end, and the current piece.
     Stream(Option<ResponseStream>, Bytes),
 }
@@ -112,14 +117,43 @@ impl ResponseBody {
         match &mut self.source {
             ResponseBodySource::Upstream(download) => download.keep_moving(cx, client),
             ResponseBodySource::Cached(body) => body.keep_moving(cx, client),
+            ResponseBodySource::Spooled(body) => body.keep_moving(cx, client),
             ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => {}
         }
     }
 
-    /// Returns the connection over which the rest of the body will arrive; `None` if no upstream sends any.
+    /// Returns the connection over which the rest of the body will arrive; `None` if no upstream sends any, or if the
+    /// next data comes from the disk.
     pub(crate) fn awaited(&self) -> Option<Awaited> {
+        if matches!(self.source, ResponseBodySource::Spooled(_)) {
+            return None;
+        }
         let download = self.source.download().filter(|download| !download.is_ended())?;
         Some(if download.has_own_socket() { Awaited::Socket } else { Awaited::SharedSocket })
+    }
+
+    /// Whether the service has the whole request, and sends the response only as fast as the client reads it.
+    pub fn holds_up_service(&self) -> bool {
+        let download = match &self.source {
+            ResponseBodySource::Upstream(download) => Some(download),
+            ResponseBodySource::Cached(body) => body.direct(),
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Spooled(_) | ResponseBodySource::Stream(..) => None,
+        };
+        download.is_some_and(|download| !download.is_ended() && download.is_upload_finished())
+    }
+
+    /// Lets `run_ahead` receive the body into `spool`, until the client has caught up.
+    pub fn spool(&mut self, spool: &Arc<Spool>) {
+        if let Some(download) = self.source.take_download() {
+            self.source = ResponseBodySource::Spooled(SpooledResponse::new(download, Arc::clone(spool)));
+        }
+    }
+
+    /// Receives more of a body for which `spool` was called. Call it while the client takes no data.
+    pub fn run_ahead<B: BodySource>(&mut self, cx: &mut Context<'_>, client: &mut B) {
+        if let ResponseBodySource::Spooled(body) = &mut self.source {
+            body.run_ahead(cx, client);
+        }
     }
 
     /// Returns the status with which a gRPC call has ended.
@@ -223,6 +257,7 @@ impl ResponseBody {
             ResponseBodySource::Bytes(_) => true,
             ResponseBodySource::Upstream(download) => download.is_last(),
             ResponseBodySource::Cached(body) => body.is_last(),
+            ResponseBodySource::Spooled(body) => body.is_last(),
             ResponseBodySource::Stream(stream, _) => stream.is_none(),
         }
     }
@@ -240,6 +275,7 @@ impl ResponseBody {
             ResponseBodySource::Bytes(bytes) => Some(bytes.len() as u64),
             ResponseBodySource::Upstream(download) => download.remaining(),
             ResponseBodySource::Cached(body) => body.remaining(),
+            ResponseBodySource::Spooled(body) => body.remaining(),
             ResponseBodySource::Stream(..) => None,
         }
     }
@@ -256,6 +292,7 @@ impl ResponseBody {
             + match &self.source {
                 ResponseBodySource::Upstream(download) => download.buffer_bytes(),
                 ResponseBodySource::Cached(body) => body.download().map_or(0, Download::buffer_bytes),
+                ResponseBodySource::Spooled(body) => body.buffer_bytes(),
                 ResponseBodySource::Bytes(bytes) | ResponseBodySource::Stream(_, bytes) => bytes.len(),
             }
     }
@@ -266,6 +303,7 @@ impl ResponseBody {
             _ if self.trailers.is_some() => self.trailers.take().map(|trailers| *trailers),
             ResponseBodySource::Upstream(download) => download.take_trailers(),
             ResponseBodySource::Cached(body) => body.take_trailers(),
+            ResponseBodySource::Spooled(body) => body.take_trailers(),
             ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
         }
     }
@@ -279,11 +317,8 @@ impl ResponseBody {
     }
 
     /// Returns the upstream's part of the body, which gives access to the connection for a tunnel.
-    pub fn into_download(self) -> Option<Download> {
-        match self.source {
-            ResponseBodySource::Upstream(download) => Some(download),
-            ResponseBodySource::Bytes(_) | ResponseBodySource::Cached(_) | ResponseBodySource::Stream(..) => None,
-        }
+    pub fn into_download(mut self) -> Option<Download> {
+        self.source.take_download()
     }
 }
 
@@ -318,8 +353,38 @@ impl ResponseBodySource {
         match self {
             Self::Upstream(download) => Some(download),
             Self::Cached(body) => body.download(),
+            Self::Spooled(body) => Some(body.download()),
             Self::Bytes(_) | Self::Stream(..) => None,
         }
+    }
+
+    /// Removes the download if all unconsumed data of the body is in it. An empty source is left then.
+    #[cold]
+    fn take_download(&mut self) -> Option<Download> {
+        match std::mem::replace(self, Self::Bytes(Bytes::new())) {
+            Self::Upstream(download) => Some(download),
+            Self::Spooled(body) if body.is_caught_up() => Some(body.into_download()),
+            Self::Cached(mut body) if body.direct().is_some() => body.take_direct(),
+            source @ (Self::Bytes(_) | Self::Cached(_) | Self::Spooled(_) | Self::Stream(..)) => {
+                *self = source;
+                None
+            }
+        }
+    }
+
+    /// Returns to plain streaming, after the client has caught up with a spooled body.
+    #[cold]
+    #[inline(never)]
+    fn resume_streaming<B: BodySource>(
+        &mut self,
+        cx: &mut Context<'_>,
+        client: &mut B,
+        deadline: &mut Deadline,
+    ) -> Poll<Result<(), ResponseFault>> {
+        let Some(mut download) = self.take_download() else { return Poll::Ready(Ok(())) };
+        let polled = download.poll_data(cx, client, deadline);
+        *self = Self::Upstream(download);
+        polled
     }
 
     fn poll_data<B: BodySource>(
@@ -332,6 +397,8 @@ impl ResponseBodySource {
             Self::Bytes(_) => Poll::Ready(Ok(())),
             Self::Upstream(download) => download.poll_data(cx, client, deadline),
             Self::Cached(body) => body.poll_data(cx, client),
+            Self::Spooled(body) if body.is_caught_up() => self.resume_streaming(cx, client, deadline),
+            Self::Spooled(body) => body.poll_data(cx),
             Self::Stream(stream, piece) => {
                 while let Some(running) = stream.as_mut().filter(|_| piece.is_empty()) {
                     match ready!(running.as_mut().poll_next(cx)) {
@@ -350,6 +417,7 @@ impl ResponseBodySource {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.len(),
             Self::Upstream(download) => download.ready(),
             Self::Cached(body) => body.ready(),
+            Self::Spooled(body) => body.piece().len(),
         }
     }
 
@@ -358,6 +426,7 @@ impl ResponseBodySource {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => into.push(bytes),
             Self::Upstream(download) => download.slices(into),
             Self::Cached(body) => body.slices(into),
+            Self::Spooled(body) => into.push(body.piece()),
         }
     }
 
@@ -366,6 +435,7 @@ impl ResponseBodySource {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.advance(length.min(bytes.len())),
             Self::Upstream(download) => download.consume(length),
             Self::Cached(body) => body.consume(length),
+            Self::Spooled(body) => body.consume(length),
         }
     }
 
@@ -374,6 +444,7 @@ impl ResponseBodySource {
             Self::Bytes(bytes) => bytes.is_empty(),
             Self::Upstream(download) => download.is_ended(),
             Self::Cached(body) => body.is_ended(),
+            Self::Spooled(body) => body.is_ended(),
             Self::Stream(stream, piece) => stream.is_none() && piece.is_empty(),
         }
     }

@@ -4,6 +4,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -21,11 +22,12 @@ use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::LocalResponse;
 use crate::io::deadline::Deadline;
 use crate::io::spool::{Spool, SpoolFile};
+use crate::io::spool_slots::PIECE_BYTES;
 use crate::shedding::shortage::Shortage;
 use crate::shedding::spooled::SpaceVerdict;
 use crate::shedding::waiting::ListedWait;
 use crate::upstream::body_source::{BodySource, ClientFault};
-use crate::upstream::spooled_body::{PIECE_BYTES, SpooledBody};
+use crate::upstream::spooled_body::{CountedBytes, SpooledBody, SpooledContent};
 
 /// Number of bytes from which a piece is written although the client has sent no more yet. Fewer bytes stay in memory, so
 /// that a slow client does not cause a write for each byte.
@@ -34,6 +36,18 @@ const WRITE_BYTES_MIN: usize = 4 * 1024;
 const SPACE_PAUSE: Duration = Duration::from_millis(5);
 /// Maximum time for which one write waits for space.
 const SPACE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// A piece of a body with the count of its memory.
+struct CountedPiece {
+    bytes: Vec<u8>,
+    _memory: HeldMemory,
+}
+
+impl AsRef<[u8]> for CountedPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
 
 /// Receives the rest of a body. Returns `None` if no file can be created, as on a read-only file system: nothing of the
 /// body was consumed then, so it can still be streamed.
@@ -73,8 +87,19 @@ pub(super) async fn spool_body<B: BodySource>(
         file = append(spool, file, piece.into(), service).await?;
     }
     drop(client.take_trailers());
-    let body = Rc::new(SpooledBody::new(file, permit));
-    Ok(Some(BufferedBody::Spooled { body, _memory: HeldMemory::new(connection, PIECE_BYTES) }))
+    let length = file.length();
+    Ok(Some(spooled_body(connection, SpooledContent::File { file: Arc::new(file), _permit: permit }, length)))
+}
+
+/// Returns a body whose pieces count as memory of `connection` while they are sent.
+pub(super) fn spooled_body(connection: &Rc<ClientConnection>, content: SpooledContent, length: u64) -> BufferedBody {
+    let connection = Rc::clone(connection);
+    let count = Box::new(move |bytes: Vec<u8>| counted(&connection, bytes));
+    BufferedBody::Spooled { body: Rc::new(SpooledBody { content, length, count }) }
+}
+
+pub(super) fn counted(connection: &Rc<ClientConnection>, bytes: Vec<u8>) -> CountedBytes {
+    Rc::new(CountedPiece { _memory: HeldMemory::new(connection, bytes.capacity()), bytes })
 }
 
 /// Lets all workers shed a request for the space of its body. The result must be dropped before `listed`.
@@ -85,7 +110,7 @@ pub(super) fn offer_space(
     body: &SpooledBody,
     listed: &ListedWait<'_>,
 ) -> AbortOnDropHandle<()> {
-    let file = worker.spool.waiting.add(service, body.length(), Instant::now());
+    let file = worker.spool.waiting.add(service, body.length, Instant::now());
     let connections = Rc::clone(&worker.open_connections);
     let key = listed.key();
     AbortOnDropHandle::new(tokio::task::spawn_local(async move {

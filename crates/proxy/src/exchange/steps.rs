@@ -102,13 +102,22 @@ async fn divert<C: ClientExchange>(
 ) -> Result<UpstreamResponse, EarlyEnd> {
     let mut capture = Box::<LogCapture>::default();
     let is_captured = record.capture_needs().tries;
+    // What was taken from the client for a long body, and is still needed after a failure.
+    let mut spooled = None;
     let outcome = loop {
-        let body = buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?;
-        let body = diversion.body.take().map(BufferedBody::Bytes).or(body);
+        let received = match spooled.take() {
+            None => buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?,
+            kept => kept,
+        };
+        let body = diversion.body.take().map(BufferedBody::Bytes).or(received);
         let request = DivertedRequest::new(&record.plugins.request_edits(), &mut diversion);
         let earlier = capture.tries.len();
         let outcome = forward(client, record, Some(&request), body.as_ref(), Some(&mut capture)).await;
-        body.into_iter().for_each(|body| client.recycle_body(body));
+        match body {
+            Some(BufferedBody::Spooled { .. }) => spooled = body,
+            Some(body) => client.recycle_body(body),
+            None => {}
+        }
         let Some(tried) = diverted::try_outcome(&outcome, &capture.tries[earlier..]) else { break outcome };
         let after_try = diversion.after_try;
         let mut step = record.plugins.call(record.request_view(), |exchange| after_try(exchange, tried));

@@ -204,7 +204,7 @@ fn a_response_before_the_end_of_the_request_is_forwarded() {
         let response = b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno";
         stream.write_all(response).unwrap();
     });
-    let gateway = Gateway::new(backend);
+    let gateway = Gateway::with(backend, json!({}), json!({"request_buffering": false}), |_| {});
     let mut client = gateway.connect();
     client.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n\r\nabc");
     let response = client.read_response("POST");

@@ -16,4 +16,5 @@ mod protocols;
 mod response_cache;
 mod response_framing;
 mod shared_upstreams;
+mod slow_clients;
 mod spooling;

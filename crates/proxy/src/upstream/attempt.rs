@@ -265,11 +265,15 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             let wait = self.connector.http2_pool.record_request(&lease, self.usage, reused);
             self.has_sent.set(true);
             self.is_under_way.set(true);
-            let (body, is_streamed) = match (self.spooled, self.request.body) {
-                (Some(spooled), _) => (OutgoingBody::from_file(SpoolReader::new(Rc::clone(spooled))), false),
-                (None, RequestBody::Buffered(slices)) => (OutgoingBody::whole(slices), false),
-                (None, RequestBody::Length | RequestBody::Chunked) => (http2.streamed.take().unwrap_or_default(), true),
+            let is_streamed = !self.has_whole_body();
+            let mut body = match self.request.body {
+                RequestBody::Buffered(slices) => OutgoingBody::whole(slices),
+                RequestBody::Length | RequestBody::Chunked if is_streamed => http2.streamed.take().unwrap_or_default(),
+                RequestBody::Length | RequestBody::Chunked => OutgoingBody::default(),
             };
+            if let Some(spooled) = self.spooled {
+                body = body.beginning_with(SpoolReader::new(Rc::clone(spooled)));
+            }
             let request = (http2, self.selected.host(self.request.host), body);
             let position = lease.take_position();
             let outcome = stream::exchange(lease, request, source, self.origin.timeouts, self.deadline).await;
@@ -326,7 +330,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     }
 
     pub fn has_whole_body(&self) -> bool {
-        self.spooled.is_some() || matches!(self.request.body, RequestBody::Buffered(_))
+        self.spooled.is_some_and(|body| body.is_whole()) || matches!(self.request.body, RequestBody::Buffered(_))
     }
 
     #[inline(always)]

@@ -57,7 +57,7 @@ pub struct UpstreamResponse {
 /// The `HeaderMap` of an HTTP/1 response is left empty.
 ///
 /// - `http2`: if set, the request is sent by HTTP/2.
-/// - `spooled`: a file with the request's body. If set, a `RequestBody::Length` is read from it, not from the client.
+/// - `spooled`: the request's body or its start. If set, a `RequestBody::Length` is read from it before the client.
 /// - `log`: gets a record of each try, if a plugin needs them.
 ///
 /// Must run in a `LocalSet`, because it starts tasks that resolve names and close idle connections. Dropping the future

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::hint::rarely;
 use crate::io::write_buffer::{DataFraming, WriteBuffer};
 use crate::upstream::body_source::{BodySource, ClientFault};
-use crate::upstream::spooled_body::SpoolReader;
+use crate::upstream::spooled_body::{JoinedBody, SpoolReader};
 use crate::upstream::stream::UpstreamStream;
 
 /// The request of one try.
@@ -21,7 +21,7 @@ use crate::upstream::stream::UpstreamStream;
 pub struct Upload {
     pub(super) output: WriteBuffer,
     body: UploadBody,
-    /// Takes the place of the client as the source of a body that is in a file, until the body was sent.
+    /// Takes the place of the client as the source, until the data that was received in advance was sent.
     spooled: Option<Box<SpoolReader>>,
     state: State,
     /// Whether bytes of the request were written to the socket.
@@ -87,7 +87,7 @@ impl Upload {
         };
     }
 
-    /// Makes a file the source of the body. Call it after `begin` with `UploadBody::Length`.
+    /// Makes `reader` the first source of the body. Call it after `begin` with `UploadBody::Length`.
     pub(super) fn read_from(&mut self, reader: SpoolReader) {
         self.spooled = Some(Box::new(reader));
     }
@@ -106,17 +106,25 @@ impl Upload {
             return Poll::Ready(Ok(()));
         }
         if self.spooled.is_some() {
-            return self.poll_spooled(cx, stream);
+            return self.poll_spooled(cx, stream, source);
         }
         self.poll_from(cx, stream, buffered_body, source)
     }
 
     #[cold]
-    fn poll_spooled(&mut self, cx: &mut Context<'_>, stream: &mut UpstreamStream) -> Poll<Result<(), UploadFault>> {
+    fn poll_spooled<B: BodySource>(
+        &mut self,
+        cx: &mut Context<'_>,
+        stream: &mut UpstreamStream,
+        client: &mut B,
+    ) -> Poll<Result<(), UploadFault>> {
         let Some(mut reader) = self.spooled.take() else { return Poll::Ready(Ok(())) };
-        let polled = self.poll_from(cx, stream, &[], &mut *reader);
-        // Another try can read the file again, and waiting for the disk is not the client's fault.
-        self.body_consumed = false;
+        let polled = self.poll_from(cx, stream, &[], &mut JoinedBody { reader: &mut reader, client });
+        if reader.is_exhausted() {
+            return polled;
+        }
+        // Another try can read a whole body again, and waiting for the disk is not the client's fault.
+        self.body_consumed &= !reader.is_whole();
         self.waits_for_client = false;
         match polled {
             Poll::Pending => self.spooled = Some(reader),

@@ -85,7 +85,7 @@ pub struct Http1Client<S> {
     /// Whether the connection has not received its first byte.
     awaits_first_byte: bool,
     /// Time since the client last sent a part of the body.
-    body_idle_time: IdleTime,
+    pub(super) body_idle_time: IdleTime,
     pub(super) deadline: Deadline,
     /// Bytes to send to the client.
     pub(super) output: WriteBuffer,
@@ -246,7 +246,7 @@ impl<S: Transport> Http1Client<S> {
 
     /// Reads once into `input`, which is grown to hold `size` bytes in total if memory allows.
     #[inline(always)]
-    fn poll_read(&mut self, cx: &mut Context<'_>, size: usize) -> Poll<io::Result<usize>> {
+    pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, size: usize) -> Poll<io::Result<usize>> {
         // With TLS even a short read takes memory, because a whole record is decrypted.
         let takes_memory = S::STATE_BYTES > 0 || (size > READ_BYTES_MIN && size > self.input.capacity());
         if rarely(takes_memory && self.connection.open.must_yield_for_memory()) {
@@ -351,43 +351,6 @@ impl<S: Transport> Http1Client<S> {
         drop(slices);
         let used = self.decoder.consume(self.decoder.ready());
         self.input.consume(used);
-    }
-
-    /// Discards the rest of the body as far as it was read. Returns whether the body was read to its end.
-    #[inline]
-    pub(super) fn skip_body(&mut self) -> bool {
-        self.framing == Framing::None || self.skip_received_body()
-    }
-
-    #[inline(never)]
-    fn skip_received_body(&mut self) -> bool {
-        self.copied = Buffer::default();
-        loop {
-            let used = self.decoder.consume(self.decoder.ready());
-            self.input.consume(used);
-            if self.decoder.is_decoded() || self.input.is_empty() || self.decoder.decode(self.input.filled()).is_err() {
-                return self.decoder.is_ended();
-            }
-        }
-    }
-
-    /// Discards input while the client does not read a response that needs no more of the request's body. The client
-    /// may begin to read only when it has sent the whole body.
-    #[cold]
-    pub(super) fn discard_refused_body(&mut self, cx: &mut Context<'_>) {
-        if self.stream.will_linger() || !self.skip_body() {
-            self.stream.linger();
-            let _ = self.stream.poll_discard(cx);
-        }
-    }
-
-    /// Must be called after a response. If the client is still sending the request's body, the connection is closed,
-    /// because the next request cannot be read before the end of the body.
-    pub(super) fn finish_request(&mut self) {
-        if self.stream.will_linger() || !self.skip_body() {
-            self.stream.linger();
-            self.after_response = AfterResponse::Close;
-        }
     }
 
     pub fn after_response(&self) -> AfterResponse {

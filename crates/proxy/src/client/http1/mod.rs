@@ -6,6 +6,7 @@ mod codec;
 mod outcome;
 mod relay;
 mod respond;
+mod unread_body;
 
 use std::future::Future;
 use std::pin::pin;
@@ -50,8 +51,10 @@ where
         };
         match after_response {
             AfterResponse::KeepAlive => client.release_memory(),
+            // Boxed, because this future is rarely needed and would enlarge that of every connection.
+            AfterResponse::DiscardBody if Box::pin(client.discard_body()).await => client.release_memory(),
             AfterResponse::Close => return client.close().await,
-            AfterResponse::Abort => return,
+            AfterResponse::DiscardBody | AfterResponse::Abort => return,
         }
     }
 }

@@ -15,6 +15,8 @@ pub enum NextRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterResponse {
     KeepAlive,
+    /// Keep the connection after the rest of a refused body was read and discarded.
+    DiscardBody,
     /// Close the connection in a way that lets the client read the whole response.
     Close,
     /// Drop the connection without a lingering close: the response is incomplete, the client is gone, or a tunnel has

@@ -15,6 +15,7 @@ use crate::client::client_stream::Transport;
 use crate::client::http1::codec::Http1Client;
 use crate::client::http1::outcome::AfterResponse;
 use crate::client::recall::BodyRecall;
+use crate::client::slow_reader::SlowReaderWatch;
 use crate::exchange::quiet_response::QuietResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
@@ -31,6 +32,7 @@ struct BodyTransfer<'a> {
     body: ResponseBody,
     record: &'a mut ExchangeRecord,
     deadline: Deadline,
+    slow_reader: SlowReaderWatch,
     /// Whether nothing was sent yet. The first data is read before the head is sent, so that both go out together if
     /// the data is ready.
     is_first_write: bool,
@@ -55,8 +57,15 @@ where
     S: Transport,
 {
     let deadline = std::mem::take(&mut client.deadline);
-    let mut transfer =
-        BodyTransfer { body, record, deadline, is_first_write: true, has_last_chunk: false, state: State::Running };
+    let mut transfer = BodyTransfer {
+        body,
+        record,
+        deadline,
+        slow_reader: SlowReaderWatch::default(),
+        is_first_write: true,
+        has_last_chunk: false,
+        state: State::Running,
+    };
     let mut recall = BodyRecall::default();
     let mut quiet = QuietResponse::default();
     let sent = poll_fn(|cx| match transfer.poll(cx, client) {
@@ -121,6 +130,7 @@ impl BodyTransfer<'_> {
             let written = client.output.poll_write(cx, Pin::new(&mut client.stream), &slices);
             drop(slices);
             if rarely(written.is_pending()) {
+                self.slow_reader.client_blocks(cx, self.record, &mut self.body, client);
                 self.body.keep_moving(cx, client);
                 if self.body.is_upload_finished() {
                     client.discard_refused_body(cx);

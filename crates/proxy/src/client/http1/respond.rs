@@ -97,11 +97,15 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         let until_close = params.framing == Framing::Chunked && version < Version::HTTP_11;
         self.is_chunked = params.framing == Framing::Chunked && !until_close;
         let has_unread_body = !params.is_uploading && !self.skip_body();
-        if rarely(has_unread_body) {
-            self.stream.linger();
-        }
-        let closes = params.closes || until_close || has_unread_body;
+        let mut closes = params.closes || until_close;
         self.after_response = if closes { AfterResponse::Close } else { AfterResponse::KeepAlive };
+        if rarely(has_unread_body) {
+            closes |= !params.is_local || !self.can_discard_body();
+            self.after_response = if closes { AfterResponse::Close } else { AfterResponse::DiscardBody };
+            if closes {
+                self.stream.linger();
+            }
+        }
         self.connection.worker.buffers.equip_output(&mut self.output);
         let out = &mut self.output.bytes;
         write_response_head(out, head, params.added);

@@ -17,6 +17,7 @@ use crate::client::http2::connection::Http2Connection;
 use crate::client::http2::memory::UnsentData;
 use crate::client::http2::request_body::Http2RequestBody;
 use crate::client::recall::BodyRecall;
+use crate::client::slow_reader::SlowReaderWatch;
 use crate::exchange::quiet_response::QuietResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
@@ -39,6 +40,7 @@ pub(super) struct ResponseTransfer {
     busy: Option<BusyGuard>,
     recall: BodyRecall,
     quiet: QuietResponse,
+    slow_reader: SlowReaderWatch,
 }
 
 /// Why a transfer ended.
@@ -67,6 +69,7 @@ impl ResponseTransfer {
             busy: None,
             recall: BodyRecall::default(),
             quiet: QuietResponse::default(),
+            slow_reader: SlowReaderWatch::default(),
         }
     }
 
@@ -100,6 +103,9 @@ impl ResponseTransfer {
         }
         if self.recall.poll(cx, &self.record, &self.body).is_ready() {
             return Poll::Ready(TransferEnd::Incomplete);
+        }
+        if self.body.ready() > 0 || self.connection.memory.poll_send_room(cx).is_pending() {
+            self.slow_reader.client_blocks(cx, &self.record, &mut self.body, &mut self.source);
         }
         self.body.keep_moving(cx, &mut self.source);
         self.source.report_upstream_buffer(self.body.buffer_bytes());

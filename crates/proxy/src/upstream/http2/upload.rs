@@ -11,7 +11,7 @@ use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 
 use crate::upstream::body_source::{BodySource, ClientFault};
-use crate::upstream::spooled_body::SpoolReader;
+use crate::upstream::spooled_body::{JoinedBody, SpoolReader};
 
 /// Maximum payload of one DATA frame in bytes; the initial limit of HTTP/2 (RFC 9113 §6.5.2).
 const FRAME_BYTES_MAX: usize = 16 * 1024;
@@ -28,7 +28,7 @@ pub(in crate::upstream) struct OutgoingBody {
     /// Whether the source has no more data.
     is_complete: bool,
     trailers: Option<Box<HeaderMap>>,
-    /// Takes the place of the client as the source.
+    /// Takes the place of the client as the source, until it is exhausted.
     file: Option<Box<SpoolReader>>,
 }
 
@@ -62,8 +62,8 @@ impl OutgoingBody {
         body
     }
 
-    pub(in crate::upstream) fn from_file(reader: SpoolReader) -> Self {
-        Self { file: Some(Box::new(reader)), ..Self::default() }
+    pub(in crate::upstream) fn beginning_with(self, reader: SpoolReader) -> Self {
+        Self { file: Some(Box::new(reader)), ..self }
     }
 
     /// Whether nothing is left to send, not even trailers.
@@ -120,8 +120,8 @@ impl Http2Upload {
             let filled = match self.body.file.take() {
                 None => self.body.fill(cx, source),
                 Some(mut file) => {
-                    let filled = self.body.fill(cx, &mut *file);
-                    self.body.file = Some(file);
+                    let filled = self.body.fill(cx, &mut JoinedBody { reader: &mut file, client: source });
+                    self.body.file = Some(file).filter(|file| !file.is_exhausted());
                     filled
                 }
             };
