@@ -1,7 +1,8 @@
 //! Request bodies that are received whole before the upstream is contacted, so that the request can be retried.
 //!
-//! A small body is kept in memory. A larger one goes to a file if its length is unknown (see `spooling`) or its client is
-//! slow (see `slow_upload`). Otherwise it is streamed, and its request is not retried once a part of the body was sent.
+//! A small body is kept in memory. A larger one goes to a file if its length is unknown (see `spooling`) or its client
+//! is slow (see `slow_upload`). Otherwise it is streamed, and its request is not retried once a part of the body was
+//! sent.
 
 use std::rc::Rc;
 

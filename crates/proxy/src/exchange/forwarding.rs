@@ -58,8 +58,8 @@ pub(super) fn destination<'a>(
     Cow::Owned(cache.find(service, (edits, verifies_certificate), upstreams))
 }
 
-/// Reads a body whole if it has at most `bytes_max` bytes, its length is unknown, or its client is slow. Returns `None`,
-/// or the start, for a body that will be streamed.
+/// Reads a body whole if it has at most `bytes_max` bytes, its length is unknown, or its client is slow. Returns
+/// `None`, or the start, for a body that will be streamed.
 pub(super) async fn buffer_body<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,

@@ -1,7 +1,8 @@
 //! The body of a response that is received faster than its client reads it. The difference waits on the disk.
 //!
 //! Data passes three places in this order: `newest`, `stored`, `piece`. A client that has caught up takes `newest`
-//! directly, so no byte waits for a write. If the disk refuses a piece, the download pauses until the client has taken one.
+//! directly, so no byte waits for a write. If the disk refuses a piece, the download pauses until the client has taken
+//! one.
 
 use std::collections::VecDeque;
 use std::io;

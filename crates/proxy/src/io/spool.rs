@@ -4,7 +4,8 @@
 //! and are stored in pieces in one shared file while space is plentiful; see `spool_slots`.
 //!
 //! The files have no name, so the system frees them even if the process is killed. All calls that touch the disk run on
-//! a few threads that the workers share. The number of bodies and `WAITING_PIECES_MAX` bound the queue of these threads.
+//! a few threads that the workers share. The number of bodies and `WAITING_PIECES_MAX` bound the queue of these
+//! threads.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -151,8 +152,8 @@ impl Spool {
             let folder = self.folder.display();
             tracing::warn!(
                 %error, %folder,
-                "cannot buffer the body of a slow client: it is streamed and occupies its service meanwhile; set prefix \
-                 to a writable folder with more free space"
+                "cannot buffer the body of a slow client: it is streamed and occupies its service meanwhile; set \
+                 prefix to a writable folder with more free space"
             );
         }
     }
@@ -239,8 +240,8 @@ fn free_bytes(file: &File) -> u64 {
     disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
-/// Returns the size in bytes that the stored pieces may have together. The store and the logs are on the same disk, so as
-/// much space stays free as all temporary files take.
+/// Returns the size in bytes that the stored pieces may have together. The store and the logs are on the same disk, so
+/// as much space stays free as all temporary files take.
 fn room_for_pieces(free_bytes: u64, file_bytes: u64) -> u64 {
     if free_bytes < FREE_BYTES_MIN { 0 } else { free_bytes.saturating_sub(file_bytes) }
 }

@@ -98,3 +98,25 @@ fn a_body_that_stops_gets_408() {
     assert_eq!(gateway.fetch(&format!("{HEAD}{}", chunks(10_000))).status, 408);
     assert!(backend.requests().is_empty());
 }
+
+#[test]
+fn a_body_over_the_limit_of_a_plugin_gets_417_if_the_client_has_asked_for_permission() {
+    let backend = TestBackend::responding(OK);
+    let plugin = json!({
+        "name": "request-size-limiting", "route": null, "service": null, "consumer": null, "enabled": true,
+        "config": {"allowed_payload_size": 5, "size_unit": "bytes", "require_content_length": false}
+    });
+    let entities = vec![
+        entity(Kind::SERVICES, 1, plain_service(backend.address), json!({})),
+        entity(Kind::ROUTES, 2, plain_route(), json!({})),
+        entity(Kind::PLUGINS, 3, plugin, json!({})),
+    ];
+    let gateway = Gateway::with_entities(entities, |_| {});
+    assert_eq!(gateway.fetch(&upload(1)).status, 413);
+
+    let mut client = gateway.connect();
+    client.send(HEAD.replace("Host:", "Expect: 100-continue\r\nHost:").as_bytes());
+    assert_eq!(client.read_response("PUT").status, 100);
+    client.send(chunks(1).as_bytes());
+    assert_eq!(client.read_response("PUT").status, 417);
+}

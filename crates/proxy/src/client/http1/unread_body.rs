@@ -49,7 +49,8 @@ impl<S: Transport> Http1Client<S> {
         self.continue_left == 0 && self.decoder.remaining().is_some_and(|left| left <= DISCARDED_BYTES_MAX)
     }
 
-    /// Reads and discards the rest of the body, within the time limits of a lingering close. Returns whether it has ended.
+    /// Reads and discards the rest of the body, within the time limits of a lingering close. Returns whether it has
+    /// ended.
     pub async fn discard_body(&mut self) -> bool {
         let until = Instant::now() + LINGER_TIME_MAX;
         self.body_idle_time.reset();
@@ -70,8 +71,8 @@ impl<S: Transport> Http1Client<S> {
         .await
     }
 
-    /// Must be called after a response. If the client is still sending a body that will not be discarded, the connection
-    /// is closed, because the next request cannot be read before the end of the body.
+    /// Must be called after a response. If the client is still sending a body that will not be discarded, the
+    /// connection is closed, because the next request cannot be read before the end of the body.
     pub(super) fn finish_request(&mut self) {
         if self.stream.will_linger() || (!self.skip_body() && self.after_response != AfterResponse::DiscardBody) {
             self.stream.linger();
