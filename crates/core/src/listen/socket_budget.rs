@@ -111,7 +111,7 @@ impl SocketBudget {
         }
         // The proxy closes idle connections first, and reports the requests that still get no socket.
         if purpose != SocketUse::Upstream && self.report.is_due() {
-            tracing::warn!(?purpose, "too many outgoing sockets: raise the limit of open files (ulimit -n)");
+            tracing::warn!(?purpose, "too many outgoing sockets: add nodes, or raise the limit of open files");
         }
         None
     }

@@ -59,7 +59,7 @@ pub(super) async fn spool_body<B: BodySource>(
     let spool = &connection.worker.spool;
     client.report_upstream_buffer(0);
     let Some(permit) = connection.worker.connector.permit().await else {
-        return Err(refusal(spool, &io::Error::other("too many open files: raise their limit (ulimit -n)")));
+        return Err(refusal(spool, &io::Error::other("too many open files: add nodes, or raise their limit")));
     };
     let mut file = match spool.create().await {
         Ok(file) => file,

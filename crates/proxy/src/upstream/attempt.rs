@@ -345,7 +345,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     }
 
     async fn permit(&self) -> Result<UpstreamPermit, TryError> {
-        let reason = "too many upstream connections: raise the limit of open files (ulimit -n)";
+        let reason = "too many upstream connections: add nodes, or raise the limit of open files";
         self.connector.permit().await.ok_or_else(|| TryError::unconnected(reason.into(), false, None))
     }
 

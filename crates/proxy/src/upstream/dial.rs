@@ -146,7 +146,7 @@ impl<'a> StreamTries<'a> {
             self.permit = self.connector.permit().await;
         }
         if self.permit.is_none() {
-            let reason = "too many upstream connections: raise the limit of open files (ulimit -n)";
+            let reason = "too many upstream connections: add nodes, or raise the limit of open files";
             tracing::warn!(reason, "stream to upstream failed");
             let timing = UpstreamTiming { target_chosen_at: began, responded_at: began, tries: 0 };
             return Err(UpstreamFailure::BadResponse { reason: reason.into(), timing });

@@ -208,7 +208,7 @@ impl OpenConnections {
                         tracing::warn!(
                             connections = self.open.get() + 1,
                             "maximum number of client connections reached: closing those that have been idle longest; \
-                             raise the limit of open files (ulimit -n) to allow more"
+                             add nodes, or raise the limit of open files to allow more"
                         );
                     }
                     return true;
@@ -232,8 +232,8 @@ impl OpenConnections {
             self.traffic.closed_for_upstreams.fetch_add(1, Relaxed);
             if self.memory.report_upstreams.is_due() {
                 tracing::warn!(
-                    "maximum number of connections to upstreams reached: closing the clients with most requests; raise the \
-                     limit of open files (ulimit -n) to allow more"
+                    "maximum number of connections to upstreams reached: closing the clients with most requests; add \
+                     nodes, or raise the limit of open files to allow more"
                 );
             }
         }
