@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -33,6 +34,8 @@ const ACCEPTS_PER_ROUND: usize = 16;
 /// While requests wait for their turn, a round may accept this many connections per turn instead. The accept queue has to
 /// drain, because it would keep a new client behind all connections of the heaviest one.
 const ACCEPTS_PER_TURN: usize = 2;
+/// Pause after which a worker that is ahead of the others looks into the accept queue again.
+const AHEAD_PAUSE: Duration = Duration::from_millis(5);
 /// Time after the limit of the shutdown in which the requests that still wait for a plugin get their refusal.
 const REFUSAL_TIME: Duration = Duration::from_millis(100);
 /// Maximum time for which a hand-over waits until the accepted connections have passed their plugins: about a distant TLS
@@ -177,15 +180,22 @@ impl Worker {
         {
             self.count_accept_pause();
         }
-        let accepting = poll_fn(|cx| {
-            let polled = socket.poll_accept(cx);
-            if polled.is_pending() {
-                *backlog_since = None;
+        loop {
+            // Workers that share a socket get very unequal parts of its connections, and each has only its part of the
+            // node's limits. So one that is ahead does not wait for the socket, and takes only what the others leave.
+            let accepting = poll_fn(|cx| {
+                let Poll::Ready(accepted) = socket.poll_accept(cx) else {
+                    *backlog_since = None;
+                    return if connections.is_ahead_of_others() { Poll::Ready(None) } else { Poll::Pending };
+                };
+                Poll::Ready(Some(accepted))
+            });
+            // A used-up budget of the task would look like an empty queue. `listen` yields by itself.
+            if let Some(accepted) = tokio::task::unconstrained(accepting).await {
+                return accepted;
             }
-            polled
-        });
-        // A used-up budget of the task would look like an empty queue. `listen` yields by itself.
-        tokio::task::unconstrained(accepting).await
+            tokio::time::sleep(AHEAD_PAUSE).await;
+        }
     }
 
     /// Waits until fewer than the maximum number of connections are open. Sheds requests of a stalled service for that,
@@ -225,7 +235,7 @@ impl Worker {
         });
         poll_fn(|cx| {
             let _ = accepting.as_mut().poll(cx);
-            std::task::Poll::Ready(())
+            Poll::Ready(())
         })
         .await;
     }

@@ -71,6 +71,11 @@ impl ClientMemory {
         self.limit_bytes().saturating_sub(others).max(self.share_bytes())
     }
 
+    /// Returns the mean of all workers' claims.
+    pub fn mean_claim(&self) -> usize {
+        self.claimed_bytes.load(Relaxed) / self.workers
+    }
+
     /// Replaces one worker's claim. Returns the number of bytes that this worker must free.
     ///
     /// A worker frees memory only when all claims together exceed the limit and its own claim exceeds an equal share.

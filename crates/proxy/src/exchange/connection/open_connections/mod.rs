@@ -149,6 +149,11 @@ impl OpenConnections {
         self.open.get() >= self.connections_max.get()
     }
 
+    /// Whether quiet responses are filling this worker, and it holds more than the others.
+    pub fn is_ahead_of_others(&self) -> bool {
+        self.waiting.quiet().count > self.connections_max.get() / 2 && self.held_bytes.get() > self.memory.mean_claim()
+    }
+
     /// Waits until a connection can be accepted: fewer than the maximum are open, an idle one can be closed, or a
     /// request can perhaps be shed.
     pub async fn wait_for_room(&self) {
