@@ -2,14 +2,17 @@
 //!
 //! A few bytes of compressed HTTP/2 header fields can cost as much CPU time as a whole request. Thousands of
 //! connections that send such bytes at once would delay all others. So each connection may process a small amount at a
-//! time; then it waits for its turn. At most one waiting connection continues per round of the worker's event loop.
-//! While many wait, one continues only after a short round, so that they use the time that other exchanges leave.
+//! time; then it waits for its turn. One waiting connection continues per round of the worker's event loop. While many
+//! wait, one continues only after a short round, so that they use the time that other exchanges leave. A worker that has
+//! no such time still gives turns at a steady rate, because new connections wait here too.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// Minimum number of waiting connections for `SlowLane::is_crowded`.
 const CROWD: usize = 8;
@@ -17,6 +20,10 @@ const CROWD: usize = 8;
 const SHORT_ROUND: Duration = Duration::from_micros(200);
 /// Number of rounds after which a connection continues even if none was short.
 const ROUNDS_PER_TURN_MAX: u32 = 16;
+/// Time after which a connection continues in any case; many times the cost of its turn.
+const TIME_PER_TURN_MAX: Duration = Duration::from_millis(4);
+/// Maximum number of turns after one long round.
+const TURNS_AT_ONCE_MAX: u128 = 16;
 
 /// The waiting connections of one worker.
 #[derive(Default)]
@@ -71,17 +78,22 @@ impl SlowLaneTurn {
 /// Gives turns to the connections in the order of their arrival, until none waits.
 async fn give_turns(lane: Rc<SlowLane>) {
     loop {
+        let began = Instant::now();
         for _ in 0..ROUNDS_PER_TURN_MAX {
             let start = Instant::now();
             tokio::task::yield_now().await;
-            if !lane.is_crowded() || start.elapsed() < SHORT_ROUND {
+            if !lane.is_crowded() || start.elapsed() < SHORT_ROUND || began.elapsed() >= TIME_PER_TURN_MAX {
                 break;
             }
         }
-        let next = lane.waiting.borrow_mut().pop_front();
-        let Some((turn, waker)) = next else { return lane.is_running.set(false) };
-        turn.set(Turn::Ready);
-        waker.wake();
+
+        let due = began.elapsed().as_micros() / TIME_PER_TURN_MAX.as_micros();
+        for _ in 0..due.clamp(1, TURNS_AT_ONCE_MAX) {
+            let next = lane.waiting.borrow_mut().pop_front();
+            let Some((turn, waker)) = next else { return lane.is_running.set(false) };
+            turn.set(Turn::Ready);
+            waker.wake();
+        }
     }
 }
 
@@ -108,9 +120,30 @@ mod tests {
         });
     }
 
+    fn runtime_with_paused_clock() -> tokio::runtime::LocalRuntime {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_time().start_paused(true).build_local(Default::default()).unwrap()
+    }
+
+    #[test]
+    fn a_worker_without_short_rounds_gives_turns_at_a_steady_rate() {
+        runtime_with_paused_clock().block_on(async {
+            let lane = Rc::<SlowLane>::default();
+            let turns = [(); 100].map(|()| SlowLaneTurn::default());
+            let mut cx = Context::from_waker(Waker::noop());
+            assert!(turns.iter().all(|turn| turn.poll(&mut cx, &lane).is_pending()));
+
+            for _ in 0..5 {
+                tokio::time::advance(10 * TIME_PER_TURN_MAX).await;
+            }
+            let given = turns.len() - lane.waiting.borrow().len();
+            assert!((30..=50).contains(&given), "{given}");
+        });
+    }
+
     #[test]
     fn other_tasks_run_between_two_turns() {
-        let runtime = tokio::runtime::Builder::new_current_thread().build_local(Default::default()).unwrap();
+        let runtime = runtime_with_paused_clock();
         let events = Rc::<RefCell<Vec<String>>>::default();
         let lane = Rc::<SlowLane>::default();
         let mut tasks = Vec::new();

@@ -62,7 +62,7 @@ where
     let timeouts = worker.options.client_timeouts;
     let trailer_counts = Rc::<TrailerCounts>::default();
     let stream = ClientStream::new(stream, prefix, timeouts.send);
-    let stream = BatchedStream::new(TrailerWatch::new(stream, Rc::clone(&trailer_counts), Rc::clone(&worker)));
+    let stream = BatchedStream::new(TrailerWatch::new(stream, Rc::clone(&trailer_counts), Rc::clone(&connection)));
     let factor = if worker.serves_grpc() { GRPC_RESETS_FACTOR } else { 1 };
     let handshake = builder(worker.options.head.head_bytes, factor).handshake::<_, UnsentData>(stream.clone());
     let mut protocol = tokio::select! {

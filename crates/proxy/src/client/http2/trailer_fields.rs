@@ -3,7 +3,7 @@
 //! h2 silently drops pseudo-header fields from trailers, although they make the request malformed (RFC 9113 §8.1). If
 //! h2 returns fewer fields than were counted here, the request is rejected.
 //!
-//! A field of one byte costs half a microsecond to decode. So a busy worker has the fields of requests counted too, and
+//! A field of one byte costs half a microsecond to decode. So the fields of requests are counted too, and a busy worker
 //! closes connections that send very many.
 
 /// Length in bytes of the preface before the first frame (RFC 9113 §3.4).
@@ -39,9 +39,7 @@ pub(super) struct FieldCounter {
     field_bytes: usize,
     /// Number of DATA frames since the last call of `take_data_frames`.
     data_frames: usize,
-    /// Whether the fields of requests are counted, and not only those of trailers.
-    counts_requests: bool,
-    /// The section that is being received, if its fields are counted.
+    /// The section that is being received.
     section: Option<ReceivedSection>,
     /// The fields of sections of this length in bytes or more are not counted.
     section_bytes_max: usize,
@@ -80,7 +78,6 @@ impl FieldCounter {
             has_fields: false,
             field_bytes: 0,
             data_frames: 0,
-            counts_requests: false,
             section: None,
             section_bytes_max,
         }
@@ -105,13 +102,12 @@ impl FieldCounter {
         self.data_frames >= frames && std::mem::take(&mut self.data_frames) > 0
     }
 
-    /// Sets whether the fields of requests are counted from the next frame on. Those of trailers always are.
-    pub(super) fn count_requests(&mut self, counts_requests: bool) {
-        self.counts_requests = counts_requests;
+    /// Returns the number of received bytes of the section that is not complete yet.
+    pub(super) fn section_bytes(&self) -> usize {
+        self.section.as_ref().map_or(0, |section| section.block.len())
     }
 
-    /// Parses the next bytes from the client. Calls `on_section` at the end of each header or trailer section whose
-    /// fields are counted.
+    /// Parses the next bytes from the client. Calls `on_section` at the end of each header or trailer section.
     pub(super) fn read(&mut self, mut bytes: &[u8], on_section: &mut impl FnMut(FieldSection)) {
         while !bytes.is_empty() {
             if self.payload_left > 0 {
@@ -139,7 +135,7 @@ impl FieldCounter {
         }
     }
 
-    /// Parses the header of a frame, and determines whether the frame belongs to a section to count.
+    /// Parses the header of a frame, and determines whether the frame belongs to a section.
     fn begin_frame(&mut self) {
         let [high, middle, low, kind, flags, stream @ ..] = self.header;
         self.header_len = 0;
@@ -151,8 +147,7 @@ impl FieldCounter {
             (HEADERS, _) => {
                 let is_trailers = stream <= self.last_stream;
                 self.last_stream = self.last_stream.max(stream);
-                let new = || ReceivedSection { stream, is_trailers, flags, earlier_len: 0, block: Vec::new() };
-                self.section = (is_trailers || self.counts_requests).then(new);
+                self.section = Some(ReceivedSection { stream, is_trailers, flags, earlier_len: 0, block: Vec::new() });
             }
             (CONTINUATION, Some(section)) => {
                 section.earlier_len = section.block.len();
@@ -305,20 +300,14 @@ mod tests {
             bytes.extend(part);
         }
         for size in [1, 2, 7, 10, 64, bytes.len()] {
-            for counts_requests in [false, true] {
-                let (mut counter, mut found) = (FieldCounter::new(100), Vec::new());
-                counter.count_requests(counts_requests);
-                for piece in bytes.chunks(size) {
-                    counter.read(piece, &mut |section| {
-                        found.push((section.stream, section.is_trailers, section.fields));
-                    });
-                }
-                let requests = [(1, false, Some(2)), (3, false, Some(2))];
-                let trailers = [(1, true, Some(3)), (3, true, Some(1)), (3, true, None)];
-                let expected: Vec<_> = requests.into_iter().filter(|_| counts_requests).chain(trailers).collect();
-                assert_eq!(found, expected, "{size}");
-                assert_eq!(counter.field_bytes(), 1 + 1 + 2 + 9 + 2 + 1 + 100, "{size}");
+            let (mut counter, mut found) = (FieldCounter::new(100), Vec::new());
+            for piece in bytes.chunks(size) {
+                counter.read(piece, &mut |section| found.push((section.stream, section.is_trailers, section.fields)));
             }
+            let requests = [(1, false, Some(2)), (3, false, Some(2))];
+            let trailers = [(1, true, Some(3)), (3, true, Some(1)), (3, true, None)];
+            assert_eq!(found, [&requests[..], &trailers].concat(), "{size}");
+            assert_eq!(counter.field_bytes(), 1 + 1 + 2 + 9 + 2 + 1 + 100, "{size}");
         }
     }
 }

@@ -1,6 +1,9 @@
 //! Passes the bytes of a client's HTTP/2 connection through. Records how many fields each trailer section has. Delays
 //! connections that send many header fields, so that they do not slow down others. While many connections do that,
 //! closes those with the most expensive requests before they are decoded.
+//!
+//! A connection that has shown itself to be *ordinary* is not delayed. It may be that of a load balancer, whose requests
+//! have to be read before their clients can take turns; see `crate::shedding::cpu`.
 
 use std::cell::RefCell;
 use std::io;
@@ -13,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::client::client_stream::{ClientStream, Transport};
 use crate::client::http2::trailer_fields::FieldCounter;
-use crate::exchange::connection::context::WorkerContext;
+use crate::exchange::connection::ClientConnection;
 use crate::io::slow_lane::SlowLaneTurn;
 use crate::io::socket::forward_writes;
 
@@ -27,8 +30,13 @@ const COUNTS_MAX: usize = 256;
 const BYTES_PER_TURN: usize = 1024;
 /// The same while many connections wait.
 const CROWDED_BYTES_PER_TURN: usize = 256;
-/// Maximum number of fields of a request while many connections wait. Usual requests have fewer than 40.
-const CROWDED_FIELDS_MAX: usize = 100;
+/// The same for an ordinary connection, which then only lets the other ready tasks run.
+const ORDINARY_BYTES_PER_TURN: usize = 4096;
+/// Number of requests from which a connection can be ordinary.
+const ORDINARY_REQUESTS_MIN: u32 = 16;
+/// Maximum number of fields of a request on an ordinary connection, and on any while many connections wait. Usual requests
+/// have fewer than 40.
+const USUAL_FIELDS_MAX: usize = 100;
 
 /// Number of DATA frames after which reading pauses, so that the streams can take them. h2 closes a connection that
 /// holds some thousand small frames.
@@ -43,10 +51,12 @@ pub(super) struct TrailerWatch<S> {
     stream: ClientStream<S>,
     counter: FieldCounter,
     trailers: Rc<TrailerCounts>,
-    worker: Rc<WorkerContext>,
+    connection: Rc<ClientConnection>,
     turn: SlowLaneTurn,
     /// Whether the first bytes were read. They wait for a turn too, because many clients may connect at once.
     has_begun: bool,
+    /// Whether a section has had more than `USUAL_FIELDS_MAX` fields.
+    has_sent_many: bool,
 }
 
 impl TrailerCounts {
@@ -67,26 +77,48 @@ impl TrailerCounts {
 }
 
 impl<S> TrailerWatch<S> {
-    pub(super) fn new(stream: ClientStream<S>, trailers: Rc<TrailerCounts>, worker: Rc<WorkerContext>) -> Self {
-        let counter = FieldCounter::new(worker.options.head.head_bytes);
-        Self { stream, counter, trailers, worker, turn: SlowLaneTurn::default(), has_begun: false }
+    pub(super) fn new(stream: ClientStream<S>, trailers: Rc<TrailerCounts>, connection: Rc<ClientConnection>) -> Self {
+        let counter = FieldCounter::new(connection.worker.options.head.head_bytes);
+        let turn = SlowLaneTurn::default();
+        Self { stream, counter, trailers, connection, turn, has_begun: false, has_sent_many: false }
+    }
+
+    fn is_ordinary(&self) -> bool {
+        self.connection.requests() >= ORDINARY_REQUESTS_MIN
+            && !self.has_sent_many
+            && self.counter.section_bytes() < ORDINARY_BYTES_PER_TURN
+    }
+
+    /// Ready with the maximum length of the next read, when the connection may decode more fields.
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
+        if self.is_ordinary() {
+            if self.counter.field_bytes() < ORDINARY_BYTES_PER_TURN && !self.connection.open.must_yield_for_memory() {
+                return Poll::Ready(ORDINARY_BYTES_PER_TURN);
+            }
+            self.counter.reset_field_bytes();
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+
+        let lane = &self.connection.worker.slow_lane;
+        let bytes_max = if lane.is_crowded() { CROWDED_BYTES_PER_TURN } else { BYTES_PER_TURN };
+        if self.counter.field_bytes() >= bytes_max || !self.has_begun {
+            ready!(self.turn.poll(cx, lane));
+            self.has_begun = true;
+            self.counter.reset_field_bytes();
+        }
+        Poll::Ready(bytes_max)
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for TrailerWatch<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, counter, trailers, worker, turn, has_begun } = &mut *self;
-        if counter.take_data_frames(DATA_FRAMES_PER_POLL) {
+        if self.counter.take_data_frames(DATA_FRAMES_PER_POLL) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let is_crowded = worker.slow_lane.is_crowded();
-        let bytes_max = if is_crowded { CROWDED_BYTES_PER_TURN } else { BYTES_PER_TURN };
-        if counter.field_bytes() >= bytes_max || !*has_begun {
-            ready!(turn.poll(cx, &worker.slow_lane));
-            *has_begun = true;
-            counter.reset_field_bytes();
-        }
+        let bytes_max = ready!(self.poll_turn(cx));
+        let Self { stream, counter, trailers, connection, has_sent_many, .. } = &mut *self;
         let before = buffer.filled().len();
         if counter.is_within_data() || buffer.remaining() <= bytes_max {
             ready!(Pin::new(stream).poll_read(cx, buffer))?;
@@ -96,14 +128,17 @@ impl<S: AsyncRead + Unpin> AsyncRead for TrailerWatch<S> {
             let length = part.filled().len();
             buffer.advance(length);
         }
-        counter.count_requests(is_crowded);
-        let mut is_too_expensive = false;
-        counter.read(&buffer.filled()[before..], &mut |section| match section.fields {
-            Some(fields) if section.is_trailers => trailers.add(section.stream, fields),
-            fields => is_too_expensive |= is_crowded && fields.is_none_or(|fields| fields > CROWDED_FIELDS_MAX),
+        let mut is_expensive = false;
+        counter.read(&buffer.filled()[before..], &mut |section| {
+            let has_many = section.fields.is_none_or(|fields| fields > USUAL_FIELDS_MAX);
+            *has_sent_many |= has_many;
+            match section.fields {
+                Some(fields) if section.is_trailers => trailers.add(section.stream, fields),
+                _ => is_expensive |= has_many,
+            }
         });
-        if is_too_expensive {
-            worker.open_connections.report_many_fields();
+        if is_expensive && connection.worker.slow_lane.is_crowded() {
+            connection.worker.open_connections.report_many_fields();
             return Poll::Ready(Err(io::Error::other("too many header fields while many clients wait")));
         }
         Poll::Ready(Ok(()))
