@@ -90,7 +90,8 @@ fn sentence(before: Losses, now: Losses, ProxyLimits { connections, sockets }: P
         ));
     }
 
-    let way_out = "Look for a slow service or a heavy client with `tidegate tail --failures`, or add nodes";
+    let way_out =
+        "Look for a slow service, many open streams or a heavy client with `tidegate tail --failures`, or add nodes";
     (!causes.is_empty()).then(|| format!("the node is full: {}. {way_out}", causes.join("; ")))
 }
 

@@ -23,7 +23,7 @@ const SMALL_BYTES_MAX: usize = 8 * 1024;
 /// Maximum number of pooled small buffers, and of write buffers and heads; further ones are freed.
 const SMALL_POOLED_MAX: usize = 64;
 /// Maximum number of pooled large buffers of up to 16, 32, 64, 128 and 256 KiB. Further and larger ones are freed.
-const LARGE_POOLED_MAX: [usize; 5] = [32, 16, 16, 8, 8];
+const LARGE_POOLED_MAX: [usize; 5] = [32, 16, 16, 16, 8];
 /// Size in bytes of a read of a long body while memory is scarce: the data of one TLS record or HTTP/2 frame.
 const SCARCE_READ_BYTES: usize = 16 * 1024;
 

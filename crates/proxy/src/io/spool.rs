@@ -33,6 +33,7 @@ pub const BODY_PIECES_MAX: usize = 16 * 1024;
 const WAITING_PIECES_MAX: usize = 1024;
 /// Free space in bytes below which no piece is stored.
 const FREE_BYTES_MIN: u64 = 128 << 20;
+const NO_SPACE: &str = "too little space is free: buffering takes at most half of it, and leaves 128 MiB";
 /// Time after a refused piece in which further bodies are streamed without an attempt to store them.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
 
@@ -140,7 +141,7 @@ impl Spool {
     fn write_piece(self: &Arc<Self>, data: &[u8]) -> io::Result<StoredPiece> {
         let file = self.slots.open(&self.folder)?;
         let bytes_max = self.bytes_max.min(room_for_pieces(free_bytes(file), self.used_bytes()));
-        let slot = self.slots.take(bytes_max).ok_or_else(|| io::Error::other("too little space is free"))?;
+        let slot = self.slots.take(bytes_max).ok_or_else(|| io::Error::other(NO_SPACE))?;
         let piece = StoredPiece { spool: Arc::clone(self), slot, length: data.len() };
         file.write_all_at(data, slot.offset())?;
         Ok(piece)

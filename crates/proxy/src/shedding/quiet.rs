@@ -44,6 +44,10 @@ impl QuietResponses {
         self.sockets -= usize::from(has_socket);
     }
 
+    pub fn count_of(&self, service: &Uuid) -> usize {
+        self.by_service.get(service).copied().unwrap_or(0)
+    }
+
     /// Whether a service has about as many as any other. If only the one with most were refused, two services that grow
     /// alike would overtake each other until nothing is left.
     pub fn has_most(&self, service: &Uuid) -> bool {

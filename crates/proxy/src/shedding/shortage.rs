@@ -47,8 +47,15 @@ impl Shortage {
 }
 
 impl ShortageLog {
-    /// Counts and logs a request or stream that was shed.
-    pub fn report(&self, shortage: Shortage, plan: Option<&RoutePlan>, traffic: &Traffic) {
+    /// Counts and logs a request or stream that was shed. `open_responses`: the number of its service's quiet responses,
+    /// if they are the cause.
+    pub fn report(
+        &self,
+        shortage: Shortage,
+        plan: Option<&RoutePlan>,
+        open_responses: Option<usize>,
+        traffic: &Traffic,
+    ) {
         let shed = traffic.shed();
         let (counter, remedy) = match shortage {
             Shortage::Memory => (&shed.memory, "raise client_memory_max"),
@@ -70,11 +77,21 @@ impl ShortageLog {
 
         let shown = |name: Option<&str>, id: Uuid| name.map_or_else(|| id.to_string(), str::to_owned);
         let service = plan.and_then(|plan| plan.service.as_ref());
+        let advice = match open_responses {
+            Some(_) => {
+                "its open responses, such as event streams or WebSockets, fill the worker, so new requests get status 503; \
+                 check whether the service has stalled"
+            }
+            None => {
+                "responding to some with status 503; check the service and the servers that its plugins call, shorten \
+                 their timeouts"
+            }
+        };
         tracing::warn!(
             service = service.map(|service| shown(service.name.as_deref(), service.id)),
             route = plan.map(|plan| shown(plan.route_name.as_deref(), plan.route_id)),
-            "{}: refusing some with status 503, or ending their responses; check the service and the servers that its \
-             plugins call, shorten their timeouts, or {remedy}",
+            open_responses,
+            "{}: {advice}, or {remedy}",
             shortage.cause()
         );
     }

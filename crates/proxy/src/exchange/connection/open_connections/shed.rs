@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::exchange::connection::open_connections::{ConnectionSlot, EXCHANGE_BYTES, NOT_IDLE, OpenConnections};
 use crate::shedding::choice::{ResourceUse, STALL_TIME, SheddingOrder};
 use crate::shedding::quiet::ResourceLoad;
-use crate::shedding::shortage::Shortage;
+use crate::shedding::shortage::{Shortage, service_of};
 use crate::shedding::waiting::{Awaited, SURVEY_INTERVAL, Waiter};
 
 /// The amount that stands for one socket. Requests that share a socket hold a part of it.
@@ -92,7 +92,10 @@ impl OpenConnections {
 
     /// Counts and logs a request or stream that was shed.
     pub fn report_shed(&self, shortage: Shortage, plan: Option<&RoutePlan>) {
-        self.memory.shortages.report(shortage, plan, &self.traffic);
+        let quiet = self.waiting.quiet();
+        let open_responses =
+            Some(quiet.count_of(&service_of(plan))).filter(|count| *count > self.waiting.count() - quiet.count);
+        self.memory.shortages.report(shortage, plan, open_responses, &self.traffic);
     }
 
     /// Whether enough requests wait to be the cause of a lack of client connections.
