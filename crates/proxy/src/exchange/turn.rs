@@ -26,7 +26,7 @@ pub(super) async fn wait<C: ClientExchange>(
         biased;
         shortage = listed.until_shed() => shortage,
         () = poll_fn(|cx| client.poll_disconnect(cx)), if !has_body => return Err(EarlyEnd::ClientGone),
-        is_served = turn.is_served() => {
+        is_served = turn.wait() => {
             if is_served {
                 return Ok(());
             }

@@ -121,7 +121,7 @@ impl RequestTurns {
 
 impl AwaitedTurn {
     /// Waits for the turn. Returns whether the request is served.
-    pub async fn is_served(self) -> bool {
+    pub async fn wait(self) -> bool {
         self.0.await != Ok(TurnVerdict::Refuse)
     }
 }
@@ -153,7 +153,7 @@ mod tests {
 
             let late = start + 2 * ROUND_MAX;
             let turn = turns.join(CLIENT, late).unwrap();
-            assert!(turns.is_due(late) && turn.is_served().await);
+            assert!(turns.is_due(late) && turn.wait().await);
             until_calm(&turns).await;
             assert!(turns.join(CLIENT, late).is_none(), "the worker has caught up");
         });
