@@ -16,7 +16,7 @@ use tidegate_proxy::stream::options::StreamOptions;
 use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
 use crate::node::process::identity;
-use crate::node::process::process_limits::ConnectionShares;
+use crate::node::process::process_limits::{ConnectionShares, has_limited_address_space};
 use crate::settings::Settings;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
@@ -180,7 +180,8 @@ impl ListenerResources {
         (extras.bodies, extras.streams) = (body_options(settings), self.stream_options(settings)?);
         extras.warms_connections = settings.node.warms_connections;
         extras.next_upstream = settings.next_upstream.clone();
-        extras.memory_loan = settings.proxy.client_memory_max.is_none().then_some(&CLIENT_LOAN);
+        let borrows = settings.proxy.client_memory_max.is_none() && !has_limited_address_space();
+        extras.memory_loan = borrows.then_some(&CLIENT_LOAN);
         Ok(extras)
     }
 

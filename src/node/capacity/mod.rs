@@ -104,15 +104,18 @@ impl CapacityWatch {
         let limit_bytes = memory::limit_bytes();
         let configuration_bytes = self.ledger.read(Catalog::memory_bytes) as u64;
         let used_bytes = memory::used_bytes();
-        self.resize_tables(MemoryBudget::new(limit_bytes, configuration_bytes, used_bytes));
+        let budget = MemoryBudget::new(limit_bytes, configuration_bytes, used_bytes);
+        self.resize_tables(budget);
 
         let lasting_budget = |others: &LastingUse, own_bytes: u64| {
             let lasting_bytes = own_bytes + others.update(used_bytes.saturating_sub(own_bytes));
             MemoryBudget::new(limit_bytes, configuration_bytes, lasting_bytes)
         };
         let held_bytes = CLIENT_LOAN.held_bytes.load(Relaxed);
-        let client_bytes = lasting_budget(&self.beside_clients, held_bytes as u64).client_bytes(held_bytes);
-        CLIENT_LOAN.room_bytes.store(client_bytes, Relaxed);
+        let lasting_room = lasting_budget(&self.beside_clients, held_bytes as u64).client_bytes(held_bytes);
+        // A peak takes nothing from clients, but they can hardly grow during it.
+        let present_room = budget.client_bytes(held_bytes).max(held_bytes + held_bytes / 16);
+        CLIENT_LOAN.room_bytes.store(lasting_room.min(present_room), Relaxed);
 
         let room = lasting_budget(&self.beside_configuration, configuration_bytes).configuration_room();
         let own = Capacity::new(room, VolumeSpace::latest());

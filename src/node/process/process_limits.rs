@@ -1,4 +1,4 @@
-//! The limit of open files that the system sets for this process, and how much of it client connections may use.
+//! The limits that the system sets for this process, and how much of them client connections may use.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
@@ -9,6 +9,11 @@ pub struct ConnectionShares {
     pub clients: usize,
     /// Maximum number of outgoing sockets: connections to upstreams, and all others that `listen::socket_budget` counts.
     pub upstreams: usize,
+}
+
+/// Whether `ulimit -v` applies. The resident memory then does not show how much is left.
+pub fn has_limited_address_space() -> bool {
+    getrlimit(Resource::As).current.is_some()
 }
 
 impl ConnectionShares {

@@ -297,6 +297,30 @@ fn http2_attacks_exhaust_no_memory() {
     }
 }
 
+/// The connections have sent usual requests, so the node reads them without delay. It is paused while they attack, and so
+/// finds input on all of them at once.
+#[test]
+fn ordinary_http2_connections_that_attack_at_once_stay_within_the_borrowed_memory() {
+    const USUAL_REQUESTS: u32 = 20;
+    let mut edge = Edge::start("ulimit -m 262144");
+    let usual = |at| frame(HEADERS, END_HEADERS | END_STREAM, 2 * at + 1, &request("GET", "/no-route"));
+    let usual: Vec<u8> = (0..USUAL_REQUESTS).flat_map(usual).collect();
+    let mut clients: Vec<_> = (0..300).map(|_| FrameClient::connect(edge.http2, &[]).unwrap()).collect();
+    clients.iter_mut().for_each(|client| client.send(&usual).unwrap());
+    edge.wait_until_read(edge.http2);
+    let idle = edge.resident_mb();
+
+    let waiting = |at| frame(HEADERS, END_HEADERS, 2 * at + 1, &request("POST", "/silent"));
+    let attack: Vec<u8> = (USUAL_REQUESTS..USUAL_REQUESTS + STREAMS).flat_map(waiting).collect();
+    edge.node.signal(Signal::STOP);
+    clients.iter_mut().for_each(|client| client.send(&attack).unwrap());
+    edge.node.signal(Signal::CONT);
+    edge.wait_until_read(edge.http2);
+
+    let rise = edge.node.memory_mb("VmHWM:") - idle;
+    assert!(rise <= 192.0, "{rise} MB");
+}
+
 #[test]
 fn incomplete_http1_requests_occupy_little_more_than_their_bytes() {
     let fields: String = (0..60).map(|field| format!("X-{field}: {}\r\n", "v".repeat(990))).collect();

@@ -18,7 +18,7 @@ pub mod finish;
 mod forwarding;
 mod grpc_response;
 pub(crate) mod handover;
-mod held_memory;
+pub(crate) mod held_memory;
 mod local_response;
 pub mod log_capture;
 pub mod phase_state;

@@ -33,6 +33,7 @@ use crate::client::http2::stream::serve_stream;
 use crate::client::http2::trailer_watch::{TrailerCounts, TrailerWatch};
 use crate::client::http2::write_batch::BatchedStream;
 use crate::exchange::connection::ClientConnection;
+use crate::exchange::held_memory::HeldMemory;
 use crate::io::receive_window::WindowTuner;
 
 /// Factor for `PENDING_RESETS_MAX` while the node has gRPC services, whose clients cancel many calls at once.
@@ -47,6 +48,9 @@ const ERROR_RESETS_MAX: usize = 128;
 const SMALL_FRAMES_BUDGET: usize = 4_096 * 256;
 /// Maximum number of response bytes that h2 buffers per stream.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
+/// Estimated memory in bytes of a stream whose task has not run yet, with the start of its body. One round of the event
+/// loop can accept tens of thousands.
+const UNSTARTED_STREAM_BYTES: usize = 24 * 1024;
 /// Number of streams refused for lack of memory at which the connection is closed. The first refusal sends a GOAWAY
 /// frame, after which a correct client opens no further streams.
 const REFUSED_STREAMS_MAX: usize = 8;
@@ -176,8 +180,9 @@ fn start_stream(
         return false;
     };
     let task_memory = &served.connection.worker.task_memory;
+    let unstarted = HeldMemory::new(&served.connection, UNSTARTED_STREAM_BYTES);
     let served = Rc::clone(served);
-    tokio::task::spawn_local(task_memory.task(|| serve_stream(served, request, response, memory)));
+    tokio::task::spawn_local(task_memory.task(|| serve_stream(served, request, response, (memory, unstarted))));
     true
 }
 

@@ -27,6 +27,7 @@ use crate::client::http2::request_body::Http2RequestBody;
 use crate::client::http2::send_body::ResponseTransfer;
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::client::{ClientExchange, ResponseParams};
+use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::{InvalidRequest, check_head_size};
 use crate::exchange::response_body::ResponseBody;
@@ -43,12 +44,14 @@ const CONNECTION_FIELDS: NameSet =
     NameSet::new(&["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"]);
 
 /// Runs the exchange of one stream and sends its response. `memory`: the memory of the request's header list.
+/// `unstarted`: the estimate for the stream until the exchange counts its memory itself.
 pub(super) async fn serve_stream(
     served: Rc<Http2Connection>,
     request: Request<RecvStream>,
     responder: SendResponse<UnsentData>,
-    memory: StreamMemory,
+    (memory, unstarted): (StreamMemory, HeldMemory),
 ) {
+    drop(unstarted);
     let responder = RefCell::new(responder);
     let prepared = {
         let mut running = pin!(run_exchange(&served, request, &responder, memory));

@@ -2,8 +2,8 @@
 //! connections that send many header fields, so that they do not slow down others. While many connections do that,
 //! closes those with the most expensive requests before they are decoded.
 //!
-//! A connection that has shown itself to be *ordinary* is not delayed. It may be that of a load balancer, whose requests
-//! have to be read before their clients can take turns; see `crate::shedding::cpu`.
+//! A connection that has shown itself to be *ordinary* is not delayed while the worker can spare memory. It may be that
+//! of a load balancer, whose requests have to be read before their clients can take turns; see `crate::shedding::cpu`.
 
 use std::cell::RefCell;
 use std::io;
@@ -87,12 +87,13 @@ impl<S> TrailerWatch<S> {
         self.connection.requests() >= ORDINARY_REQUESTS_MIN
             && !self.has_sent_many
             && self.counter.section_bytes() < ORDINARY_BYTES_PER_TURN
+            && self.connection.open.can_spare(0)
     }
 
     /// Ready with the maximum length of the next read, when the connection may decode more fields.
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
         if self.is_ordinary() {
-            if self.counter.field_bytes() < ORDINARY_BYTES_PER_TURN && !self.connection.open.must_yield_for_memory() {
+            if self.counter.field_bytes() < ORDINARY_BYTES_PER_TURN {
                 return Poll::Ready(ORDINARY_BYTES_PER_TURN);
             }
             self.counter.reset_field_bytes();
@@ -113,7 +114,7 @@ impl<S> TrailerWatch<S> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for TrailerWatch<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.counter.take_data_frames(DATA_FRAMES_PER_POLL) {
+        if self.counter.take_data_frames(DATA_FRAMES_PER_POLL) || self.connection.open.must_yield_for_memory() {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }

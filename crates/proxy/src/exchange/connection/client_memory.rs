@@ -68,7 +68,10 @@ impl ClientMemory {
     /// Returns the claim up to which a worker frees nothing, given its present one.
     pub fn room_bytes(&self, own_claim: usize) -> usize {
         let others = self.claimed_bytes.load(Relaxed).saturating_sub(own_claim);
-        self.limit_bytes().saturating_sub(others).max(self.share_bytes())
+        let limit = self.limit_bytes();
+        // A loan may be half of the node's memory, so the workers must not exceed it by as much.
+        let own_share = self.guaranteed_bytes.max(limit / 2) / self.workers;
+        limit.saturating_sub(others).max(own_share)
     }
 
     /// Returns the mean of all workers' claims.
