@@ -89,7 +89,7 @@ pub(super) async fn buffer_body<C: ClientExchange>(
     match client.framing() {
         Framing::Chunked => Box::pin(spool_body(client, &facts.connection, service_of(Some(plan)))).await,
         Framing::Length(length) if length > bytes_max as u64 => {
-            Ok(Box::pin(slow_upload::receive(client, &facts.connection, length)).await?)
+            Box::pin(slow_upload::receive(client, record, plan, length)).await
         }
         Framing::Length(_) | Framing::None | Framing::UntilClose => Ok(None),
     }

@@ -5,20 +5,27 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use tidegate_core::http1::body::Slices;
+use tidegate_snapshot::plan::RoutePlan;
 use tokio::time::{Instant, timeout};
 
 use crate::exchange::buffered_body::BufferedBody;
+use crate::exchange::client::ClientExchange;
 use crate::exchange::connection::ClientConnection;
+use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::record::ExchangeRecord;
 use crate::exchange::spooling::{counted, spooled_body};
 use crate::io::deadline::Deadline;
 use crate::io::spool::{BODY_PIECES_MAX, Spool, StoredPiece};
 use crate::io::spool_slots::{PIECE_BYTES, fill_piece};
+use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::spooled_body::{BodyPiece, SpooledContent};
 
@@ -52,8 +59,20 @@ enum PieceEnd {
     ClientPaused,
 }
 
-/// Receives a body of `length` bytes, or its start. Returns `None` if nothing of the body was consumed.
-pub(super) async fn receive<B: BodySource>(
+/// Receives a body of `length` bytes, or its start. Returns `None` if nothing of the body was consumed. Meanwhile the
+/// request counts for its service, so that a shortage gives it a 503 and does not close its connection.
+pub(super) async fn receive<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    plan: &RoutePlan,
+    length: u64,
+) -> Result<Option<BufferedBody>, EarlyEnd> {
+    let listed = record.begin_wait(Some(plan), Awaited::Other, client.park_body());
+    let receiving = pin!(receive_pieces(client, &record.facts.connection, length).err_into());
+    listed.unless_shed(receiving, |shortage| Err(EarlyEnd::Shed(shortage))).await
+}
+
+async fn receive_pieces<B: BodySource>(
     client: &mut B,
     connection: &Rc<ClientConnection>,
     length: u64,
