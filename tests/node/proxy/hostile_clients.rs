@@ -79,7 +79,8 @@ impl Edge {
     fn with_settings(limits: &str, settings: &[(&str, &str)]) -> Self {
         let (plain, http2, tls) = (free_address(), free_address(), free_address());
         let listeners = format!("{plain}, {http2} http2, {tls} ssl");
-        let mut node = Node::new([("proxy_listen", listeners.as_str())].iter().chain(settings).copied());
+        let common = [("proxy_listen", listeners.as_str()), ("trusted_ips", "127.0.0.0/8")];
+        let mut node = Node::new(common.iter().chain(settings).copied());
         (node.proxy, node.proxytls) = (plain, tls);
         node.limits = Some(limits.to_owned());
         node.start();
@@ -162,9 +163,11 @@ impl Honest {
         let stopped = Arc::clone(&stop);
         let run = move || {
             let (mut client, mut times, mut failures) = (Client::new(address, false), Vec::new(), Vec::new());
+            // A node that lacks CPU time tells clients apart by their addresses.
+            let own_address = [("X-Real-IP".to_owned(), "192.0.2.1".to_owned())];
             while !stopped.load(Ordering::Relaxed) {
                 let start = Instant::now();
-                match client.request("GET", "/ok", &[], b"", Duration::from_secs(60)) {
+                match client.request("GET", "/ok", &own_address, b"", Duration::from_secs(60)) {
                     Ok(response) if response.status == 200 => {}
                     Ok(response) => failures.push(format!("{} {}", response.status, response.text())),
                     Err(error) => failures.push(error.text),

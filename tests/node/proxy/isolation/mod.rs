@@ -228,7 +228,7 @@ async fn uploads_that_are_never_read_block_no_others() {
 #[tokio::test]
 async fn a_service_that_stalls_after_its_head_gets_no_more_requests_and_no_response_is_cut() {
     for case in [MEMORY, CONNECTIONS, SOCKETS] {
-        let (mut node, _) = check(Case { hung: Server::Stalls, rate: 200, ..case }).await;
+        let (node, _) = check(Case { hung: Server::Stalls, rate: 200, ..case }).await;
         node.wait_for_log("open_responses=");
     }
 }
