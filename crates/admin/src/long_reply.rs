@@ -18,10 +18,10 @@ const PART_BYTES: usize = 256 * 1024;
 /// Time after which a response is aborted if the client has not read a part, so that other responses get their turn.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
 
-/// Bounds the threads and the pointers of all long responses together.
+/// Limits how many long responses are written at once. Each needs a thread, and a pointer for each of its entities.
 static TURNS: Semaphore = Semaphore::const_new(4);
 
-/// The turn to write one long response.
+/// Permission to write one long response. Only a few are written at a time; see `TURNS`.
 pub(crate) struct LongReply(Option<SemaphorePermit<'static>>);
 
 enum Part {

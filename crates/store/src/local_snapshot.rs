@@ -229,7 +229,7 @@ impl LocalSnapshot {
         Ok(bytes)
     }
 
-    /// Returns the SHA-256 of the snapshot.
+    /// Writes a snapshot of `entities` to `file`, and returns its SHA-256.
     fn write_entities(&self, file: &File, head: SnapshotHead<'_>, entities: &[Arc<Entity>]) -> io::Result<Vec<u8>> {
         let mut checksummed = ChecksumWriter::new(file, &self.current);
         let mut buffered = pace::yielding_writer(&mut checksummed);
@@ -277,7 +277,7 @@ impl ForeignSnapshot {
     /// Loads the contents, with the `known` entities in place of equal ones.
     pub fn load(&self, known: &KnownEntities) -> Option<StoreContents> {
         let mut file = read(&self.file, None, None, known).ok()?;
-        // The changes before a defect are applied.
+        // If the file of changes is damaged, those before the damage still apply.
         let _ = file.apply_changes(&self.changes);
         Some(file.contents)
     }

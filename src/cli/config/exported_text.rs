@@ -15,7 +15,7 @@ pub(super) struct ExportedText<W> {
     line: Vec<u8>,
 }
 
-/// Where in the answer the next byte is.
+/// The part of the JSON response to which the next byte belongs.
 #[derive(Clone, Copy, PartialEq)]
 enum Place {
     /// At this position in `OPENING`.

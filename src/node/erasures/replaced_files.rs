@@ -1,6 +1,6 @@
 //! Removes erased customers from the configurations that `undone_changes` has saved. All functions block.
 //!
-//! A file is copied entry by entry, because loading it would take more memory than the node has. In an export, each
+//! A file may not fit into memory, so it is filtered one entity at a time. That works because in an exported file each
 //! entity begins with a dash at the start of a line, and comes after the entities to which it refers.
 
 use std::collections::BTreeSet;

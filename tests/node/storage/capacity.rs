@@ -1,7 +1,7 @@
 //! Warnings and refusals before the memory or the volume of a member runs out.
 //!
-//! `ulimit -m` gives a node a memory limit without privileges. Linux does not enforce it, so the tests compare it with
-//! the memory in use.
+//! The tests set a node's memory limit with `ulimit -m`, which needs no privileges. The node obeys that limit, but Linux
+//! does not enforce it, so the tests check the memory in use themselves.
 
 use std::fs::{self, File};
 

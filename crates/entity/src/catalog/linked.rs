@@ -60,12 +60,12 @@ impl LinkedEntities {
         Some(Self { owner: owner.id(), links: Kind::named(fields.links)?, member: Kind::named(fields.member)?, fields })
     }
 
-    /// Whether reading all members takes too long for a thread that has other work.
+    /// Whether the list has over `SHORT_LEN_MAX` members, so that reading it at once would block other requests.
     pub fn is_long(self, draft: &Draft<'_>) -> bool {
         draft.page(self.links, &self.filter(), None, SHORT_LEN_MAX).next.is_some()
     }
 
-    /// Returns the members in the order of the ids of their links. For a long list, use `rows`.
+    /// Returns the members, sorted by the ids of the entities that link them to the owner. If `is_long`, use `rows`.
     pub fn members(self, draft: &Draft<'_>) -> Vec<Arc<Entity>> {
         let links = draft.children(self.links, self.fields.owner_field, self.owner);
         links.iter().filter_map(|link| draft.get(self.member, self.member_id(link)?)).collect()
@@ -144,7 +144,7 @@ impl LinkedDigests {
         });
     }
 
-    /// Calls `read` with those sums of a list that hold in `catalog`.
+    /// Calls `read` with the cached sum of each bucket of a list. A sum is `None` if it has to be computed again.
     fn with_sums<T>(
         &self,
         list: LinkedEntities,

@@ -54,10 +54,10 @@ pub(super) struct ListedPart {
 
 /// A page that is being summed.
 pub(super) trait OpenPage: Send {
-    /// Returns the only consumers of the page, if there is a filter, and the first one that it may have.
+    /// Returns the consumer ids to which a filter restricts the page, if any, and the least id that the page accepts.
     fn consumers(&self) -> (Option<&BTreeSet<Uuid>>, Uuid);
 
-    /// Returns the greatest consumer that can still be on the page; `None` while any can.
+    /// Returns the greatest consumer id whose lines the page still accepts; `None` if it has no such bound yet.
     fn last_consumer(&self) -> Option<Uuid>;
 
     fn add(&mut self, line: &UsageLine);

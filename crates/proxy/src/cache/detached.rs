@@ -22,10 +22,11 @@ const FILLS_MAX: usize = 64;
 const CONNECTIONS_PER_FILL: usize = 16;
 /// Maximum time of a fill after its client has left.
 const FILL_TIME_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of unanswered writes that a worker follows. Further ones outdate their URL only once.
+/// A write request without a response may still be executed, so its URL is invalidated repeatedly. A worker does that for
+/// at most this many requests at a time; the URLs of further ones are invalidated only once.
 const WRITES_MAX: usize = 256;
 
-/// The places of one worker for fills and writes without a client.
+/// Limits the tasks of one worker that outlast their client: fills, and repeated invalidations.
 #[derive(Clone)]
 pub struct DetachedFills(Arc<Places>);
 

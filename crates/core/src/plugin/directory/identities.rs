@@ -99,7 +99,7 @@ impl Credential {
         }
     }
 
-    /// Returns the verification data if it has the type `T`. Each plugin has its own type for it.
+    /// Returns what a plugin has prepared to verify this credential, such as a parsed key; `None` unless it is a `T`.
     pub fn verification<T: Any>(&self) -> Option<&T> {
         self.verification_data.as_ref()?.downcast_ref()
     }

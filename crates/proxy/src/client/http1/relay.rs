@@ -1,8 +1,7 @@
 //! Sends the body of a response to an HTTP/1 client.
 //!
-//! Received data is sent before more is read from the upstream, so a slow client slows its own upstream connection and
-//! no other. Data is sent from the buffer into which it was read; only small pieces are copied into the buffer of the
-//! head.
+//! Received data is sent before more is read from the upstream, unless `slow_reader` lets the body run ahead onto the
+//! disk. Data is sent from the buffer into which it was read; only small pieces are copied into the buffer of the head.
 
 use std::future::poll_fn;
 use std::pin::Pin;

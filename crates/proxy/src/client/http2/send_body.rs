@@ -1,8 +1,8 @@
 //! Sends the body of a response to an HTTP/2 client.
 //!
 //! Data is read from the upstream only while little of the connection's earlier data is unsent, and stays in the
-//! upstream connection's buffer until the client accepts it. So a slow client slows its upstreams, and a client that
-//! accepts nothing costs one buffer per stream.
+//! upstream connection's buffer until the client accepts it. So a client that accepts nothing costs one buffer per
+//! stream, and slows its upstreams unless `slow_reader` lets the body run ahead onto the disk.
 
 use std::future::poll_fn;
 use std::rc::Rc;
