@@ -12,8 +12,8 @@ mod calls;
 mod connections;
 #[path = "../shared/sim/database.rs"]
 mod database;
-#[path = "../shared/sim/laws/mod.rs"]
-mod laws;
+#[path = "../shared/sim/invariants/mod.rs"]
+mod invariants;
 #[path = "../shared/sim/limits/mod.rs"]
 mod limits;
 #[path = "../shared/sim/network/mod.rs"]

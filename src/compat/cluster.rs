@@ -93,7 +93,7 @@ pub mod driver {
     pub use crate::compat::cluster_start::{ClusterOptions, start, start_with_rights};
 
     pub mod rights_handle {
-        pub use tidegate_cluster::driver::rights_handle::RightsHandle;
+        pub use tidegate_cluster::driver::escrow_handle::RightsHandle;
     }
     pub mod strict {
         pub use tidegate_cluster::driver::strict::{

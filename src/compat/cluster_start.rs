@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::replica_storage::ReplicaStorage;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_cluster::driver::rights_handle::RightsHandle;
+use tidegate_cluster::driver::escrow_handle::RightsHandle;
 use tidegate_cluster::driver::{DriverOptions, spawn};
 use tidegate_proto::frame::Span;
 use tidegate_snapshot::live::LiveSnapshot;

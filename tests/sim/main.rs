@@ -14,7 +14,7 @@
 mod calls;
 mod connections;
 mod database;
-mod laws;
+mod invariants;
 mod lies;
 mod limits;
 #[path = "limits/accuracy.rs"]

@@ -9,7 +9,7 @@ use tidegate_core::traffic::requests::{ReportedRequest, ShownRequest};
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
-use tidegate_limits::metering::report::UsageScope;
+use tidegate_limits::usage::report::UsageScope;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 

@@ -1,8 +1,8 @@
 //! Relates the periods of statements to the windows of counters.
 
 use crate::counter::{AnyPeriod, AnyWindow};
-use crate::meter::context::LimitPeriod;
-use crate::meter::entry::DAY_S;
+use crate::usage::context::LimitPeriod;
+use crate::usage::entry::DAY_S;
 
 impl LimitPeriod {
     pub fn new(name: &str, window: AnyWindow) -> Self {

@@ -6,14 +6,14 @@ pub mod lock {
 
 use std::collections::BTreeSet;
 
-use crate::books::recall::current_counts;
-use crate::books::{CountBook, ProcessId, Total};
+use crate::checkpoint::recall::current_counts;
+use crate::checkpoint::{CountBook, ProcessId, Total};
 use crate::counter::strict::share::Share;
 use crate::counter::{AnyPeriod, Counters};
+use crate::escrow::weights::StrictWeights;
+use crate::escrow::{Now, Rights, ShareAssignment, StrictFacts};
 use crate::report::{CounterSummary, of_calendar};
-use crate::rights::weights::StrictWeights;
-use crate::rights::{Now, Rights, ShareAssignment, StrictFacts};
-use crate::tally::Tally;
+use crate::sync::Tally;
 
 #[doc(hidden)]
 impl CountBook {

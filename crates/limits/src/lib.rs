@@ -7,19 +7,31 @@
 //!
 //! `counter`, `meter` and `places` are compiled in `tidegate-counters`, so that plugins do not depend on the protocols.
 
-pub mod books;
+pub mod checkpoint;
 mod compat;
 pub mod database_poll;
-pub mod keeper;
-pub mod late;
-pub mod metering;
+pub mod escrow;
 mod node_name;
 mod pacing;
 pub mod report;
-pub mod rights;
-pub mod tally;
+pub mod sync;
+pub mod usage;
 
-pub use tidegate_counters::{counter, meter, places};
+pub use tidegate_counters::{counter, in_flight};
 
 #[doc(hidden)]
+pub use crate::checkpoint as books;
+#[doc(hidden)]
+pub use crate::checkpoint::persister as keeper;
+#[doc(hidden)]
 pub use crate::compat::lock;
+#[doc(hidden)]
+pub use crate::escrow as rights;
+#[doc(hidden)]
+pub use crate::sync as tally;
+#[doc(hidden)]
+pub use crate::usage as metering;
+#[doc(hidden)]
+pub use crate::usage::drain_deltas as late;
+#[doc(hidden)]
+pub use tidegate_counters::{in_flight as places, usage as meter};

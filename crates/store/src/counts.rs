@@ -10,7 +10,7 @@ use std::path::Path;
 use tidegate_base::appended_file::AppendedFile;
 use tidegate_base::record::{self, RecordDefect};
 use tidegate_base::{damaged_file, write_watch};
-use tidegate_limits::books::CountBook;
+use tidegate_limits::checkpoint::CountBook;
 
 /// The first bytes of the file, with the version of its format.
 const HEADER: &[u8] = b"tidegate counts 1\n";
@@ -112,7 +112,7 @@ fn is_only_torn(content: &[u8]) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use tidegate_limits::books::{HashKey, MergeRules, ProcessTable};
+    use tidegate_limits::checkpoint::{HashKey, MergeRules, ProcessTable};
 
     use super::*;
 

@@ -31,9 +31,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tidegate_cluster::core::member_record::MemberRecord;
 use tidegate_entity::{Change, Entity, StampedChange};
-use tidegate_limits::metering::eviction::{LineFilter, LineVisitor, StoredHead};
-use tidegate_limits::metering::head::PartId;
-use tidegate_limits::metering::message::{PartVersion, UsageAnswer, UsageQuestion};
+use tidegate_limits::usage::eviction::{LineFilter, LineVisitor, StoredHead};
+use tidegate_limits::usage::head::PartId;
+use tidegate_limits::usage::message::{PartVersion, UsageAnswer, UsageQuestion};
 use tidegate_proto::call::messages::KeyUse;
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::watch;
@@ -285,7 +285,7 @@ pub struct MergeCommit {
     pub vector: VersionVector,
 }
 
-/// Encoded count books (`tidegate_limits::books`) in a store that nodes share.
+/// Encoded count books (`tidegate_limits::checkpoint`) in a store that nodes share.
 pub trait CountTable: Send + Sync {
     /// Adds a book. Returns whether the books should be replaced with their merge.
     fn append<'a>(&'a self, book: &'a [u8]) -> BoxFuture<'a, Result<bool, StoreError>>;
@@ -302,7 +302,7 @@ pub trait CountTable: Send + Sync {
     fn replace<'a>(&'a self, ids: &'a [i64], book: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>>;
 }
 
-/// Encoded parcels of rights (`tidegate_limits::rights`) in a store that nodes share.
+/// Encoded parcels of rights (`tidegate_limits::escrow`) in a store that nodes share.
 pub trait DepositTable: Send + Sync {
     /// Removes the deposits that nobody needs. Fails unless the store takes writes.
     fn prune(&self) -> BoxFuture<'_, Result<(), StoreError>>;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use tidegate_base::bounded_writes::BoundedWrites;
 use tidegate_base::{appended_file, durable_file, write_watch};
-use tidegate_limits::metering::files::{PartSource, UsageFiles};
-use tidegate_limits::metering::part::PartId;
+use tidegate_limits::usage::files::{PartSource, UsageFiles};
+use tidegate_limits::usage::part::PartId;
 
 /// The ending of the copy of a damaged file. The copy of a file that was gone is empty.
 const DAMAGED: &str = ".damaged";

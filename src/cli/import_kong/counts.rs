@@ -7,7 +7,7 @@ use serde_json::Value;
 use tidegate_base::clock::unix_ms;
 use tidegate_entity::Doc;
 use tidegate_entity::catalog::Catalog;
-use tidegate_limits::books::{CountBook, CounterId, CountingProcess, HashKey, ProcessTable, Total};
+use tidegate_limits::checkpoint::{CountBook, CounterId, CountingProcess, HashKey, ProcessTable, Total};
 use tidegate_limits::counter::{CounterOptions, Counters, Window};
 use tidegate_plugins::traffic::kong_counters::KongLimits;
 use tidegate_store::postgres::{ImportedCounts, KongTables, PostgresStore};

@@ -10,7 +10,7 @@ use crate::cli::failure::CommandFailure;
 use crate::cli::migrations;
 use crate::cli::terminal::print;
 use crate::node;
-use crate::node::handover::tenure::NodeOrigin;
+use crate::node::handover::node_ownership::NodeOrigin;
 use crate::node::process::listeners::LocalListeners;
 use crate::node::process::pid_file::{self, PrefixLock};
 use crate::node::process::{ownership, ports, systemd};

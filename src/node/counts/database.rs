@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_limits::books::{CountBook, MergeRules};
-use tidegate_limits::keeper::StoredCounts;
+use tidegate_limits::checkpoint::persister::StoredCounts;
+use tidegate_limits::checkpoint::{CountBook, MergeRules};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::topics::STORE_COUNTS;
 use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};

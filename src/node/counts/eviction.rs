@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use tidegate_limits::metering::eviction::{LineFilter, LineVisitor, StoredHead, UsageDatabase, UsageEviction};
-use tidegate_limits::metering::head::PartId;
+use tidegate_limits::usage::eviction::{LineFilter, LineVisitor, StoredHead, UsageDatabase, UsageEviction};
+use tidegate_limits::usage::head::PartId;
 use tidegate_store::ledger::Ledger;
 use tidegate_store::usage::UsageFolder;
 use tokio::runtime::Handle;

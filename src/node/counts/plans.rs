@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use tidegate_counters::usage::context::LimitTerms;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::meter::context::LimitTerms;
-use tidegate_limits::metering::terms::{PlanCustomer, PlanSource};
+use tidegate_limits::usage::terms::{PlanCustomer, PlanSource};
 use tidegate_plugins::traffic::quota::{ListedPlans, PLUGIN};
 use tidegate_snapshot::compiled::Snapshot;
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-//! Connects the keeper of usage (`tidegate_limits::metering`) with its driver, its calls and the Admin API.
+//! Connects the keeper of usage (`tidegate_limits::usage`) with its driver, its calls and the Admin API.
 
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
@@ -8,13 +8,13 @@ use std::time::Duration;
 use tidegate_base::problem_codes::{USAGE_DAMAGED, USAGE_DATABASE};
 use tidegate_base::problems::ProblemBoard;
 use tidegate_cluster::core::calls::Handlers;
+use tidegate_limits::checkpoint::persister::DatabaseReach;
 use tidegate_limits::database_poll::DatabasePoll;
-use tidegate_limits::keeper::DatabaseReach;
-use tidegate_limits::metering::keeper::{UsageCall, UsageErrand, UsageKeeper};
-use tidegate_limits::metering::message::{UsageAnswer, UsageQuestion};
-use tidegate_limits::metering::report::{Awaited, UsageArchive, UsagePeriod};
-use tidegate_limits::metering::statements::StatementSheet;
-use tidegate_limits::rights::Now;
+use tidegate_limits::escrow::Now;
+use tidegate_limits::usage::message::{UsageAnswer, UsageQuestion};
+use tidegate_limits::usage::persister::{UsageCall, UsageErrand, UsageKeeper};
+use tidegate_limits::usage::report::{Awaited, UsageArchive, UsagePeriod};
+use tidegate_limits::usage::statements::StatementSheet;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::topics::METERING;
 use tokio::time::timeout;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_base::backoff::Backoff;
-use tidegate_limits::metering::report::UsageArchive;
+use tidegate_limits::usage::report::UsageArchive;
 use tidegate_store::ledger::near_peers::NearPeers;
 use tidegate_store::{StoreError, UsageTable};
 use tokio::time::{Instant, sleep};

@@ -1,4 +1,4 @@
-//! Carries the batches of `tidegate_limits::late` as files, so that they reach whichever process has the node next.
+//! Carries the batches of `tidegate_limits::usage::drain_deltas` as files, so that they reach whichever process has the node next.
 //!
 //! Each draining process holds a shared lock on the folder. Whoever removes a file adopts it, so none counts twice.
 
@@ -13,9 +13,9 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::write_watch;
+use tidegate_limits::checkpoint::persister::increments::LateCounts;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::keeper::increments::LateCounts;
-use tidegate_limits::late;
+use tidegate_limits::usage::drain_deltas;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;

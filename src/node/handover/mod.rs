@@ -12,7 +12,7 @@
 //! 5. The old process ends. If a supervisor would take that for the end of the node, it stays as a `stand_in`.
 
 pub(super) mod late_counts;
+pub(crate) mod node_ownership;
 pub(crate) mod protocol;
 pub(crate) mod stand_in;
 pub(super) mod successor;
-pub(crate) mod tenure;

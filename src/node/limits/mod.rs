@@ -2,6 +2,6 @@
 
 pub(super) mod anchors;
 pub(super) mod credits;
+pub(super) mod in_flight;
 pub(super) mod outbox_file;
-pub(super) mod places;
 pub(super) mod thresholds;

@@ -8,7 +8,7 @@ use futures_util::future::OptionFuture;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use tidegate_base::clock::until_next;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_limits::keeper::PeerPresence;
+use tidegate_limits::checkpoint::persister::PeerPresence;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;

@@ -21,9 +21,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
+use crate::node::handover::node_ownership::Tenure;
 use crate::node::handover::protocol::Legacy;
 use crate::node::handover::successor::Takeover;
-use crate::node::handover::tenure::Tenure;
 use crate::node::process::control::{ControlConnection, ControlListener, ControlReport, ControlRequest, ReloadRequest};
 use crate::node::process::other_process::OtherProcess;
 use crate::node::reload::declarative::LoadedFile;

@@ -13,10 +13,10 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::node::handover::node_ownership::Tenure;
 use crate::node::handover::protocol::Legacy;
 use crate::node::handover::stand_in;
 use crate::node::handover::successor::{Successor, Takeover};
-use crate::node::handover::tenure::Tenure;
 use crate::node::process::pid_file;
 use crate::node::process::signals::Signals;
 use crate::node::reload::{ReloadLink, ReloadTasks};

@@ -15,8 +15,8 @@ use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::node::handover::node_ownership::{NodeOrigin, Tenure};
 use crate::node::handover::stand_in;
-use crate::node::handover::tenure::{NodeOrigin, Tenure};
 use crate::node::listener_resources::ListenerResources;
 use crate::node::process::process_limits::ConnectionShares;
 use crate::node::process::signals::Signals;

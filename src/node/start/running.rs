@@ -27,7 +27,7 @@ use crate::node::acme::task::AcmeTask;
 use crate::node::catch_up::StartGate;
 use crate::node::counts::LastingCounts;
 use crate::node::handover::late_counts;
-use crate::node::limits::places::PlaceExchange;
+use crate::node::limits::in_flight::PlaceExchange;
 use crate::node::listener_resources::{ListenerResources, console_places, listed};
 use crate::node::maps::SharedMaps;
 use crate::node::members::LastingMembers;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_base::backoff::Backoff;
-use tidegate_limits::rights::Parcel;
+use tidegate_limits::escrow::Parcel;
 use tidegate_store::DepositTable;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;

@@ -1,13 +1,13 @@
-//! Connects the strict limits of this node (`tidegate_limits::rights`) with the configuration, the members of the cluster
+//! Connects the strict limits of this node (`tidegate_limits::escrow`) with the configuration, the members of the cluster
 //! and the board of problems.
 
-mod bequest;
 mod config;
 mod context;
 mod deposits;
-mod gifts;
+mod handoff;
 mod peers;
 mod problems;
+mod rebalance;
 mod reclaim;
 mod stop;
 mod weights;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_cluster::driver::rights_handle::RightsHandle;
+use tidegate_cluster::driver::escrow_handle::RightsHandle;
 use tidegate_cluster::driver::strict::StrictConfig;
 use tidegate_limits::counter::Counters;
 use tidegate_proto::call::topics::STRICT_BEQUEST;
@@ -29,9 +29,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::node::counts::LastingCounts;
-use crate::node::strict::bequest::Heir;
 use crate::node::strict::context::StrictContext;
 use crate::node::strict::deposits::{Claimant, FirstSearch};
+use crate::node::strict::handoff::Heir;
 use crate::node::strict::reclaim::NodeReclaimer;
 use crate::settings::Settings;
 
@@ -88,7 +88,7 @@ impl StrictLimits {
         supervisor.spawn("strict weights", context.clone(), |context| Box::pin(weights::maintain(context)));
         let state = (context.clone(), settings.node.prefix.clone());
         supervisor.spawn("strict problems", state, |(context, prefix)| Box::pin(problems::report(context, prefix)));
-        supervisor.spawn("strict gifts", context.clone(), |context| Box::pin(gifts::give(context)));
+        supervisor.spawn("strict gifts", context.clone(), |context| Box::pin(rebalance::give(context)));
         let first_search = FirstSearch::default();
         let claimant = Claimant::new(context.clone(), first_search.clone());
         supervisor.spawn("strict deposits", claimant, |claimant| Box::pin(claimant.run()));

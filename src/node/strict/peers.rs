@@ -8,8 +8,8 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
 use tidegate_cluster::core::view::{Member, MemberState, Reachability};
 use tidegate_limits::counter::strict::InheritedShare;
-use tidegate_limits::rights::weights::NODES_MAX;
-use tidegate_limits::rights::{RightsPeer, Roster, StrictFacts};
+use tidegate_limits::escrow::weights::NODES_MAX;
+use tidegate_limits::escrow::{RightsPeer, Roster, StrictFacts};
 use tidegate_proto::call::{Call, CallError, topics};
 
 use crate::node::strict::context::{FACTS, StrictContext};

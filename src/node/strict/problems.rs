@@ -8,7 +8,7 @@ use tidegate_base::lock::Lock;
 use tidegate_base::node_files::NODE_FILES;
 use tidegate_base::problem_codes;
 use tidegate_base::write_watch;
-use tidegate_limits::rights::Surroundings;
+use tidegate_limits::escrow::Surroundings;
 use tokio::time::Instant;
 
 use crate::node::strict::context::StrictContext;

@@ -1,4 +1,4 @@
-//! Takes the steps of `tidegate limits reclaim`; `tidegate_limits::rights::reclaim` lists them.
+//! Takes the steps of `tidegate limits reclaim`; `tidegate_limits::escrow::reclaim` lists them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tidegate_base::lock::Lock;
-use tidegate_limits::rights::reclaim::{Holdings, HoldingsQuery, REPORT_MS, ReclaimError, Reclaimed, Reclaimer};
+use tidegate_limits::escrow::reclaim::{Holdings, HoldingsQuery, REPORT_MS, ReclaimError, Reclaimed, Reclaimer};
 use tidegate_proto::call::{Call, CallError, topics};
 use tokio::time::{Instant, sleep, timeout};
 

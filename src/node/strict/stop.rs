@@ -1,15 +1,15 @@
-//! Takes the steps by which a process that stops passes its rights on; `tidegate_limits::rights` lists them.
+//! Takes the steps by which a process that stops passes its rights on; `tidegate_limits::escrow` lists them.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_limits::rights::{Receipt, Rights, StrictFacts};
+use tidegate_limits::escrow::{Receipt, Rights, StrictFacts};
 use tidegate_store::DepositTable;
 use tokio::time::{Instant, timeout};
 
 use crate::node::strict::context::StrictContext;
-use crate::node::strict::{bequest, deposits, peers, weights};
+use crate::node::strict::{deposits, handoff, peers, weights};
 
 /// Time limits for each exchange with the store, for a write of the file, and for a parcel that is on its way.
 const STORE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -120,7 +120,7 @@ async fn leave_copy(context: &StrictContext) {
 /// Returns whether an heir or the database may have taken the parcel. `table`: the result of an earlier `deposits::open`.
 async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn DepositTable>, last_offer: Instant) -> bool {
     for offers in 1.. {
-        if bequest::send(context, packed, &heirs(context)).await != Receipt::Refused {
+        if handoff::send(context, packed, &heirs(context)).await != Receipt::Refused {
             return true;
         }
         let table = if table.is_some() { table } else { deposits::open(context).await };

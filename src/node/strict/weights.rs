@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidegate_base::clock::unix_s;
 use tidegate_base::lock::Lock;
 use tidegate_cluster::core::weights_entity;
-use tidegate_limits::rights::{WeightsChange, WeightsWriter};
+use tidegate_limits::escrow::{WeightsChange, WeightsWriter};
 use tidegate_store::ledger::WriteError;
 use tokio::time::{Instant, sleep, sleep_until};
 

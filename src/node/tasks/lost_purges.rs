@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_limits::keeper::{KeeperPeer, PeerPresence};
+use tidegate_limits::checkpoint::persister::{KeeperPeer, PeerPresence};
 
 /// Number of observations in a row without contact from which on a peer counts as cut off. A regular stop can cause one.
 const SILENT_MIN: u32 = 2;
@@ -37,7 +37,7 @@ impl PeerContacts {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_limits::keeper::PeerPresence::{Connected, Dead, Expected, Left};
+    use tidegate_limits::checkpoint::persister::PeerPresence::{Connected, Dead, Expected, Left};
 
     use super::*;
 

@@ -20,7 +20,7 @@ use tidegate_cluster::core::view::{Cluster, MemberState, Reachability};
 use tidegate_core::plugin::tools::sessions::file::{FILE_HEADER, encode_record};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
 use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
-use tidegate_limits::keeper::PeerPresence;
+use tidegate_limits::checkpoint::persister::PeerPresence;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};
 use tidegate_proto::call::topics::{LOGOUTS, SESSIONS};

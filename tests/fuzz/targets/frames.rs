@@ -5,7 +5,7 @@
 use data_encoding::HEXLOWER;
 use percent_encoding::percent_decode_str;
 use tidegate_fuzz::{file, select, tagged};
-use tidegate_limits::metering::message::{UsageAnswer, UsageQuestion};
+use tidegate_limits::usage::message::{UsageAnswer, UsageQuestion};
 use tidegate_proto::call::{Call, topics};
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Frame, Records, VERSION};

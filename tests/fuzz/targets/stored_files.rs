@@ -12,10 +12,10 @@ use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionRep
 use tidegate_core::traffic::key_uses::{decode_file, encode_file};
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_fuzz::{file, files, select, tagged};
-use tidegate_limits::books::{CountBook, MergeRules};
-use tidegate_limits::metering::part::{PartReader, PartWriter};
-use tidegate_limits::metering::record::PartIncrement;
-use tidegate_limits::rights::{LeaseWrite, PersistedShares, StoredLeases};
+use tidegate_limits::checkpoint::{CountBook, MergeRules};
+use tidegate_limits::usage::part::{PartReader, PartWriter};
+use tidegate_limits::usage::record::PartIncrement;
+use tidegate_limits::escrow::{LeaseWrite, PersistedShares, StoredLeases};
 use tidegate_proto::Snapshot;
 use uuid::Uuid;
 

@@ -10,14 +10,14 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
+use tidegate_counters::usage::context::{LimitPeriod, LimitTerms, UsageContext};
+use tidegate_counters::usage::entry::{DAY_S, UsageCounts, UsageKey, UsageNames};
+use tidegate_counters::usage::line::UsageLine;
 use tidegate_limits::counter::{Period, Window};
-use tidegate_limits::meter::context::{LimitPeriod, LimitTerms, UsageContext};
-use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageKey, UsageNames};
-use tidegate_limits::meter::line::UsageLine;
-use tidegate_limits::metering::head::PartDetails;
-use tidegate_limits::metering::message::PIECES_LEN;
-use tidegate_limits::metering::part::{PartHead, PartReader, PartWriter};
-use tidegate_limits::metering::shelf::HOURLY_DAYS;
+use tidegate_limits::usage::head::PartDetails;
+use tidegate_limits::usage::message::PIECES_LEN;
+use tidegate_limits::usage::part::{PartHead, PartReader, PartWriter};
+use tidegate_limits::usage::segments::HOURLY_DAYS;
 use uuid::Uuid;
 
 use crate::harness::fleet::PortForwarder;

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidegate_limits::metering::part::{PartHead, PartWriter};
+use tidegate_limits::usage::part::{PartHead, PartWriter};
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::{Clock, HOUR};

@@ -4,10 +4,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageKey, UsageNames};
-use tidegate_limits::meter::line::UsageLine;
-use tidegate_limits::metering::head::PartDetails;
-use tidegate_limits::metering::part::{PartHead, PartWriter};
+use tidegate_counters::usage::entry::{DAY_S, UsageCounts, UsageKey, UsageNames};
+use tidegate_counters::usage::line::UsageLine;
+use tidegate_limits::usage::head::PartDetails;
+use tidegate_limits::usage::part::{PartHead, PartWriter};
 use uuid::Uuid;
 
 use crate::harness::backend::Backend;

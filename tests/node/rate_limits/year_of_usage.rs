@@ -9,12 +9,12 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde_json::Value;
 use tidegate_base::random::Random;
+use tidegate_counters::usage::context::{LimitPeriod, LimitTerms, UsageContext};
+use tidegate_counters::usage::entry::{DAY_S, UsageCounts, UsageKey, UsageNames};
+use tidegate_counters::usage::line::UsageLine;
 use tidegate_limits::counter::{AnyPeriod, Period, Window};
-use tidegate_limits::meter::context::{LimitPeriod, LimitTerms, UsageContext};
-use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageKey, UsageNames};
-use tidegate_limits::meter::line::UsageLine;
-use tidegate_limits::metering::head::PartDetails;
-use tidegate_limits::metering::part::{PartHead, PartWriter};
+use tidegate_limits::usage::head::PartDetails;
+use tidegate_limits::usage::part::{PartHead, PartWriter};
 use uuid::Uuid;
 
 use crate::harness::postgres::Server;

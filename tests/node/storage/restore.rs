@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidegate_limits::books::CountBook;
+use tidegate_limits::checkpoint::CountBook;
 use tidegate_proto::Revision;
 use tidegate_store::Store;
 use tidegate_store::postgres::{PostgresAccess, PostgresStore};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use tidegate_limits::counter::{Consistency, CounterOptions, Counters, Limit, Period};
-use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
+use tidegate_limits::sync::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
 use tidegate_proto::frame::{COUNT_MAX, Counts, PERIODS, Slot, SlotGroup};
 
 use crate::limits::run::START_MS;

@@ -1,4 +1,4 @@
-//! Accuracy of the rate limits that the whole cluster shares, under generated traffic on the cluster of `laws`.
+//! Accuracy of the rate limits that the whole cluster shares, under generated traffic on the cluster of `invariants`.
 //!
 //! `SEED=7 cargo test --test sim limits_failures::NAME` repeats a run that a failure named. The program
 //! `tidegate-bench-limits` runs the same code, and prints a row for each scenario of `table`.

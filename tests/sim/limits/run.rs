@@ -10,8 +10,8 @@ use tidegate_limits::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counte
 use tidegate_limits::report::CounterSummary;
 use tidegate_proto::frame::Frame;
 
-use crate::laws::cluster::LimitCluster;
-use crate::laws::exchange::FrameLog;
+use crate::invariants::cluster::LimitCluster;
+use crate::invariants::exchange::FrameLog;
 use crate::limits::central::CentralCounter;
 use crate::limits::oracle::{Actor, CounterWindow, Decision, LimitsOracle};
 use crate::limits::traffic::{Phase, Traffic};

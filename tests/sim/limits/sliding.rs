@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use tidegate_limits::counter::{AnyPeriod, Charge, Consistency, CounterOptions, Counters, Limit, Period};
-use tidegate_limits::tally::{
+use tidegate_limits::sync::{
     PartitionPolicy, SHARED_COUNTERS_MAX, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput,
 };
 use tidegate_proto::frame::{Frame, VERSION};

@@ -1,6 +1,6 @@
 //! Strict rate limits under faults: no window of any counter may ever admit more requests than its limit.
 //!
-//! The cluster is that of `laws`, with many more requests, a network that loses, duplicates, delays and cuts, disks that
+//! The cluster is that of `invariants`, with many more requests, a network that loses, duplicates, delays and cuts, disks that
 //! write late or fail, and uncorrected clocks that differ and jump. After each request, the sum over all nodes is compared
 //! with the greatest limit that any node had for that window.
 //! By the seed, the weights come from an operator, or from the nodes with either store.

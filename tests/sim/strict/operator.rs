@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use tidegate_limits::counter::Limit;
-use tidegate_limits::rights::weights::StrictWeights;
-use tidegate_limits::rights::{LEAD_S, PersistedShares, RightsInput, Roster, ShareAssignment, StrictStatus};
+use tidegate_limits::escrow::weights::StrictWeights;
+use tidegate_limits::escrow::{LEAD_S, PersistedShares, RightsInput, Roster, ShareAssignment, StrictStatus};
 
-use crate::laws::storage::Volume;
-use crate::laws::strict::manual_weights_entity;
+use crate::invariants::storage::Volume;
+use crate::invariants::strict::manual_weights_entity;
 use crate::network::Delays;
 use crate::strict::faults::{Fault, NODES};
 use crate::strict::run::{StrictRun, TICK_MS};

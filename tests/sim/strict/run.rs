@@ -7,7 +7,7 @@ use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, RightWait
 use tidegate_limits::counter::{Limit, Period, Window};
 use uuid::Uuid;
 
-use crate::laws::cluster::LimitCluster;
+use crate::invariants::cluster::LimitCluster;
 use crate::network::Delays;
 use crate::strict::faults::{MEMBERS, NODES, SUBJECTS};
 

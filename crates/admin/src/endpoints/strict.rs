@@ -16,7 +16,7 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::declare::EntityLookup;
 use tidegate_entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_limits::counter::Window;
-use tidegate_limits::rights::reclaim::ReclaimError;
+use tidegate_limits::escrow::reclaim::ReclaimError;
 use tidegate_plugins::bundled::strict_limits;
 
 use crate::answers::counters::ReclaimReport;

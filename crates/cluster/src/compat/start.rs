@@ -10,7 +10,7 @@ use tokio::sync::broadcast;
 
 use crate::core::replica_storage::ReplicaStorage;
 use crate::core::view::Cluster;
-use crate::driver::rights_handle::RightsHandle;
+use crate::driver::escrow_handle::RightsHandle;
 use crate::driver::{DriverOptions, spawn};
 
 pub type ClusterOptions = DriverOptions<LiveSnapshot>;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_limits::counter::{AnyPeriod, AnyWindow, Consistency, Counters, ScanCursor};
+use tidegate_limits::escrow::StrictStatus;
 use tidegate_limits::report::{CounterSummary, MostUsed, of_calendar};
-use tidegate_limits::rights::StrictStatus;
 use tidegate_proto::VersionVector;
 use uuid::Uuid;
 

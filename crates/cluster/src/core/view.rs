@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_limits::books::CountBook;
+use tidegate_limits::checkpoint::CountBook;
+use tidegate_limits::checkpoint::persister::{KeeperPeer, PeerPresence};
 use tidegate_limits::counter::{self, AnyPeriod};
-use tidegate_limits::keeper::{KeeperPeer, PeerPresence};
 #[doc(hidden)]
 use tidegate_limits::report::CounterSummary;
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use tidegate_entity::kinds::automatic_weights::{AutomaticWeights, ENTITY_ID};
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{Intent, prepare_standalone};
 use tidegate_entity::{Doc, Kind};
-use tidegate_limits::rights::weights::ClusterWeights;
+use tidegate_limits::escrow::weights::ClusterWeights;
 
 pub fn read(draft: &Draft<'_>) -> Option<AutomaticWeights> {
     read_whole(draft).map(|weights| weights.listed)

@@ -14,7 +14,7 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_limits::books::CountBook;
+use tidegate_limits::checkpoint::CountBook;
 use tidegate_limits::counter::AnyPeriod;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::report::{CounterSummary, of_calendar};

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use tidegate_base::lock::Lock;
 use tidegate_base::{appended_file, durable_file};
-use tidegate_limits::rights::{LeaseOutcome, LeaseWrite, Now, Rights, StoredLeases};
+use tidegate_limits::escrow::{LeaseOutcome, LeaseWrite, Now, Rights, StoredLeases};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 

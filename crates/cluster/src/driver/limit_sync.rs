@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex};
 use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
 use tidegate_limits::counter::{AnyPeriod, Counters};
+use tidegate_limits::escrow;
+use tidegate_limits::escrow::{Now, Promise, Rights};
 use tidegate_limits::report::{CounterSummary, most_used_cold};
-use tidegate_limits::rights;
-use tidegate_limits::rights::{Now, Promise, Rights};
-use tidegate_limits::tally::{CLOCK_STEP_MIN_MS, Tally, TallyIdentity, TallyInput, TallyOptions};
+use tidegate_limits::sync::{CLOCK_STEP_MIN_MS, Tally, TallyIdentity, TallyInput, TallyOptions};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

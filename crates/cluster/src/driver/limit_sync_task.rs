@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use tidegate_base::clock::until_next;
 use tidegate_base::problem_codes;
-use tidegate_limits::rights;
-use tidegate_limits::tally::{TallyInput, TallyOutput};
+use tidegate_limits::escrow;
+use tidegate_limits::sync::{TallyInput, TallyOutput};
 use tidegate_proto::frame::Frame;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;

@@ -7,12 +7,12 @@ mod announced_vector;
 mod cluster_task;
 mod config_transfer;
 mod database_watch;
+pub mod escrow_handle;
 mod handle;
 mod lease_file;
 mod limit_sync;
 mod limit_sync_task;
 mod peer_positions;
-pub mod rights_handle;
 mod storage_queue;
 pub mod strict;
 mod target_health;
@@ -22,6 +22,9 @@ mod one_upstream;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use crate::driver::escrow_handle as rights_handle;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +33,7 @@ use tidegate_base::supervisor::Supervisor;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
 use tidegate_core::serving::ServedConfig;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::tally;
+use tidegate_limits::sync;
 use tidegate_proto::frame::Span;
 use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -45,10 +48,10 @@ use crate::driver::announced_vector::AnnouncedVector;
 use crate::driver::cluster_task::{ClusterTask, ClusterTaskInputs};
 use crate::driver::config_transfer::ConfigTransfers;
 use crate::driver::database_watch::DatabaseWatch;
+use crate::driver::escrow_handle::RightsHandle;
 use crate::driver::handle::{ClusterHandle, ClusterState, ShutdownSenders};
 use crate::driver::limit_sync::LimitSync;
 use crate::driver::peer_positions::PeerPositions;
-use crate::driver::rights_handle::RightsHandle;
 use crate::driver::storage_queue::StorageQueue;
 use crate::driver::target_health::HealthExchange;
 use crate::membership::Membership;

@@ -11,7 +11,7 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::durable_file;
 use tidegate_base::lock::Lock;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::rights::{
+use tidegate_limits::escrow::{
     Now, PersistedShares, Rights, RightsIdentity, RightsInput, RightsOutput, ShareAssignment, StrictStatus,
 };
 use tokio::sync::{Notify, watch};

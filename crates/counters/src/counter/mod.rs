@@ -87,7 +87,7 @@ pub use crate::compat::usage;
 #[doc(hidden)]
 pub use crate::counter::view::PeerCounts as PeerUsage;
 #[doc(hidden)]
-pub use crate::places as in_progress;
+pub use crate::in_flight as in_progress;
 
 use crate::counter::admission::hit::HitKind;
 use crate::counter::admission::owners::Reservations;
@@ -100,8 +100,8 @@ use crate::counter::consumption::thresholds::Outbox;
 use crate::counter::estimated::{EstimatedCounters, RefusingLimits};
 use crate::counter::limit::AdjustedLimits;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
-use crate::meter::UsageMeter;
-use crate::places::InProgress;
+use crate::in_flight::InProgress;
+use crate::usage::UsageMeter;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CounterOptions {

@@ -1,7 +1,7 @@
 //! The kind `automatic_weights`: the nodes that have equal shares of strict limits, unless an operator has written
 //! `strict_weights`.
 //!
-//! There is at most one entity, which the nodes write themselves (`tidegate_limits::rights`). It is a kind of its own,
+//! There is at most one entity, which the nodes write themselves (`tidegate_limits::escrow`). It is a kind of its own,
 //! so that the epochs of `strict_weights` belong to the operator, and so that no export and no list contains it. The
 //! Admin API has no endpoint for the kind.
 

@@ -1,7 +1,7 @@
 //! The kind `strict_weights`: each node's share of the limits that are declared with `guarantee: strict`.
 //!
 //! A node can admit requests up to its share of a limit without asking other nodes. Kong has no such entity. If there
-//! are several entities, the one with the greatest `epoch` applies; `tidegate_limits::rights` describes how nodes
+//! are several entities, the one with the greatest `epoch` applies; `tidegate_limits::escrow` describes how nodes
 //! switch from one to the next.
 //!
 //! This module checks three rules. The weights add up to at most 1. New weights have a greater epoch than all stored

@@ -15,7 +15,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
 use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit, LimitHit};
-use tidegate_counters::places::{PlaceLimit, PlaceOutcome};
+use tidegate_counters::in_flight::{PlaceLimit, PlaceOutcome};
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::streams::STREAM_PROTOCOLS;

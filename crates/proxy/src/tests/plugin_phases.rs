@@ -9,7 +9,7 @@ use http::Request;
 use serde_json::{Value, json};
 use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::{Entity, Kind};
-use tidegate_limits::places::PlaceStats;
+use tidegate_limits::in_flight::PlaceStats;
 use tidegate_plugins::testing::sink::{LogServer, TcpOnly};
 use tidegate_plugins::testing::tools::{FakeTools, ToolScript};
 use uuid::Uuid;

@@ -15,8 +15,8 @@ use arc_swap::ArcSwapOption;
 use arc_swap::cache::Cache;
 use tidegate_base::lock::Lock;
 use tidegate_entity::Change;
-use tidegate_limits::metering::report::UsageArchive;
-use tidegate_limits::rights::reclaim::Reclaimer;
+use tidegate_limits::escrow::reclaim::Reclaimer;
+use tidegate_limits::usage::report::UsageArchive;
 use tidegate_proto::Revision;
 use tokio::sync::{mpsc, oneshot, watch};
 

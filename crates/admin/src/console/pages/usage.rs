@@ -9,7 +9,7 @@ use jiff::{Span, ToSpan};
 use maud::{Markup, html};
 use tidegate_admin_http::query::link;
 use tidegate_base::clock::unix_s;
-use tidegate_limits::meter::entry::UsageCounts;
+use tidegate_counters::usage::entry::UsageCounts;
 use uuid::Uuid;
 
 use crate::answers::usage_report::{UsageReport, UsageReportRow};

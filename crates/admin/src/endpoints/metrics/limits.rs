@@ -4,8 +4,8 @@
 //! /cluster/limits` shows individual counters.
 
 use tidegate_cluster::core::view::LimitStats;
-use tidegate_limits::places::PlaceStats;
-use tidegate_limits::rights::StrictStatus;
+use tidegate_counters::in_flight::PlaceStats;
+use tidegate_limits::escrow::StrictStatus;
 
 use crate::answers::counters::LimitMode;
 use crate::endpoints::metrics::page::MetricsPage;

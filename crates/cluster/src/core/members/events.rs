@@ -1,6 +1,6 @@
 //! Inputs of `Members`.
 
-use tidegate_limits::rights::Promise;
+use tidegate_limits::escrow::Promise;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, Spans};
 

@@ -29,7 +29,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use tidegate_limits::rights::{PROMISE, Promise};
+use tidegate_limits::escrow::{PROMISE, Promise};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, extension};
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidegate_limits::rights::{PROMISE, Promise};
+use tidegate_limits::escrow::{PROMISE, Promise};
 use tidegate_proto::frame::{Frame, Heartbeat, Hello, Leave, Span, extension};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc, oneshot};

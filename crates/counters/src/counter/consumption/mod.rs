@@ -12,7 +12,7 @@ use crate::counter::keys::penalties_of;
 use crate::counter::limit::Limit;
 use crate::counter::period::Consistency;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
-use crate::places::InProgress;
+use crate::in_flight::InProgress;
 
 /// One counter in which a plugin counts the requests of a client, with its limit.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //!
 //! A *record* is a `SavedWindow` in which the rights that this node expects to spend next, its *lease*, count as given.
 //! The next record is due when half of the lease is used, so steady requests do not wait for it. A window without a
-//! record spends nothing, and so loses nothing in a crash. `tidegate_limits::rights` has the records written.
+//! record spends nothing, and so loses nothing in a crash. `tidegate_limits::escrow` has the records written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

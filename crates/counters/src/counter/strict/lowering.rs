@@ -1,4 +1,4 @@
-//! Limits that were lowered within a window. `tidegate_limits::rights` finds them, and settles the debts that they cause.
+//! Limits that were lowered within a window. `tidegate_limits::escrow` finds them, and settles the debts that they cause.
 
 use std::collections::HashMap;
 

@@ -1,7 +1,7 @@
 //! Counters of limits with `Consistency::Strict`: the whole cluster never admits more than the limit.
 //!
 //! Each node may admit as many requests as it has rights. In each window of a counter it begins with its share of the
-//! limit, and it can give rights to peers and receive some. `tidegate_limits::rights` moves the rights between nodes; its
+//! limit, and it can give rights to peers and receive some. `tidegate_limits::escrow` moves the rights between nodes; its
 //! module page describes the model and proves the bound. The proof relies on seven properties of this module:
 //!
 //! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.

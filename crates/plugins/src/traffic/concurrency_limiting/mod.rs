@@ -16,7 +16,7 @@ use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use tidegate_counters::counter::Consistency;
 use tidegate_counters::counter::consumption::Meter;
-use tidegate_counters::places::{Place, PlaceLimit, PlaceOutcome};
+use tidegate_counters::in_flight::{Place, PlaceLimit, PlaceOutcome};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use uuid::Uuid;

@@ -20,9 +20,9 @@ use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, Respon
 use tidegate_core::plugin::exchange::settlement::{SettledEnd, SettledHead, Settlement};
 use tidegate_counters::counter::Counters;
 use tidegate_counters::counter::quota::QuotaLimit;
-use tidegate_counters::meter::entry::{COST_SCALE, UsageCounts};
-use tidegate_counters::meter::line::{UsageDoubts, UsageTotals};
-use tidegate_counters::meter::{MeteredRequest, UsageMeter};
+use tidegate_counters::usage::entry::{COST_SCALE, UsageCounts};
+use tidegate_counters::usage::line::{UsageDoubts, UsageTotals};
+use tidegate_counters::usage::{MeteredRequest, UsageMeter};
 use tidegate_plugin_kit::limiting::units::{UnitRules, route_units, stated_units};
 use tokio::time::Instant;
 

@@ -9,7 +9,7 @@ use tidegate_base::order::Order;
 use tidegate_core::plugin::chain::selection::InstanceSelection;
 use tidegate_core::plugin::directory::Directory;
 use tidegate_counters::counter::Counters;
-use tidegate_counters::meter::context::{LimitPeriod, LimitTerms, PlanCustomer};
+use tidegate_counters::usage::context::{LimitPeriod, LimitTerms, PlanCustomer};
 use tidegate_entity::Entity;
 use tidegate_plugin_kit::limiting::strict::namespace_id;
 use tidegate_plugin_kit::limiting::subject::consumer_identifier;

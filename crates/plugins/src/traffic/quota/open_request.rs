@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
 use tidegate_counters::counter::Counters;
 use tidegate_counters::counter::quota::{QuotaHold, QuotaLimit, QuotaUse};
-use tidegate_counters::meter::context::LimitPeriod;
+use tidegate_counters::usage::context::LimitPeriod;
 use tidegate_entity::Entity;
 
 use crate::traffic::quota::messages::Addressee;

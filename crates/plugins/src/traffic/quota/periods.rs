@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidegate_core::plugin::Exchange;
 use tidegate_counters::counter::Counters;
 use tidegate_counters::counter::quota::QuotaLimit;
-use tidegate_counters::meter::context::LimitPeriod;
+use tidegate_counters::usage::context::LimitPeriod;
 use tidegate_entity::Entity;
 use tidegate_plugin_kit::limiting::subject::LimitBy;
 use uuid::Uuid;

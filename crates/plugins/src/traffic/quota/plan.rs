@@ -14,7 +14,7 @@ use tidegate_counters::counter::consumption::thresholds::Threshold;
 use tidegate_counters::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
 use tidegate_counters::counter::strict::CounterFamily;
 use tidegate_counters::counter::{AnyPeriod, Consistency, CounterName, Period, Window};
-use tidegate_counters::meter::context::LimitPeriod;
+use tidegate_counters::usage::context::LimitPeriod;
 use tidegate_entity::syntax::path;
 use tidegate_entity::{Doc, Entity};
 use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;

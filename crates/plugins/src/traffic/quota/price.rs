@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderName;
 use tidegate_core::plugin::exchange::settlement::SettledEnd;
-use tidegate_counters::meter::entry::UsageCounts;
+use tidegate_counters::usage::entry::UsageCounts;
 use tidegate_plugin_kit::limiting::units::UnitRules;
 
 /// Maximum length in bytes of the body of a free preflight: a line, such as the list of methods that frameworks send.

@@ -9,7 +9,7 @@ use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 use tidegate_counters::counter::Window;
 use tidegate_counters::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
-use tidegate_counters::meter::context::LimitPeriod;
+use tidegate_counters::usage::context::LimitPeriod;
 use tidegate_plugin_kit::steps::refuse;
 
 use crate::traffic::quota::calendar::timestamp;

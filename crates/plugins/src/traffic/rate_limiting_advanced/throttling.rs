@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tidegate_core::plugin::Exchange;
-use tidegate_counters::places::{Place, PlaceLimit, PlaceOutcome};
+use tidegate_counters::in_flight::{Place, PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
 /// The record `throttling` of the config.

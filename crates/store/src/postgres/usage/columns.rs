@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_limits::meter::context::UsageContext;
-use tidegate_limits::meter::entry::{UsageCounts, UsageKey, UsageNames};
-use tidegate_limits::meter::line::{UsageDoubts, UsageLine, UsageTotals};
-use tidegate_limits::metering::head::PartId;
-use tidegate_limits::metering::record::ContextTable;
+use tidegate_counters::usage::context::UsageContext;
+use tidegate_counters::usage::entry::{UsageCounts, UsageKey, UsageNames};
+use tidegate_counters::usage::line::{UsageDoubts, UsageLine, UsageTotals};
+use tidegate_limits::usage::head::PartId;
+use tidegate_limits::usage::record::ContextTable;
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, Json, ToSql, Type};
 use uuid::Uuid;

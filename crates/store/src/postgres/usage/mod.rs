@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all, try_join3};
-use tidegate_limits::metering::eviction::{LineFilter, LineVisitor, StoredHead};
-use tidegate_limits::metering::head::{PartDetails, PartHead, PartId};
-use tidegate_limits::metering::message::{PartVersion, UsageAnswer, UsagePiece, UsageQuestion, UsageSurvey};
-use tidegate_limits::metering::part::PartReader;
-use tidegate_limits::metering::record::PartIncrement;
+use tidegate_limits::usage::eviction::{LineFilter, LineVisitor, StoredHead};
+use tidegate_limits::usage::head::{PartDetails, PartHead, PartId};
+use tidegate_limits::usage::message::{PartVersion, UsageAnswer, UsagePiece, UsageQuestion, UsageSurvey};
+use tidegate_limits::usage::part::PartReader;
+use tidegate_limits::usage::record::PartIncrement;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 use uuid::Uuid;

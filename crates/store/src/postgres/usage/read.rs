@@ -4,12 +4,12 @@ use std::io::Cursor;
 use std::pin::pin;
 
 use futures_util::TryStreamExt;
-use tidegate_limits::meter::context::LimitPeriod;
-use tidegate_limits::metering::eviction::{LineFilter, LineVisitor, StoredHead};
-use tidegate_limits::metering::head::{PartDetails, PartHead, PartId};
-use tidegate_limits::metering::message::{PIECES_LEN, PartVersion, UsageAnswer, UsagePiece};
-use tidegate_limits::metering::part::{PartReader, PartWriter};
-use tidegate_limits::metering::record::PartIncrement;
+use tidegate_counters::usage::context::LimitPeriod;
+use tidegate_limits::usage::eviction::{LineFilter, LineVisitor, StoredHead};
+use tidegate_limits::usage::head::{PartDetails, PartHead, PartId};
+use tidegate_limits::usage::message::{PIECES_LEN, PartVersion, UsageAnswer, UsagePiece};
+use tidegate_limits::usage::part::{PartReader, PartWriter};
+use tidegate_limits::usage::record::PartIncrement;
 use tokio_postgres::types::{Json, Type};
 use tokio_postgres::{Client, Row};
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! What the views of the usage need besides its parts: which periods are final, and whose names are erased.
 
-use tidegate_limits::metering::message::PartVersion;
+use tidegate_limits::usage::message::PartVersion;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 use uuid::Uuid;

@@ -7,11 +7,11 @@ use jiff::{Timestamp, ToSpan};
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::time::{Moment, MomentForm};
 use tidegate_admin_http::typed::InvalidArgument;
+use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::excerpt::shorten;
-use tidegate_limits::meter::entry::{DAY_S, HOUR_S};
-use tidegate_limits::metering::report::{ReportQuery, ReportSelection};
+use tidegate_limits::usage::report::{ReportQuery, ReportSelection};
 use uuid::Uuid;
 
 use crate::customer_name::{self, AmbiguousName};

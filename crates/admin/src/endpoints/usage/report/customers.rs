@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidegate_core::plugin::directory::Directory;
-use tidegate_limits::metering::report::UsagePeriod;
+use tidegate_limits::usage::report::UsagePeriod;
 use uuid::Uuid;
 
 use crate::handles::AdminHandles;

@@ -14,11 +14,11 @@ use tidegate_admin_http::query::{QueryArguments, encode_offset};
 use tidegate_admin_http::reply::{self, Reply, ReplyResult};
 use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
+use tidegate_counters::usage::entry::DAY_S;
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_limits::meter::entry::DAY_S;
-use tidegate_limits::metering::report::{ReportPlace, UsagePeriod};
-use tidegate_limits::metering::shelf::HOURLY_DAYS;
-use tidegate_limits::metering::standing::UsageStanding;
+use tidegate_limits::usage::finality::UsageStanding;
+use tidegate_limits::usage::report::{ReportPlace, UsagePeriod};
+use tidegate_limits::usage::segments::HOURLY_DAYS;
 
 use crate::answers::usage_report::{MissingProcess, UsageReport};
 use crate::caller::Caller;

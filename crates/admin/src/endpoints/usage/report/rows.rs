@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use tidegate_base::order::Order;
-use tidegate_limits::meter::entry::{COST_SCALE, HOUR_S};
-use tidegate_limits::metering::report::{ReportPlace, ReportSelection, UsagePeriod, UsageSum};
+use tidegate_counters::usage::entry::{COST_SCALE, HOUR_S};
+use tidegate_limits::usage::report::{ReportPlace, ReportSelection, UsagePeriod, UsageSum};
 use uuid::Uuid;
 
 use crate::answers::usage_report::UsageReportRow;

@@ -7,8 +7,8 @@ use http::StatusCode;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::unix_ms;
 use tidegate_base::problem_codes;
-use tidegate_limits::metering::report::{UsageArchive, UsagePeriod};
-use tidegate_limits::metering::standing::{LostProcess, UsageStanding};
+use tidegate_limits::usage::finality::{LostProcess, UsageStanding};
+use tidegate_limits::usage::report::{UsageArchive, UsagePeriod};
 
 use crate::answers::usage_report::{MissingProcess, UsageReport};
 use crate::endpoints::usage::report::arguments::timestamp;

@@ -9,7 +9,7 @@ use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::{Entity, Kind};
-use tidegate_limits::metering::statements::{Statement, StatementPlace, StatementSheet};
+use tidegate_limits::usage::statements::{Statement, StatementPlace, StatementSheet};
 use uuid::Uuid;
 
 use crate::answers::usage_report::{MissingProcess, StatementList, StatementRow};

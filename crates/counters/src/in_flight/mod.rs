@@ -1,0 +1,288 @@
+//! Counts the requests in progress per subject, and decides whether one more may start.
+//!
+//! A request holds a [`Place`] and frees it by dropping it, so every way in which an exchange can end frees the place
+//! exactly once. A request may wait for a place in a queue of its node.
+//!
+//! For limits of the whole cluster, each node reports how many places it holds and wants ([`InProgress::report`]), and
+//! computes its own part from the reports of its peers (`share`). No request waits for a peer. The reports of a peer
+//! count until its [`PeerPlaces`] is dropped.
+//!
+//! A subject is in the table only while a node holds or wants one of its places, so the number of own subjects is
+//! bounded by the number of open requests.
+
+mod share;
+mod subject;
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use foldhash::fast::FixedState;
+use tokio::sync::{Notify, oneshot};
+use xxhash_rust::xxh3::xxh3_64;
+
+pub use crate::in_flight::share::PlaceReport;
+
+use tidegate_base::lock::Lock;
+
+use crate::in_flight::share::Lottery;
+use crate::in_flight::subject::SubjectPlaces;
+
+const SHARDS: usize = 32;
+/// Maximum number of reports of peers in a shard, about 500,000 in all. Reports about further subjects are ignored.
+const PEER_REPORTS_MAX: usize = 1 << 14;
+/// Time in ms after which the places that cannot be divided equally go to other nodes.
+const LOTTERY_ROUND_MS: u64 = 2_000;
+
+/// The requests in progress of all subjects, shared by the worker threads of a node.
+#[derive(Default)]
+pub struct InProgress {
+    shards: [Mutex<Shard>; SHARDS],
+    /// Notified when `report` has work.
+    changed: Notify,
+}
+
+/// Maximum number of requests in progress of one subject.
+#[derive(Clone, Copy, Debug)]
+pub struct PlaceLimit {
+    pub places: u32,
+    /// Maximum number of requests that wait on this node.
+    pub queue_len: usize,
+    /// Whether `places` applies to all nodes together.
+    pub is_shared: bool,
+}
+
+/// The decision about one request.
+pub enum PlaceOutcome {
+    /// The request may start. The number is that of the places which this node may still fill.
+    Taken(Place, u32),
+    Queued(QueuedPlace),
+    Refused,
+}
+
+/// The place of one request. Dropping it frees the place.
+pub struct Place {
+    table: Arc<InProgress>,
+    subject: u64,
+    /// The position in the queue, if the request had to wait. It holds a place once the queue lacks the ticket.
+    ticket: Option<u64>,
+}
+
+/// A request in the queue. Dropping it leaves the queue.
+pub struct QueuedPlace {
+    place: Place,
+    turn: oneshot::Receiver<()>,
+}
+
+/// The reports of one peer. Dropping it frees the places of the peer.
+pub struct PeerPlaces {
+    table: Arc<InProgress>,
+    peer: u64,
+    /// The subjects for which the peer wants places.
+    subjects: HashSet<u64>,
+}
+
+/// The requests of this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PlaceStats {
+    pub held: u64,
+    pub waiting: u64,
+    /// Requests refused since the start of the process, at once or after waiting.
+    pub refused: u64,
+}
+
+#[derive(Default)]
+struct Shard {
+    /// Subjects are keyed hashes, so clients cannot cause collisions.
+    subjects: HashMap<u64, SubjectPlaces, FixedState>,
+    /// The subjects that the next `report` looks at.
+    pending: HashSet<u64, FixedState>,
+    /// `None`: the node has no peers.
+    lottery: Option<Lottery>,
+    next_ticket: u64,
+    peer_reports: usize,
+    refused: u64,
+}
+
+impl InProgress {
+    /// Gives a request a place, or puts it into the queue, or refuses it. `subject` is from `Counters::subject`.
+    pub fn take(self: &Arc<Self>, subject: u64, limit: PlaceLimit) -> PlaceOutcome {
+        let mut guard = self.shard(subject);
+        let shard = &mut *guard;
+        let is_shared = limit.is_shared && shard.lottery.is_some();
+        let places = shard.subjects.entry(subject).or_default();
+        if (places.limit, places.is_shared) != (limit.places, is_shared) || places.free() == 0 {
+            places.limit = limit.places;
+            places.is_shared = is_shared;
+            places.divide(shard.lottery.unwrap_or_default());
+        }
+        let place = |ticket| Place { table: Arc::clone(self), subject, ticket };
+        let outcome = if places.free() > 0 {
+            places.held += 1;
+            PlaceOutcome::Taken(place(None), places.free())
+        } else if places.waiting.len() < limit.queue_len {
+            let (sender, turn) = oneshot::channel();
+            shard.next_ticket += 1;
+            places.waiting.insert(shard.next_ticket, sender);
+            PlaceOutcome::Queued(QueuedPlace { place: place(Some(shard.next_ticket)), turn })
+        } else {
+            places.record_refusal();
+            shard.refused += 1;
+            PlaceOutcome::Refused
+        };
+        self.after_change(shard, subject);
+        outcome
+    }
+
+    /// Returns the numbers of a subject's requests on this node: those in progress, and those that wait.
+    pub fn read(&self, subject: u64) -> (u64, u64) {
+        let shard = self.shard(subject);
+        shard.subjects.get(&subject).map_or((0, 0), |places| (places.held.into(), places.waiting.len() as u64))
+    }
+
+    pub fn stats(&self) -> PlaceStats {
+        let mut stats = PlaceStats::default();
+        for shard in &self.shards {
+            let shard = shard.locked();
+            stats.refused += shard.refused;
+            for places in shard.subjects.values() {
+                stats.held += u64::from(places.held);
+                stats.waiting += places.waiting.len() as u64;
+            }
+        }
+        stats
+    }
+
+    /// Makes shared limits count the requests of peers. From then on, the caller calls `report` after each `changed`.
+    pub fn join(&self, node_id: &str) {
+        let lottery = Lottery { me: xxh3_64(node_id.as_bytes()), round: 0 };
+        self.shards.iter().for_each(|shard| shard.locked().lottery = Some(lottery));
+    }
+
+    /// Waits until `report` has work.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// Returns the reports that differ from the previous ones, by subject. `now_ms` is cluster time.
+    pub fn report(&self, now_ms: u64) -> Vec<(u64, PlaceReport)> {
+        let mut changes = Vec::new();
+        for shard in &self.shards {
+            let Shard { subjects, pending, lottery: Some(lottery), .. } = &mut *shard.locked() else { continue };
+            lottery.round = now_ms / LOTTERY_ROUND_MS;
+            pending.retain(|subject| {
+                let Some(places) = subjects.get_mut(subject) else { return false };
+                places.divide(*lottery);
+                let report = places.report(now_ms);
+                if std::mem::replace(&mut places.reported, report) != report {
+                    changes.push((*subject, report));
+                }
+                let stays = places.changes_with_time();
+                if places.is_unused() {
+                    subjects.remove(subject);
+                }
+                stays
+            });
+            if !pending.is_empty() {
+                self.changed.notify_one();
+            }
+        }
+        changes
+    }
+
+    /// Returns the latest report about each subject for which this node wants places.
+    pub fn reported(&self) -> Vec<(u64, PlaceReport)> {
+        let mut reports = Vec::new();
+        for shard in &self.shards {
+            let shard = shard.locked();
+            let all = shard.subjects.iter().map(|(subject, places)| (*subject, places.reported));
+            reports.extend(all.filter(|(_, report)| report.wanted > 0));
+        }
+        reports
+    }
+
+    /// Returns the receiver for the reports of a peer. There must be at most one for each peer at a time.
+    pub fn peer(self: &Arc<Self>, node_id: &str) -> PeerPlaces {
+        PeerPlaces { table: Arc::clone(self), peer: xxh3_64(node_id.as_bytes()), subjects: HashSet::new() }
+    }
+
+    /// Replaces the report of a peer about a subject. Returns whether a report is stored now.
+    fn store(&self, peer: u64, subject: u64, report: PlaceReport) -> bool {
+        let mut guard = self.shard(subject);
+        let shard = &mut *guard;
+        let places = shard.subjects.entry(subject).or_default();
+        shard.peer_reports -= places.peers.len();
+        places.peers.retain(|(other, _)| *other != peer);
+        let is_stored = report.wanted > 0 && shard.peer_reports + places.peers.len() < PEER_REPORTS_MAX;
+        places.peers.extend(is_stored.then_some((peer, report)));
+        shard.peer_reports += places.peers.len();
+        let held = places.held;
+        places.divide(shard.lottery.unwrap_or_default());
+        if places.held != held || places.is_unused() {
+            self.after_change(shard, subject);
+        }
+        is_stored
+    }
+
+    /// Removes a subject that is no longer used, or lists it for the next report.
+    fn after_change(&self, shard: &mut Shard, subject: u64) {
+        let Some(places) = shard.subjects.get(&subject) else { return };
+        if places.is_unused() {
+            shard.subjects.remove(&subject);
+            shard.pending.remove(&subject);
+        } else if (places.is_shared || places.reported.wanted > 0) && shard.pending.insert(subject) {
+            self.changed.notify_one();
+        }
+    }
+
+    fn shard(&self, subject: u64) -> MutexGuard<'_, Shard> {
+        self.shards[subject as usize % SHARDS].locked()
+    }
+}
+
+impl QueuedPlace {
+    /// Waits for a place; `None` if there is none within `timeout`.
+    pub async fn wait(self, timeout: Duration) -> Option<Place> {
+        let Self { place, turn } = self;
+        if let Ok(Ok(())) = tokio::time::timeout(timeout, turn).await {
+            return Some(place);
+        }
+        place.table.shard(place.subject).refused += 1;
+        None
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut shard = self.table.shard(self.subject);
+        let Some(places) = shard.subjects.get_mut(&self.subject) else { return };
+        if self.ticket.and_then(|ticket| places.waiting.remove(&ticket)).is_none() {
+            places.held = places.held.saturating_sub(1);
+            places.admit_waiting();
+        }
+        self.table.after_change(&mut shard, self.subject);
+    }
+}
+
+impl PeerPlaces {
+    /// Replaces the peer's report about a subject.
+    pub fn receive(&mut self, subject: u64, report: PlaceReport) {
+        let report = PlaceReport { wanted: report.wanted.max(report.held), ..report };
+        if self.table.store(self.peer, subject, report) {
+            self.subjects.insert(subject);
+        } else {
+            self.subjects.remove(&subject);
+        }
+    }
+}
+
+impl Drop for PeerPlaces {
+    fn drop(&mut self) {
+        for subject in &self.subjects {
+            self.table.store(self.peer, *subject, PlaceReport::default());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,104 @@
+//! The places of one subject on this node: those that requests hold, the queue, and the reports of peers.
+
+use std::collections::BTreeMap;
+
+use smallvec::SmallVec;
+use tokio::sync::oneshot;
+
+use crate::in_flight::share::{Lottery, PlaceReport, allowance};
+
+/// Refusals raise the number of wanted places for one to two times this many ms. That is longer than a round trip, so
+/// a node keeps its part while all its requests end at once.
+const REFUSAL_PERIOD_MS: u64 = 500;
+
+#[derive(Default)]
+pub(crate) struct SubjectPlaces {
+    /// The limit of the latest request; 0 if only peers have requests.
+    pub limit: u32,
+    /// Whether the limit applies to all nodes together.
+    pub is_shared: bool,
+    /// Number of requests in progress on this node.
+    pub held: u32,
+    /// The waiting requests by ticket; the lowest ticket is the oldest. Empty while a place is free.
+    pub waiting: BTreeMap<u64, oneshot::Sender<()>>,
+    /// The latest report of each peer that wants places, with the hash of the peer's id.
+    pub peers: SmallVec<[(u64, PlaceReport); 2]>,
+    /// The latest report of this node.
+    pub reported: PlaceReport,
+    /// Maximum of `held`, which follows from `limit` and `peers`.
+    allowance: u32,
+    /// The refusals of the current and of the previous period.
+    refusals: [Refusals; 2],
+    /// Number of the current period of `REFUSAL_PERIOD_MS`.
+    period: u64,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+struct Refusals {
+    count: u32,
+    /// The greatest number of requests in progress at a refusal.
+    held_max: u32,
+}
+
+impl SubjectPlaces {
+    /// Returns the number of places that this node may still fill.
+    pub(crate) fn free(&self) -> u32 {
+        self.allowance.saturating_sub(self.held)
+    }
+
+    /// Computes this node's part again, after the limit, a report or the lottery has changed.
+    pub(crate) fn divide(&mut self, lottery: Lottery) {
+        self.allowance = if self.is_shared { allowance(self.limit, &self.peers, lottery) } else { self.limit };
+        self.admit_waiting();
+    }
+
+    /// Gives free places to the requests that have waited longest.
+    pub(crate) fn admit_waiting(&mut self) {
+        while self.free() > 0
+            && let Some((_, turn)) = self.waiting.pop_first()
+        {
+            // If the request no longer listens, its `Place` is about to be dropped, which frees the place.
+            self.held += 1;
+            let _ = turn.send(());
+        }
+    }
+
+    pub(crate) fn record_refusal(&mut self) {
+        if self.is_shared {
+            let [current, _] = &mut self.refusals;
+            *current = Refusals { count: current.count.saturating_add(1), held_max: current.held_max.max(self.held) };
+        }
+    }
+
+    /// Returns the report for peers.
+    ///
+    /// A node that refuses requests wants about a quarter more places than it had. It so reaches its fair part within a
+    /// few round trips, and a node with little traffic reserves few places. A single refusal reserves none.
+    pub(crate) fn report(&mut self, now_ms: u64) -> PlaceReport {
+        if std::mem::replace(&mut self.period, now_ms / REFUSAL_PERIOD_MS) != self.period {
+            self.refusals = [Refusals::default(), self.refusals[0]];
+        }
+        if !self.is_shared {
+            return PlaceReport::default();
+        }
+        let [current, previous] = self.refusals;
+        let held_max = current.held_max.max(previous.held_max);
+        let more = current.count.saturating_add(previous.count).saturating_sub(1).min(1 + held_max / 4);
+        let for_refused = if more > 0 { held_max + more } else { 0 };
+        PlaceReport { held: self.held, wanted: for_refused.max(self.held + self.waiting.len() as u32) }
+    }
+
+    /// Whether the report or this node's part can change without a request or a report of a peer.
+    pub(crate) fn changes_with_time(&self) -> bool {
+        self.refusals != [Refusals::default(); 2] || (self.is_shared && !self.waiting.is_empty())
+    }
+
+    /// Whether nothing is lost if the subject is removed from the table.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.held == 0
+            && self.waiting.is_empty()
+            && self.peers.is_empty()
+            && self.reported == PlaceReport::default()
+            && !self.changes_with_time()
+    }
+}

@@ -1,0 +1,270 @@
+//! The count book: the counts of long windows in the form in which they are stored and transferred.
+//!
+//! A counter is a grow-only counter whose actors are processes. It has one total for each process. A book keeps the
+//! totals of many counters in a few sorted runs, because a tree for each of a million counters needs fifteen times the
+//! memory. A merge keeps the greatest total of each process, by `crdts::VClock`. So books merge in any order and any number
+//! of times without counting a hit twice, and the disk, the database and peers can all hold parts of the same counts.
+//!
+//! The book of a node is a log-structured merge tree: changes become a new run, which merges only with runs of a similar
+//! length. So the work of a change grows with the logarithm of the book's length, and a copy of the book shares its runs.
+//!
+//! The totals of processes that have ended are folded into one, so that a counter does not grow with each deployment. A
+//! book lists the processes that it has folded, and ignores their totals from then on. Nodes fold without agreement.
+//! When two books have folded different processes, each fold is completed by the totals that it lacks, and the greater
+//! result is kept. That result is never too high, and exact if one of the books had all totals.
+
+mod codec;
+mod digest;
+mod merge;
+pub mod persister;
+mod processes;
+pub(crate) mod recall;
+mod run;
+mod total;
+
+#[cfg(test)]
+mod tests;
+
+pub(crate) use crate::checkpoint::digest::PartDigests;
+pub use crate::checkpoint::processes::{CountingProcess, FOLDED, ProcessId, ProcessTable, SIGN_OF_LIFE_MS};
+pub use crate::checkpoint::total::{CounterId, Total};
+pub(crate) use crate::checkpoint::total::{KeyTotals, TotalGroup};
+
+use std::sync::{Arc, OnceLock};
+
+use crate::checkpoint::merge::MergeInput;
+use crate::checkpoint::run::{Run, RunBuilder, RunReader};
+
+/// Maximum number of totals of a book, per counter of its capacity.
+const TOTALS_PER_COUNTER: usize = 4;
+/// A full book frees one in this many totals, and may exceed its bound by as many. So not every change has to trim it.
+const SLACK_DIVISOR: usize = 8;
+/// Each run is more than this many times as long as the next one. A larger number means fewer runs to search, and more
+/// merges.
+const RUN_RATIO: usize = 4;
+
+/// The key of the subject hash. When two nodes have different keys, both continue with the smaller, that is, older one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HashKey {
+    /// Unix time in ms at which a node first used the key.
+    pub created_ms: u64,
+    pub bytes: [u8; 16],
+}
+
+/// Totals by counter and process.
+#[derive(Clone, Debug, Default)]
+pub struct CountBook {
+    pub key: Option<HashKey>,
+    /// Has the process of each total.
+    pub processes: ProcessTable,
+    /// The longest and oldest first; none is empty. Of several rows for one counter and process, the greatest counts.
+    runs: Vec<Arc<Run>>,
+    /// Number of totals that the merge which made this book has dropped for lack of room.
+    dropped: usize,
+    /// All totals, for the methods of earlier releases that lend them.
+    pub(crate) unpacked: OnceLock<Vec<Total>>,
+}
+
+/// What a merge removes and folds.
+#[derive(Clone, Copy, Debug)]
+pub struct MergeRules {
+    /// Counters that have expired at this time are removed.
+    pub now_ms: u64,
+    /// Number of counters for which the book has room, with four totals each. Beyond it, those with the smallest counts
+    /// in the shortest windows are removed.
+    pub capacity: usize,
+    /// Whether the books have had the time to receive the last totals of processes that ended long ago.
+    pub is_informed: bool,
+}
+
+impl CountBook {
+    /// Creates a book from totals in any order. Of several for the same counter and process, the greatest is kept.
+    pub fn new(key: Option<HashKey>, processes: ProcessTable, totals: Vec<Total>) -> Self {
+        let mut builder = RunBuilder::with_capacity(totals.len());
+        for total in totals {
+            builder.push(&total);
+        }
+        Self::of_run(key, processes, builder.sort())
+    }
+
+    /// Merges books into one. Later books have the more recent limits.
+    pub fn merge<'a>(books: impl IntoIterator<Item = &'a CountBook>, rules: MergeRules) -> Self {
+        let books: Vec<&CountBook> = books.into_iter().collect();
+        Self::merge_after(&books, 0, union(&books, rules), rules)
+    }
+
+    /// Like `merge` of this book and its changes. It reads all totals only if some have to be folded or removed.
+    pub(crate) fn extended(&self, changes: &[CountBook], rules: MergeRules) -> Self {
+        let books: Vec<&CountBook> = std::iter::once(self).chain(changes).collect();
+        let processes = union(&books, rules);
+        let mut len: usize = changes.iter().map(Self::len).sum();
+
+        let has_expired = self.runs.iter().any(|run| run.expires_s <= rules.now_ms / 1_000);
+        let is_full = self.len() + len > rules.totals_max().saturating_add(rules.totals_max() / SLACK_DIVISOR);
+        if has_expired || is_full || processes.folds_more_than(&self.processes) {
+            return Self::merge_after(&books, 0, processes, rules);
+        }
+
+        let mut kept = &self.runs[..];
+        while let Some((last, earlier)) = kept.split_last().filter(|(last, _)| last.rows.len() <= RUN_RATIO * len) {
+            len += last.rows.len();
+            kept = earlier;
+        }
+        Self::merge_after(&books, kept.len(), processes, rules)
+    }
+
+    /// Returns the number of totals. In the book of a node, it includes some that greater ones have replaced.
+    pub fn len(&self) -> usize {
+        self.runs.iter().map(|run| run.rows.len()).sum()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    /// Whether merging this total would change nothing.
+    pub fn includes(&self, total: &Total) -> bool {
+        self.is_among(&self.totals_at(total.counter.key), total)
+    }
+
+    /// Returns the shared totals that `other` does not include.
+    pub fn shared_beyond(&self, other: &Self) -> Self {
+        self.beyond(other, |total| !total.counter.is_local)
+    }
+
+    /// Returns a book with the selected totals.
+    pub fn select(&self, is_selected: impl FnMut(&Total) -> bool) -> Self {
+        self.with_totals(self.iter().filter(is_selected), self.len())
+    }
+
+    /// Splits the book into books of at most `len_max` totals; at least one.
+    pub fn parts(&self, len_max: usize) -> Vec<Self> {
+        if self.len() <= len_max {
+            return vec![self.clone()];
+        }
+        let mut totals = self.iter();
+        let parts = std::iter::repeat_with(|| self.with_totals(totals.by_ref().take(len_max), len_max));
+        parts.take_while(|part| !part.is_empty()).collect()
+    }
+
+    /// Returns all totals, sorted by counter and process.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Total> {
+        self.keys().flatten()
+    }
+
+    /// Returns the totals of each counter key, in the order of the keys.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = KeyTotals> {
+        run::by_key(&self.runs)
+    }
+
+    /// Returns the totals of one counter key, in all windows.
+    pub(crate) fn totals_at(&self, key: u64) -> KeyTotals {
+        RunReader::new(&self.runs).totals_of(key)
+    }
+
+    /// Returns what the totals have besides keys and counts, without reading them.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &TotalGroup> {
+        self.runs.iter().flat_map(|run| &run.groups)
+    }
+
+    pub(crate) fn digests(&self) -> PartDigests {
+        digest::of_runs(&self.runs)
+    }
+
+    pub(crate) fn dropped(&self) -> usize {
+        self.dropped
+    }
+
+    /// Returns the selected totals that `other` does not include.
+    pub(crate) fn beyond(&self, other: &Self, is_selected: impl Fn(&Total) -> bool) -> Self {
+        let mut reader = RunReader::new(&other.runs);
+        self.select(|total| is_selected(total) && !other.is_among(&reader.totals_of(total.counter.key), total))
+    }
+
+    /// Returns a book that has the same effect as the shared totals of this one when it is merged into `other`.
+    ///
+    /// Unlike `shared_beyond`, it has all processes, and all totals of each key that differs, which folds need.
+    pub(crate) fn news_for(&self, other: &Self) -> Self {
+        let mut reader = RunReader::new(&other.runs);
+        let mut builder = RunBuilder::with_capacity(self.len());
+        for totals in self.keys() {
+            let shared = totals.iter().filter(|total| !total.counter.is_local);
+            let Some(known) = totals.first().map(|first| reader.totals_of(first.counter.key)) else { continue };
+            if shared.clone().any(|total| total.count > known.count_of(total.counter, total.process)) {
+                shared.for_each(|total| builder.push(total));
+            }
+        }
+        Self::of_run(self.key, self.processes.clone(), builder.finish())
+    }
+
+    /// Merges all runs of `books`, except the first `kept` runs of the first book.
+    fn merge_after(books: &[&CountBook], kept: usize, processes: ProcessTable, rules: MergeRules) -> Self {
+        let runs = books.iter().enumerate().flat_map(|(book, it)| it.runs.iter().map(move |run| (book, run)));
+        let inputs: Vec<MergeInput<'_>> = runs.clone().skip(kept).map(|(book, run)| MergeInput { run, book }).collect();
+        let tables: Vec<&ProcessTable> = books.iter().map(|book| &book.processes).collect();
+        let mut merged = merge::merge(&inputs, &tables, &processes, rules.now_ms);
+
+        let len = merged.rows.len();
+        if len > rules.totals_max() {
+            merge::trim(&mut merged, rules.totals_max() - rules.totals_max() / SLACK_DIVISOR);
+        }
+        let dropped = len - merged.rows.len();
+
+        let key = books.iter().filter_map(|book| book.key).min();
+        let mut book = Self { dropped, ..Self::of_run(key, processes, merged) };
+        book.runs.splice(..0, runs.take(kept).map(|(_, run)| run.clone()));
+        book.processes = book.processes.needed_for(book.groups().map(TotalGroup::part));
+        book
+    }
+
+    fn of_run(key: Option<HashKey>, processes: ProcessTable, run: Run) -> Self {
+        let runs = if run.rows.is_empty() { Vec::new() } else { vec![Arc::new(run)] };
+        Self { key, processes, runs, dropped: 0, unpacked: OnceLock::new() }
+    }
+
+    /// Returns a book with at most `len_max` of this book's totals, which are in their order.
+    fn with_totals(&self, totals: impl Iterator<Item = Total>, len_max: usize) -> Self {
+        let mut builder = RunBuilder::with_capacity(len_max);
+        for total in totals {
+            builder.push(&total);
+        }
+        let run = builder.finish();
+        Self::of_run(self.key, self.processes.needed_for(run.groups.iter().map(TotalGroup::part)), run)
+    }
+
+    /// Like `includes`, with the totals that this book has for the key.
+    fn is_among(&self, of_key: &KeyTotals, total: &Total) -> bool {
+        of_key.count_of(total.counter, total.process) >= total.count.max(1)
+            || self.processes.is_folded(total.process, total.counter.window)
+    }
+}
+
+impl PartialEq for CountBook {
+    fn eq(&self, other: &Self) -> bool {
+        self.key == other.key && self.processes == other.processes && self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for CountBook {}
+
+impl MergeRules {
+    fn totals_max(self) -> usize {
+        self.capacity.saturating_mul(TOTALS_PER_COUNTER)
+    }
+}
+
+impl std::fmt::Debug for HashKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HashKey").field("created_ms", &self.created_ms).finish_non_exhaustive()
+    }
+}
+
+/// Returns the processes of all books, of which those that are due are marked as folded.
+fn union(books: &[&CountBook], rules: MergeRules) -> ProcessTable {
+    let mut processes = ProcessTable::default();
+    for (_, process) in books.iter().flat_map(|book| book.processes.iter()) {
+        processes.insert(process.clone());
+    }
+    processes.mark_folded(rules.now_ms, rules.is_informed);
+    processes
+}

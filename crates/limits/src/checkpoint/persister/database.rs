@@ -1,0 +1,215 @@
+//! Decides when the rows of the database are added to, compared with the book, and merged. One task runs at a time.
+//!
+//! A comparison reads all rows, merges them, and stores what they lack, whichever process has counted it. Every node
+//! compares at its start. The few that are near the database go on to do so when its rows have changed, and sooner after
+//! anything that may have lost counts.
+
+use std::sync::Arc;
+
+use crate::checkpoint::CountBook;
+use crate::checkpoint::persister::events::{KeeperTask, StoredCounts};
+use crate::checkpoint::persister::replica::BookReplica;
+use crate::database_poll::DatabasePoll;
+use crate::escrow::Now;
+use crate::pacing::CallLane;
+
+/// Interval in ms at which the id of the last row is read, unless the polls of the node bring it.
+const PROBE_INTERVAL_MS: u64 = 5_000;
+/// The pauses between two comparisons.
+const REGULAR_PAUSE: ReadPause = ReadPause { min_ms: 5_000, bytes_per_ms: 5 };
+const URGENT_PAUSE: ReadPause = ReadPause { min_ms: 2_000, bytes_per_ms: 500 };
+/// Size of the rows in bytes up to which a node compares once more when it stops.
+const LAST_READ_LEN_MAX: u64 = 4 << 20;
+/// Minimum time in ms between two merges of the rows by one node, and the same while rows of a later version remain.
+const MERGE_PAUSE_MS: u64 = 30_000;
+const MIXED_MERGE_PAUSE_MS: u64 = 600_000;
+
+/// The state of the exchange with the database. Times are monotonic.
+#[derive(Default)]
+pub(super) struct DatabaseExchange {
+    pub has_read: bool,
+    pub is_near: bool,
+    pub lane: CallLane,
+    need: Need,
+    /// The book that is being stored.
+    storing: Option<Arc<CountBook>>,
+    /// Time of the last comparison, and the bytes that it read.
+    read_ms: u64,
+    read_len: u64,
+    probed_ms: u64,
+    /// `None` if the node reports no polls.
+    poll: Option<DatabasePoll>,
+    last_id: i64,
+    is_merge_due: bool,
+    merged_ms: Option<u64>,
+    has_later_rows: bool,
+}
+
+/// A pause that grows with the size of the rows.
+struct ReadPause {
+    min_ms: u64,
+    bytes_per_ms: u64,
+}
+
+/// How soon the next comparison has to be.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Need {
+    None,
+    Regular,
+    Urgent,
+    /// Also on a node that is not near: its key may differ from that of one which has started at the same moment.
+    Recheck,
+    #[default]
+    AtOnce,
+}
+
+impl DatabaseExchange {
+    pub(super) fn wake_ms(&self, replica: &BookReplica) -> u64 {
+        let store_ms = if replica.unsent.iter().flatten().next().is_some() { 0 } else { u64::MAX };
+        let probe_ms = if self.is_near && self.poll.is_none() { self.probed_ms + PROBE_INTERVAL_MS } else { u64::MAX };
+        self.read_due_ms().min(store_ms).min(probe_ms).max(self.lane.free_ms())
+    }
+
+    /// Returns the task that is due.
+    pub(super) fn next_task(&mut self, replica: &BookReplica, now: Now) -> Option<KeeperTask> {
+        if now.mono_ms < self.wake_ms(replica) {
+            return None;
+        }
+        self.lane.begin(now.mono_ms);
+
+        // The first read brings the key that the rows are to have.
+        self.storing = replica.unsent.iter().flatten().next().filter(|_| self.has_read).cloned();
+        if let Some(book) = &self.storing {
+            return Some(KeeperTask::Store(book.clone()));
+        }
+        if now.mono_ms < self.read_due_ms() {
+            return Some(KeeperTask::Probe);
+        }
+        let replaces = std::mem::take(&mut self.is_merge_due);
+        self.merged_ms = replaces.then_some(now.mono_ms).or(self.merged_ms);
+        Some(KeeperTask::Read { rules: replica.rules(now), replaces })
+    }
+
+    pub(super) fn on_stored(&mut self, replica: &mut BookReplica) {
+        self.lane.reset();
+        if let Some(stored) = self.storing.take()
+            && let Some(unsent) = &mut replica.unsent
+        {
+            unsent.retain(|book| !Arc::ptr_eq(book, &stored));
+        }
+        self.need = self.need.max(Need::Regular);
+    }
+
+    pub(super) fn on_probed(&mut self, last_id: i64, now_ms: u64) {
+        self.lane.reset();
+        self.probed_ms = now_ms;
+        self.on_last_id(last_id);
+    }
+
+    /// Ignores a poll that was reported before. One that is older than the last comparison causes another comparison.
+    pub(super) fn on_polled(&mut self, poll: DatabasePoll) {
+        let earlier = self.poll.replace(poll).unwrap_or_default();
+        if poll.number == earlier.number {
+            return;
+        }
+        if poll.has_other_instance_than(earlier) {
+            self.compare_soon();
+        }
+        self.on_last_id(poll.last_count_id);
+    }
+
+    /// Merges the contents of the database, and queues what it lacks. Returns whether it had news.
+    pub(super) fn on_read(&mut self, stored: StoredCounts, replica: &mut BookReplica, now: Now) -> bool {
+        self.lane.reset();
+        let is_first = !std::mem::replace(&mut self.has_read, true);
+        self.need = if is_first && stored.book.key.is_none() { Need::Recheck } else { Need::None };
+        self.read_ms = now.mono_ms;
+        self.read_len = stored.len;
+        self.probed_ms = now.mono_ms;
+        self.last_id = stored.last_id;
+        self.has_later_rows = stored.has_later_rows;
+
+        replica.complete(now);
+        let me = replica.me.id();
+        let lacking = replica.book.beyond(&stored.book, |total| !total.counter.is_local || total.process == me);
+        if !lacking.is_empty() || stored.book.key.is_none() && !is_first {
+            replica.queue(lacking, now);
+        }
+        let news = stored.book.news_for(&replica.book);
+        drop(stored);
+        replica.learn(vec![news], now)
+    }
+
+    pub(super) fn on_failure(&mut self, now_ms: u64) {
+        self.lane.fail(now_ms);
+        self.compare_soon();
+    }
+
+    pub(super) fn compare_soon(&mut self) {
+        self.need = self.need.max(Need::Urgent);
+    }
+
+    pub(super) fn request_merge(&mut self, now_ms: u64) {
+        let pause_ms = if self.has_later_rows { MIXED_MERGE_PAUSE_MS } else { MERGE_PAUSE_MS };
+        self.is_merge_due |= self.merged_ms.is_none_or(|merged_ms| merged_ms + pause_ms <= now_ms);
+    }
+
+    /// Makes a last attempt at once, with a comparison if that is short: this node may have the last copy of any count.
+    pub(super) fn stop(&mut self, has_counts: bool) {
+        if self.lane.has_failed() {
+            self.lane.reset();
+        }
+        if has_counts && self.is_near && self.read_len <= LAST_READ_LEN_MAX {
+            self.need = Need::AtOnce;
+        }
+    }
+
+    /// Whether the comparison at the start or at the stop is still to come.
+    pub(super) fn has_to_compare(&self) -> bool {
+        self.need == Need::AtOnce
+    }
+
+    /// Plans a comparison if the id of the last row has changed. A smaller id means that the database was restored or
+    /// replaced, so that comparison is urgent.
+    fn on_last_id(&mut self, last_id: i64) {
+        let need = if last_id < self.last_id { Need::Urgent } else { Need::Regular };
+        self.need = if last_id == self.last_id { self.need } else { self.need.max(need) };
+        self.last_id = last_id;
+    }
+
+    fn read_due_ms(&self) -> u64 {
+        let pause = match self.need {
+            _ if self.is_merge_due => return 0,
+            Need::AtOnce => return 0,
+            Need::Recheck => URGENT_PAUSE,
+            Need::Urgent if self.is_near => URGENT_PAUSE,
+            Need::Regular if self.is_near => REGULAR_PAUSE,
+            Need::None | Need::Regular | Need::Urgent => return u64::MAX,
+        };
+        self.read_ms + pause.min_ms.max(self.read_len / pause.bytes_per_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_poll_with_news_causes_a_comparison() {
+        let first = DatabasePoll { number: 1, instance: 1, last_count_id: 7, usage_digest: 0 };
+        let next = DatabasePoll { number: 2, ..first };
+        for (poll, due_ms) in [
+            (next, u64::MAX),
+            (DatabasePoll { last_count_id: 8, ..first }, u64::MAX),
+            (DatabasePoll { last_count_id: 8, ..next }, REGULAR_PAUSE.min_ms),
+            (DatabasePoll { last_count_id: 6, ..next }, URGENT_PAUSE.min_ms),
+            (DatabasePoll { instance: 2, ..next }, URGENT_PAUSE.min_ms),
+        ] {
+            let mut exchange = DatabaseExchange { is_near: true, need: Need::None, last_id: 7, ..Default::default() };
+            exchange.on_polled(DatabasePoll::default());
+            exchange.on_polled(first);
+            exchange.on_polled(poll);
+            assert_eq!(exchange.read_due_ms(), due_ms, "{poll:?}");
+        }
+    }
+}

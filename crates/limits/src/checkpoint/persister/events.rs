@@ -1,0 +1,143 @@
+//! What the keeper of counts needs of its surroundings, what it is told, and what it asks for.
+
+use std::sync::Arc;
+
+use tidegate_proto::call::CallError;
+use tidegate_proto::call::messages::BookDigests;
+
+use crate::checkpoint::{CountBook, MergeRules};
+use tidegate_counters::policies::PolicyPeriods;
+
+/// The disk and the tally of a node. Calls may block.
+pub trait KeeperHost: Send {
+    /// See `Tally::take_received`. Empty without peers.
+    fn take_received(&mut self) -> CountBook;
+
+    /// See `Tally::use_book`.
+    fn use_book(&mut self, book: Arc<CountBook>, changed: &CountBook);
+
+    /// See `Tally::has_peer_slots`.
+    fn has_peer_slots(&self) -> bool;
+
+    /// Whether the file should be rewritten, because it has grown, or is not open.
+    fn is_file_full(&self) -> bool;
+
+    /// Appends books to the file. Returns whether they are durable.
+    fn append(&mut self, books: &[CountBook]) -> bool;
+
+    /// Replaces the file with one book. Returns whether it is durable.
+    fn rewrite(&mut self, book: &CountBook) -> bool;
+}
+
+/// A peer as the list of members shows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeeperPeer {
+    pub node_id: String,
+    pub incarnation: u64,
+    pub presence: PeerPresence,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerPresence {
+    /// It runs, and can be called.
+    Connected,
+    /// It may run, and a connection may open soon.
+    Expected,
+    /// It runs, but only other peers hear it.
+    Indirect,
+    Dead,
+    Left,
+}
+
+/// How a node reaches its database.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseReach {
+    pub is_unreachable: bool,
+    /// Whether the node is one of the few that keep connections.
+    pub is_near: bool,
+}
+
+/// How long a starting node waits for its counts.
+#[derive(Clone, Copy, Debug)]
+pub struct StartWait {
+    pub timeout_ms: u64,
+    pub has_mesh: bool,
+    /// Whether a seed is another node.
+    pub has_seeds: bool,
+}
+
+/// Work that takes time. Its result is a `KeeperInput`.
+#[derive(Debug)]
+pub enum KeeperTask {
+    /// Call a peer, which answers with `CountKeeper::answer`.
+    Ask { node_id: String, incarnation: u64, question: BookQuestion },
+    /// Add a row to the database.
+    Store(Arc<CountBook>),
+    /// Get the greatest id of a row, or 0.
+    Probe,
+    /// Load all rows into `StoredCounts::read`. With `replaces`, also replace them with their merge.
+    Read { rules: MergeRules, replaces: bool },
+}
+
+/// The totals that a peer is asked for.
+#[derive(Clone, Debug)]
+pub enum BookQuestion {
+    Whole,
+    /// Those of the processes of its own node.
+    Own,
+    /// Those that the caller lacks.
+    Beyond(BookDigests),
+}
+
+#[derive(Debug)]
+pub enum KeeperInput {
+    /// All peers, after each change.
+    Peers(Vec<KeeperPeer>),
+    /// The limits of the configuration in use, after each change.
+    Policies(PolicyPeriods),
+    Answer {
+        node_id: String,
+        incarnation: u64,
+        book: Result<Vec<u8>, CallError>,
+    },
+    Stored,
+    Probed(i64),
+    Read(StoredCounts),
+    /// A task for the database has failed.
+    Failed,
+    /// An insertion has found that the rows should be merged.
+    MergeDue,
+}
+
+/// The contents of the database.
+#[derive(Debug)]
+pub struct StoredCounts {
+    pub book: CountBook,
+    /// The rows that `book` may replace.
+    pub ids: Vec<i64>,
+    pub(super) last_id: i64,
+    /// Number of bytes of all rows.
+    pub(super) len: u64,
+    /// Whether a row has more than this version can read.
+    pub(super) has_later_rows: bool,
+}
+
+impl StoredCounts {
+    /// Merges rows, each an id and an encoded book.
+    pub fn read(rows: Vec<(i64, Vec<u8>)>, rules: MergeRules) -> Self {
+        let last_id = rows.iter().map(|(id, _)| *id).max().unwrap_or(0);
+        let mut ids = Vec::new();
+        let mut books = Vec::new();
+        let mut len = 0;
+        let count = rows.len();
+        for (id, bytes) in rows {
+            let decoded = CountBook::decode_known(&mut &bytes[..]);
+            // No version can read a damaged row, but a later one needs what it has written.
+            ids.extend(decoded.as_ref().map_or(Some(id), |(_, is_whole)| is_whole.then_some(id)));
+            let skipped = |defect: &&str| tracing::warn!(id, "skipped a row of the table counts: {defect}");
+            books.extend(decoded.inspect_err(skipped).map(|(book, _)| book));
+            len += bytes.len() as u64;
+        }
+        Self { book: CountBook::merge(&books, rules), has_later_rows: ids.len() < count, ids, last_id, len }
+    }
+}

@@ -1,0 +1,367 @@
+//! Keeps the counts of windows of an hour and longer beyond the end of a process: on the disk, in the database, and at
+//! the peers. `books` defines their form.
+//!
+//! All of these hold copies of the same growing totals, so the cure for every lost or late count is the same: compare
+//! regularly (`peers`, `database`), and merge (`replica`).
+//!
+//! A state machine: the results of tasks and the time are inputs, and tasks are outputs. A request only sets a bit for its
+//! counter, and never waits.
+
+mod database;
+mod digests;
+mod events;
+pub mod increments;
+mod peers;
+mod replica;
+
+pub use crate::checkpoint::persister::events::{
+    BookQuestion, DatabaseReach, KeeperHost, KeeperInput, KeeperPeer, KeeperTask, PeerPresence, StartWait, StoredCounts,
+};
+pub use crate::checkpoint::persister::replica::LoadedCounts;
+pub use tidegate_counters::policies::PolicyPeriods;
+
+#[doc(hidden)]
+pub use crate::checkpoint::persister::CountKeeper as Keeper;
+
+use std::collections::VecDeque;
+
+use tidegate_proto::call::CallError;
+
+use crate::checkpoint::persister::database::DatabaseExchange;
+use crate::checkpoint::persister::increments::LateCounts;
+use crate::checkpoint::persister::peers::PeerExchange;
+use crate::checkpoint::persister::replica::{BookReplica, processes_of};
+use crate::checkpoint::{CountBook, CountingProcess};
+use crate::database_poll::DatabasePoll;
+use crate::escrow::Now;
+use crate::sync::TallyIdentity;
+
+/// Interval in ms between two saves. A crash of all nodes loses the admissions of this time, and of the write.
+const SAVE_INTERVAL_MS: u64 = 2_000;
+/// Interval in ms at which a starting node checks whether it has its counts.
+const CHECK_INTERVAL_MS: u64 = 10;
+/// Maximum time in ms for which a node that has counts on its disk waits for those in the database.
+const DATABASE_WAIT_MAX_MS: u64 = 2_000;
+/// Time in ms for which counts that found no room are a problem.
+const LOSS_PROBLEM_MS: u64 = 600_000;
+
+/// The counts of long windows of one process, and their exchange with the other copies.
+pub struct CountKeeper {
+    replica: BookReplica,
+    peers: PeerExchange,
+    database: Option<DatabaseExchange>,
+    phase: Phase,
+    /// Whether no earlier process has stored counts on this disk.
+    is_new_disk: bool,
+    /// Whether stored counts suggest that peers run.
+    expects_peers: bool,
+    /// Local counts in the database, until a node with a new disk has chosen those that it continues.
+    inheritance: Option<CountBook>,
+    policies: PolicyPeriods,
+    /// Whether the local counts were checked against `policies`.
+    are_policies_applied: bool,
+    /// The news in the answers of peers since the last poll. They are merged together, because each merge reads the whole book.
+    answers: Vec<CountBook>,
+    /// The digests of those that answer a comparison.
+    compared: Vec<u64>,
+    /// Monotonic time in ms of the next save.
+    save_due_ms: u64,
+    /// `Counters::losses` at the last save, and the monotonic time until which they are a problem.
+    losses: u64,
+    is_full_until_ms: u64,
+}
+
+#[derive(Clone, Copy)]
+enum Phase {
+    Starting,
+    /// The proxy waits for counts since this monotonic time.
+    Waiting(u64, StartWait),
+    Open,
+    Stopped,
+}
+
+/// What the rest of the node has to know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeeperStatus {
+    /// Whether the wait for the counts is over.
+    pub is_open: bool,
+    /// Whether counts of this process wait for a database that fails.
+    pub is_blocked: bool,
+    /// Whether the process may end: after `stop`, the database has its counts, or has failed.
+    pub is_finished: bool,
+}
+
+impl CountKeeper {
+    pub fn new(
+        loaded: LoadedCounts,
+        me: &TallyIdentity,
+        has_database: bool,
+        host: Box<dyn KeeperHost>,
+        now: Now,
+    ) -> Self {
+        let is_new_disk = loaded.book.key.is_none();
+        let expects_peers = has_running_peer(&loaded.book, &me.node_id, now);
+        let mut replica =
+            BookReplica::new(loaded, CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms), host, now);
+        replica.unsent = has_database.then(VecDeque::new);
+        Self {
+            replica,
+            peers: PeerExchange::default(),
+            database: has_database.then(DatabaseExchange::default),
+            phase: Phase::Starting,
+            is_new_disk,
+            expects_peers,
+            inheritance: None,
+            policies: PolicyPeriods::default(),
+            are_policies_applied: false,
+            answers: Vec::new(),
+            compared: Vec::new(),
+            save_due_ms: now.mono_ms,
+            losses: 0,
+            is_full_until_ms: 0,
+        }
+    }
+
+    /// Begins the wait after which the proxy opens. Without `wait`, it opens at once.
+    pub fn await_counts(&mut self, wait: Option<StartWait>, now: Now) {
+        let Some(wait) = wait else { return self.open(now) };
+        self.phase = Phase::Waiting(now.mono_ms, wait);
+        if wait.has_mesh && (wait.has_seeds || self.expects_peers) {
+            tracing::info!("the proxy opens when the counts of the peers have arrived");
+        }
+    }
+
+    /// Fetches what the other nodes have counted while this one was suspended.
+    pub fn resume(&mut self) {
+        self.peers.ask_again();
+        if let Some(database) = &mut self.database {
+            database.compare_soon();
+        }
+    }
+
+    /// Whether the books of the peers that can be reached are merged.
+    pub fn has_peer_books(&self) -> bool {
+        self.peers.have_answered() == Some(true) && self.answers.is_empty()
+    }
+
+    /// Applies an event. `poll` has to follow.
+    pub fn on(&mut self, input: KeeperInput, now: Now) {
+        match (input, &mut self.database) {
+            (KeeperInput::Peers(peers), database) => {
+                let has_lost_peer = self.peers.set(peers);
+                if has_lost_peer && let Some(database) = database {
+                    database.compare_soon();
+                }
+            }
+            (KeeperInput::Policies(periods), _) if periods != self.policies => {
+                self.policies = periods;
+                self.are_policies_applied = false;
+            }
+            (KeeperInput::Answer { node_id, incarnation, book }, _) => {
+                self.on_answer(&node_id, incarnation, book, now);
+            }
+            (KeeperInput::Read(stored), Some(database)) => {
+                if !database.has_read {
+                    self.expects_peers |= has_running_peer(&stored.book, &self.replica.me.node_id, now);
+                    self.inheritance = self.is_new_disk.then(|| stored.book.select(|total| total.counter.is_local));
+                }
+                if database.on_read(stored, &mut self.replica, now) {
+                    self.peers.compare_soon(false);
+                }
+            }
+            (KeeperInput::Stored, Some(database)) => database.on_stored(&mut self.replica),
+            (KeeperInput::Probed(last_id), Some(database)) => database.on_probed(last_id, now.mono_ms),
+            (KeeperInput::Failed, Some(database)) => database.on_failure(now.mono_ms),
+            (KeeperInput::MergeDue, Some(database)) => database.request_merge(now.mono_ms),
+            (KeeperInput::Policies(_), _) | (_, None) => {}
+        }
+    }
+
+    /// Reports the node's latest poll of the database. From the first call on, there is no `KeeperTask::Probe`.
+    pub fn on_database_poll(&mut self, poll: DatabasePoll) {
+        if let Some(database) = &mut self.database {
+            database.on_polled(poll);
+        }
+    }
+
+    /// Does everything that is due, and returns the tasks to begin. Has to be called at `wake_ms`.
+    pub fn poll(&mut self, reach: DatabaseReach, now: Now) -> Vec<KeeperTask> {
+        if let Some(database) = &mut self.database {
+            database.is_near = reach.is_near;
+        }
+        self.merge_answers(now);
+
+        if let Phase::Waiting(since_ms, wait) = self.phase
+            && self.may_open(now.mono_ms - since_ms, wait, reach)
+        {
+            self.open(now);
+        }
+        if let Some(stored) = self.inheritance.take_if(|_| matches!(self.phase, Phase::Open)) {
+            self.replica.inherit(&stored, &self.peers.list, now);
+            self.are_policies_applied = false;
+        }
+        if matches!(self.phase, Phase::Open) && !self.are_policies_applied {
+            self.are_policies_applied = true;
+            self.replica.share_local(&self.policies, now);
+        }
+        if self.save_due_ms <= now.mono_ms {
+            self.save(now);
+        }
+
+        let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.replica, now)));
+        self.peers.ask(self.replica.me.incarnation, now.mono_ms, &mut tasks);
+        let BookReplica { book, digests, .. } = &mut self.replica;
+        let question = |is_invited: bool| {
+            let question = digests.question(book, now.mono_ms);
+            (is_invited || !question.offered.is_empty() || !question.unwanted.is_empty())
+                .then_some(BookQuestion::Beyond(question))
+        };
+        self.peers.compare(question, now.mono_ms, &mut tasks);
+        tasks
+    }
+
+    /// Returns the monotonic time at which `poll` has to be called at the latest.
+    pub fn wake_ms(&self, now: Now) -> u64 {
+        let check_ms =
+            if matches!(self.phase, Phase::Waiting(..)) { now.mono_ms + CHECK_INTERVAL_MS } else { u64::MAX };
+        let database_ms = self.database.as_ref().map_or(u64::MAX, |database| database.wake_ms(&self.replica));
+        self.save_due_ms.min(check_ms).min(database_ms).min(self.peers.wake_ms())
+    }
+
+    /// Whether a poll without an event before it cannot block, because the node has no counts.
+    pub fn is_idle(&self, now: Now) -> bool {
+        self.inheritance.is_none() && self.replica.is_idle(now)
+    }
+
+    pub fn status(&self) -> KeeperStatus {
+        let has_failed = self.database.as_ref().is_some_and(|database| database.lane.has_failed());
+        let mut unsent = self.replica.unsent.iter().flatten();
+        let is_stored = unsent.all(|book| book.is_empty() && !self.replica.has_counted);
+        let is_compared = self.replica.book.is_empty() || self.database.as_ref().is_none_or(|it| !it.has_to_compare());
+        KeeperStatus {
+            is_open: matches!(self.phase, Phase::Open | Phase::Stopped),
+            is_blocked: has_failed && !is_stored,
+            is_finished: matches!(self.phase, Phase::Stopped) && (is_stored && is_compared || has_failed),
+        }
+    }
+
+    /// Returns a sentence for ten minutes after counts were dropped for lack of room.
+    pub fn room_problem(&self) -> Option<String> {
+        (self.save_due_ms < self.is_full_until_ms).then(|| {
+            format!(
+                "the tables of rate limits are full at {} counters, so the smallest counts are dropped",
+                self.room()
+            )
+        })
+    }
+
+    /// Returns the number of counters for which the tables have room.
+    pub fn room(&self) -> usize {
+        self.replica.counters.room()
+    }
+
+    /// Returns the encoded book that answers a peer.
+    pub fn answer(&mut self, question: &BookQuestion, now: Now) -> Vec<u8> {
+        if let BookQuestion::Beyond(question) = question {
+            self.replica.collect(false, now);
+            let (lacking, has_more) = self.replica.digests.compare(question, &self.replica.book, now.mono_ms);
+            if has_more {
+                self.peers.compare_soon(true);
+            }
+            return self.replica.excerpt(|group| lacking.contains(&group.part()));
+        }
+        self.replica.complete(now);
+        let own = processes_of(&self.replica.book, |node_id| node_id == self.replica.me.node_id);
+        self.replica.excerpt(|group| matches!(question, BookQuestion::Whole) || own.contains(&group.process))
+    }
+
+    /// Returns all counts of long windows that this node has.
+    pub fn book(&mut self, now: Now) -> std::sync::Arc<CountBook> {
+        self.replica.complete(now);
+        self.replica.book.clone()
+    }
+
+    /// Writes the changed counts to the disk now.
+    pub fn save(&mut self, now: Now) {
+        self.save_due_ms = (now.mono_ms + 1).next_multiple_of(SAVE_INTERVAL_MS);
+        self.replica.save(&self.peers.list, now);
+
+        let losses = self.replica.counters.losses();
+        if std::mem::replace(&mut self.losses, losses) < losses {
+            self.is_full_until_ms = now.mono_ms + LOSS_PROBLEM_MS;
+        }
+    }
+
+    /// Saves the counts after the last request. The connections to the peers must still be open.
+    pub fn stop(&mut self, now: Now) {
+        self.phase = Phase::Stopped;
+        self.replica.save_last(now);
+        let has_counts = self.replica.has_counted || !self.replica.book.is_empty();
+        if let Some(database) = &mut self.database {
+            database.stop(has_counts);
+        }
+    }
+
+    /// Saves for the last time, and returns the collector of all later counts. No count may leave the process otherwise
+    /// from now on. `had_peers`: whether a peer has the shared counts of short windows.
+    pub fn retire(&mut self, had_peers: bool, now: Now) -> LateCounts {
+        self.stop(now);
+        LateCounts::after(&mut self.replica, had_peers, now.cluster_ms)
+    }
+
+    fn on_answer(&mut self, node_id: &str, incarnation: u64, answer: Result<Vec<u8>, CallError>, now: Now) {
+        let len = answer.as_ref().map_or(0, Vec::len);
+        let book = answer.and_then(|bytes| CountBook::decode(&mut &bytes[..]).map_err(|_| CallError::Lost));
+        let outcome = book.as_ref().map(|_| len).map_err(|error| *error);
+        let is_comparison = self.peers.on_answer(node_id, incarnation, outcome, now.mono_ms);
+
+        let Ok(book) = book else { return };
+        if is_comparison {
+            self.compared.extend(book.digests().into_values());
+        }
+        self.answers.push(book.news_for(&self.replica.book));
+    }
+
+    fn merge_answers(&mut self, now: Now) {
+        if !self.answers.is_empty() && self.replica.learn(std::mem::take(&mut self.answers), now) {
+            self.peers.compare_soon(false);
+            if let Some(database) = &mut self.database {
+                database.compare_soon();
+            }
+        }
+        if !self.compared.is_empty() {
+            self.replica.digests.on_answer(std::mem::take(&mut self.compared), &self.replica.book);
+        }
+    }
+
+    /// Only now are the local counts continued, because the peers may know that they have become shared ones.
+    fn open(&mut self, now: Now) {
+        self.phase = Phase::Open;
+        self.replica.continue_local(now);
+    }
+
+    /// Whether the node has the counts of the database and of its peers, or has waited long enough.
+    fn may_open(&self, waited_ms: u64, wait: StartWait, reach: DatabaseReach) -> bool {
+        let has_database = self.database.as_ref().is_none_or(|database| database.has_read);
+        let may_do_without = !self.is_new_disk && (reach.is_unreachable || waited_ms >= DATABASE_WAIT_MAX_MS);
+        let has_peers = match self.peers.have_answered() {
+            Some(have_answered) => have_answered && self.replica.host.has_peer_slots(),
+            None => !(wait.has_mesh && (wait.has_seeds || self.expects_peers)),
+        };
+        if !(has_peers && (has_database || may_do_without)) && waited_ms < wait.timeout_ms {
+            return false;
+        }
+        for (_, source) in [(has_database, "the database"), (has_peers, "all peers")].iter().filter(|(has, _)| !has) {
+            tracing::warn!(
+                "opening the proxy without the counts of {source}: rate limits may admit too much until they arrive; \
+                 check `tidegate cluster status`"
+            );
+        }
+        true
+    }
+}
+
+/// Whether a book has counts of a process of another node that may still run.
+fn has_running_peer(book: &CountBook, node_id: &str, now: Now) -> bool {
+    book.processes.iter().any(|(_, process)| process.node_id != node_id && process.may_run(now.cluster_ms))
+}

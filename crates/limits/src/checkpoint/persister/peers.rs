@@ -1,0 +1,262 @@
+//! Decides which peer is asked for which totals, and when.
+//!
+//! Each process of a peer is asked once for the totals of its own node, which nobody else has completely. The peers that
+//! have run longest also send all other totals, among them those of nodes that no longer exist. From then on, nodes
+//! compare digests in rounds.
+
+use std::collections::BTreeMap;
+
+use tidegate_base::backoff::Backoff;
+use tidegate_proto::call::CallError;
+
+use crate::checkpoint::persister::events::{BookQuestion, KeeperPeer, KeeperTask, PeerPresence};
+use crate::pacing::{CallLane, Rounds};
+
+/// A peer is asked for all totals unless this many older ones were.
+const DONORS: usize = 2;
+/// Nor is a process that started this many ms after this one, because it has received the totals of running peers.
+const DONOR_LATER_MAX_MS: u64 = 600_000;
+/// The pauses before a process that has sent no book is asked again. The first is short, because the proxy may wait.
+const BACKOFF: Backoff = Backoff::from_ms(50, 60_000);
+/// Number of times in a row that a process has to say that it lacks a topic. One of the first build of 0.2.0 says the same while it
+/// is overloaded.
+const UNKNOWN_MAX: u32 = 4;
+/// Time in ms after which a call whose result has not come is given up.
+const CALL_TIMEOUT_MS: u64 = 70_000;
+/// Numbers of eager rounds after a change of the members, and after new totals.
+const ROUNDS_AFTER_CHANGE: u32 = 5;
+const ROUNDS_AFTER_NEWS: u32 = 2;
+/// Interval in ms of eager rounds.
+const EAGER_INTERVAL_MS: u64 = 2_500;
+/// A round waits a millisecond for this many bytes that the last ones brought.
+const BYTES_PER_MS: u64 = 100;
+
+/// The peers, and the questions to the latest process of each. Times are monotonic.
+#[derive(Default)]
+pub(super) struct PeerExchange {
+    /// The oldest process first.
+    pub list: Vec<KeeperPeer>,
+    queries: BTreeMap<String, PeerQueries>,
+    rounds: Rounds,
+    /// Earliest time of the next round, after large answers.
+    paused_until_ms: u64,
+    /// Whether a peer has offered parts that this node lacks, so that it compares even without counts.
+    is_invited: bool,
+}
+
+struct PeerQueries {
+    incarnation: u64,
+    lane: CallLane,
+    /// Number of answers `CallError::Unknown` in a row.
+    unknown: u32,
+    /// Whether the process has to be asked for its book.
+    is_book_due: bool,
+    /// Whether the process was asked for all totals, and has not failed to send them.
+    is_donor: bool,
+    /// Whether the process has sent its book, or never will.
+    has_answered: bool,
+    /// Whether it was out of reach, and may have counted what its table no longer has.
+    was_away: bool,
+    /// Time of the last comparison, and whether that is the call under way.
+    compared_ms: u64,
+    is_comparing: bool,
+}
+
+impl PeerExchange {
+    /// Replaces the peers. Returns whether the connection to a process has ended.
+    pub(super) fn set(&mut self, mut peers: Vec<KeeperPeer>) -> bool {
+        peers.sort_by_key(|peer| peer.incarnation);
+        if peers == self.list {
+            return false;
+        }
+
+        let mut earlier = std::mem::take(&mut self.queries);
+        for peer in &peers {
+            let known = earlier.remove(&peer.node_id).filter(|known| known.incarnation == peer.incarnation);
+            let mut queries = known.unwrap_or_else(|| PeerQueries::new(peer.incarnation));
+            queries.on_presence(peer.presence);
+            self.queries.insert(peer.node_id.clone(), queries);
+        }
+        self.rounds.hurry(ROUNDS_AFTER_CHANGE);
+
+        let has_lost_peer = self.list.iter().filter(is_connected).any(|peer| !peers.contains(peer));
+        self.list = peers;
+        has_lost_peer
+    }
+
+    /// Asks each process for its book as at the start.
+    pub(super) fn ask_again(&mut self) {
+        for peer in &self.list {
+            let mut queries = PeerQueries::new(peer.incarnation);
+            queries.on_presence(peer.presence);
+            self.queries.insert(peer.node_id.clone(), queries);
+        }
+    }
+
+    /// Plans eager rounds. `is_invited`: whether the reason is that a peer has more.
+    pub(super) fn compare_soon(&mut self, is_invited: bool) {
+        self.rounds.hurry(ROUNDS_AFTER_NEWS);
+        self.is_invited |= is_invited;
+    }
+
+    /// Adds the comparisons that are due. `question` is told whether the node is invited; without an answer, the round is skipped.
+    pub(super) fn compare(
+        &mut self,
+        question: impl FnOnce(bool) -> Option<BookQuestion>,
+        now_ms: u64,
+        tasks: &mut Vec<KeeperTask>,
+    ) {
+        if now_ms < self.compare_due_ms() {
+            return;
+        }
+
+        let candidates = self.list.iter().filter(is_connected).filter_map(|peer| {
+            let queries = self.queries.get(&peer.node_id)?;
+            queries.can_compare(now_ms).then_some((queries.compared_ms, peer))
+        });
+        let peers = self.rounds.begin(candidates.collect(), now_ms);
+        let is_invited = self.is_invited;
+        self.is_invited &= self.rounds.is_eager();
+
+        let Some(question) = peers.first().and_then(|_| question(is_invited)) else { return };
+        for &KeeperPeer { ref node_id, incarnation, .. } in peers {
+            let Some(queries) = self.queries.get_mut(node_id) else { continue };
+            queries.lane.begin(now_ms);
+            queries.compared_ms = now_ms;
+            queries.is_comparing = true;
+            tasks.push(KeeperTask::Ask { node_id: node_id.clone(), incarnation, question: question.clone() });
+        }
+    }
+
+    /// Returns whether all peers that may run and can be reached have sent their books; `None` if there are none.
+    pub(super) fn have_answered(&self) -> Option<bool> {
+        let is_awaited = |peer: &&KeeperPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Expected);
+        let has_answered = |peer: &KeeperPeer| self.queries.get(&peer.node_id).is_some_and(|it| it.has_answered);
+        self.list.iter().filter(is_awaited).map(has_answered).reduce(|all, one| all && one)
+    }
+
+    pub(super) fn wake_ms(&self) -> u64 {
+        let due_ms = |peer: &KeeperPeer| self.queries.get(&peer.node_id)?.book_due_ms();
+        self.list.iter().filter(is_connected).filter_map(due_ms).fold(self.compare_due_ms(), u64::min)
+    }
+
+    fn compare_due_ms(&self) -> u64 {
+        self.rounds.due_ms(EAGER_INTERVAL_MS).max(self.paused_until_ms)
+    }
+
+    /// Adds the questions that are due. `started_ms` is the incarnation of this process.
+    pub(super) fn ask(&mut self, started_ms: u64, now_ms: u64, tasks: &mut Vec<KeeperTask>) {
+        for KeeperPeer { node_id, incarnation, .. } in self.list.iter().filter(is_connected) {
+            if self.queries.get(node_id).and_then(PeerQueries::book_due_ms).is_none_or(|due_ms| due_ms > now_ms) {
+                continue;
+            }
+
+            let donors = self.queries.values().filter(|it| it.is_donor && it.incarnation <= *incarnation).count();
+            let Some(queries) = self.queries.get_mut(node_id) else { continue };
+            let is_whole =
+                !queries.has_answered && donors < DONORS && incarnation.saturating_sub(started_ms) < DONOR_LATER_MAX_MS;
+            queries.is_donor |= is_whole;
+            queries.is_comparing = false;
+            queries.lane.begin(now_ms);
+
+            let question = if is_whole { BookQuestion::Whole } else { BookQuestion::Own };
+            tasks.push(KeeperTask::Ask { node_id: node_id.clone(), incarnation: *incarnation, question });
+        }
+    }
+
+    /// Records the end of a call with the length of its answer, and plans the next one. Returns whether it was a comparison.
+    pub(super) fn on_answer(
+        &mut self,
+        node_id: &str,
+        incarnation: u64,
+        len: Result<usize, CallError>,
+        now_ms: u64,
+    ) -> bool {
+        let Some(queries) = self.queries.get_mut(node_id).filter(|it| it.incarnation == incarnation) else {
+            return false;
+        };
+        let error = len.err();
+        queries.unknown = if error == Some(CallError::Unknown) { queries.unknown + 1 } else { 0 };
+        if std::mem::take(&mut queries.is_comparing) {
+            queries.lane.reset();
+            self.paused_until_ms = self.paused_until_ms.max(now_ms) + len.unwrap_or(0) as u64 / BYTES_PER_MS;
+            return true;
+        }
+
+        queries.is_donor &= error.is_none();
+        queries.is_book_due = error.is_some() && queries.unknown < UNKNOWN_MAX;
+        if queries.is_book_due {
+            queries.lane.fail(now_ms);
+            return false;
+        }
+
+        if error.is_some() && !queries.has_answered {
+            tracing::warn!(peer = node_id, "the peer sends no stored counts: upgrade it, or quotas may admit too much");
+        }
+        queries.lane.reset();
+        queries.has_answered = true;
+        false
+    }
+}
+
+impl PeerQueries {
+    fn new(incarnation: u64) -> Self {
+        Self {
+            incarnation,
+            lane: CallLane::new(BACKOFF, CALL_TIMEOUT_MS),
+            unknown: 0,
+            is_book_due: true,
+            is_donor: false,
+            has_answered: false,
+            was_away: false,
+            compared_ms: 0,
+            is_comparing: false,
+        }
+    }
+
+    fn on_presence(&mut self, presence: PeerPresence) {
+        self.was_away |= self.has_answered && presence != PeerPresence::Connected;
+        if self.was_away && presence == PeerPresence::Connected {
+            self.was_away = false;
+            self.is_book_due = true;
+            self.lane.reset();
+        }
+    }
+
+    fn book_due_ms(&self) -> Option<u64> {
+        self.is_book_due.then_some(self.lane.free_ms())
+    }
+
+    fn can_compare(&self, now_ms: u64) -> bool {
+        !self.is_book_due && self.unknown < UNKNOWN_MAX && self.lane.is_free(now_ms)
+    }
+}
+
+fn is_connected(peer: &&KeeperPeer) -> bool {
+    peer.presence == PeerPresence::Connected
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_is_asked_until_it_sends_its_book_or_keeps_denying_the_topic() {
+        let finals = |errors: &[Option<CallError>]| {
+            let mut peers = PeerExchange::default();
+            peers.set(vec![KeeperPeer { node_id: "b".into(), incarnation: 1, presence: PeerPresence::Connected }]);
+            let is_final = |error: &Option<CallError>| {
+                let mut tasks = Vec::new();
+                let now_ms = peers.queries["b"].lane.free_ms();
+                peers.ask(1, now_ms, &mut tasks);
+                assert_eq!(tasks.len(), 1);
+                peers.on_answer("b", 1, error.map_or(Ok(8), Err), now_ms);
+                peers.have_answered() == Some(true)
+            };
+            Vec::from_iter(errors.iter().map(is_final))
+        };
+        assert_eq!(finals(&[Some(CallError::Busy), Some(CallError::Lost)].repeat(10)), [false; 20]);
+        assert_eq!(finals(&[Some(CallError::Unknown), None]), [false, true]);
+        assert_eq!(finals(&[Some(CallError::Unknown); 4]), [false, false, false, true]);
+    }
+}

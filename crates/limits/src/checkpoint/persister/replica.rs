@@ -1,0 +1,401 @@
+//! The count book of this node: collects changed counts, writes them to the disk, and merges what others have.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use crate::checkpoint::persister::digests::Digests;
+use crate::checkpoint::persister::events::{KeeperHost, KeeperPeer, PeerPresence};
+use crate::checkpoint::{
+    CountBook, CounterId, CountingProcess, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
+    TotalGroup,
+};
+use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
+use crate::escrow::Now;
+use tidegate_counters::policies::PolicyPeriods;
+
+/// Time in ms after its start, or after a long pause, from which a process has the last totals of the processes that ended before.
+const INFORMED_AFTER_MS: u64 = 600_000;
+/// Interval in ms at which the states of the peers are recorded. Shorter than the time for which a node that left is listed.
+const OBSERVE_INTERVAL_MS: u64 = 60_000;
+/// Pause in ms after a failed write to the disk.
+const DISK_RETRY_PAUSE_MS: u64 = 10_000;
+/// Number of counters for which the book has room, per counter of the table. A total takes a ninth of the memory.
+const BOOK_PER_TABLE: usize = 3;
+/// Number of totals up to which the file is rewritten with each sign of life, so that it loses its expired windows. A
+/// larger one is rewritten when the book has shrunk to half.
+const SMALL_BOOK_LEN: usize = 16_384;
+/// Maximum number of books that wait for the database. At the bound, they are merged into one.
+const UNSENT_MAX: usize = 32;
+
+/// What the disk had at the start.
+pub struct LoadedCounts {
+    /// The counters of the node, with the stored key.
+    pub counters: Arc<Counters>,
+    pub(super) book: CountBook,
+    key: HashKey,
+}
+
+/// The counts of long windows as this node has them.
+pub(super) struct BookReplica {
+    pub host: Box<dyn KeeperHost>,
+    pub counters: Arc<Counters>,
+    pub me: CountingProcess,
+    key: HashKey,
+    pub book: Arc<CountBook>,
+    pub digests: Digests,
+    /// Changes that the file lacks.
+    unwritten: Vec<CountBook>,
+    /// Number of totals in the file.
+    written_len: usize,
+    pub marks: ChangeMarks,
+    /// Books that the database lacks, the oldest first; `None` without a database.
+    pub unsent: Option<VecDeque<Arc<CountBook>>>,
+    /// Whether this process has admitted a request in a long window.
+    pub has_counted: bool,
+    /// Monotonic times in ms.
+    informed_ms: u64,
+    observed_ms: u64,
+    disk_retry_ms: Option<u64>,
+    /// Cluster times in ms of the last sign of life, and of the last save.
+    signed_ms: u64,
+    saved_ms: u64,
+}
+
+impl LoadedCounts {
+    /// Creates the counters for the books of a file. The key in `options` is used if they have none.
+    pub fn new(books: Vec<CountBook>, options: CounterOptions, now_ms: u64) -> Self {
+        let capacity = options.capacity.saturating_mul(BOOK_PER_TABLE);
+        let book = CountBook::merge(&books, MergeRules { now_ms, capacity, is_informed: false });
+        drop(books);
+        let key = book.key.unwrap_or(HashKey { created_ms: now_ms, bytes: options.key });
+        let counters = Arc::new(Counters::new(CounterOptions { key: key.bytes, ..options }));
+        if !book.is_empty() {
+            tracing::info!(totals = book.len(), "loaded the counts of rate limits from the disk");
+        }
+        Self { counters, book, key }
+    }
+}
+
+impl BookReplica {
+    pub(super) fn new(loaded: LoadedCounts, me: CountingProcess, host: Box<dyn KeeperHost>, now: Now) -> Self {
+        let LoadedCounts { counters, key, book } = loaded;
+        let mut replica = Self {
+            host,
+            counters,
+            me,
+            key,
+            book: Arc::default(),
+            digests: Digests::default(),
+            unwritten: Vec::new(),
+            written_len: 0,
+            marks: ChangeMarks::default(),
+            unsent: None,
+            has_counted: false,
+            informed_ms: now.mono_ms + INFORMED_AFTER_MS,
+            observed_ms: now.mono_ms,
+            disk_retry_ms: None,
+            signed_ms: 0,
+            saved_ms: now.cluster_ms,
+        };
+        replica.publish(book, &CountBook::default(), now);
+        replica
+    }
+
+    /// Whether `save` has nothing to do, because the node has no counts.
+    pub(super) fn is_idle(&self, now: Now) -> bool {
+        let has_counts = self.counters.stats().counters > 0 || !self.book.is_empty();
+        let has_writes = self.disk_retry_ms.is_some() || !self.unwritten.is_empty() || self.is_sign_due(now);
+        !has_counts && !has_writes && !self.counters.received().has_untaken()
+    }
+
+    /// Writes the changes since the last call to the disk, and queues them for the database.
+    pub(super) fn save(&mut self, peers: &[KeeperPeer], now: Now) {
+        if self.has_paused(now) {
+            self.informed_ms = now.mono_ms + INFORMED_AFTER_MS;
+        }
+        self.saved_ms = now.cluster_ms;
+        if self.is_idle(now) {
+            return;
+        }
+        let is_sign_due = self.is_sign_due(now);
+        self.collect(is_sign_due, now);
+        self.observe(peers, is_sign_due, now);
+        let is_worth_rewriting = self.book.len() <= SMALL_BOOK_LEN.max(self.written_len / 2);
+        self.write(is_sign_due && is_worth_rewriting, now);
+    }
+
+    /// Saves after the last request, and records the end of this process.
+    pub(super) fn save_last(&mut self, now: Now) {
+        self.me.ended_ms = now.cluster_ms;
+        self.disk_retry_ms = self.disk_retry_ms.map(|_| 0);
+        self.collect(true, now);
+        self.write(false, now);
+    }
+
+    /// Brings `book` up to date.
+    pub(super) fn complete(&mut self, now: Now) {
+        self.collect(false, now);
+        self.write(false, now);
+    }
+
+    /// Returns the selected shared totals for a peer.
+    pub(super) fn excerpt(&self, is_selected: impl Fn(&TotalGroup) -> bool) -> Vec<u8> {
+        self.book.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
+    }
+
+    /// Merges the news of peers or of the database (`CountBook::news_for`), and lets the counters decide with the result.
+    /// Returns whether a total has changed.
+    pub(super) fn learn(&mut self, books: Vec<CountBook>, now: Now) -> bool {
+        if let Some(key) = books.iter().filter_map(|book| book.key).min().filter(|key| *key < self.key) {
+            self.adopt(key, now);
+        }
+
+        // The lengths spare the comparison when a node starts without counts.
+        let has_news = |book: &CountBook| self.book.len() < book.len() || !book.shared_beyond(&self.book).is_empty();
+        if !books.iter().any(has_news) {
+            // A process is marked as folded only together with the totals that include it.
+            let processes = books.iter().flat_map(|book| book.processes.iter()).filter(|(id, process)| {
+                self.book.processes.find(*id).is_some_and(|known| known.ended_ms < process.ended_ms)
+            });
+            let mut ended = ProcessTable::default();
+            for (_, process) in processes {
+                ended.insert(CountingProcess { folded_ms: 0, ..process.clone() });
+            }
+            self.add(Vec::from_iter((!ended.is_empty()).then(|| CountBook::new(None, ended, Vec::new()))), now);
+            self.write(false, now);
+            return false;
+        }
+
+        self.complete(now);
+        let merged = CountBook::merge(books.iter().chain([&*self.book]), self.rules(now));
+        drop(books);
+        let changed = merged.shared_beyond(&self.book);
+        self.publish(merged, &changed, now);
+        let has_changed = !changed.is_empty();
+        self.unwritten.push(changed);
+        self.write(false, now);
+        has_changed
+    }
+
+    /// Continues the local counts on the disk. What a process went on to count for the cluster is in its shared total.
+    pub(super) fn continue_local(&mut self, now: Now) {
+        let me = self.me.id();
+        let is_earlier = |total: &Total| total.counter.is_local && total.process != me;
+        if self.book.groups().any(|group| group.is_local && group.process != me) {
+            self.restore_local(&self.book.clone(), is_earlier, |local, shared| local.process == shared.process, now);
+            // They are own counts from here on.
+            self.publish(self.book.select(|total| !is_earlier(total)), &CountBook::default(), now);
+            self.collect(false, now);
+            self.write(true, now);
+        }
+    }
+
+    /// Continues the local counts that the database has of this node's earlier processes. If there are none, the node
+    /// replaces another one, and continues the greatest counts of the nodes that are no members. Any shared total of the
+    /// counter may include them.
+    pub(super) fn inherit(&mut self, stored: &CountBook, peers: &[KeeperPeer], now: Now) {
+        let is_member = |peer: &&KeeperPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
+        let members =
+            processes_of(stored, |node_id| peers.iter().filter(is_member).any(|peer| peer.node_id == node_id));
+        let me = self.me.id();
+        let own = processes_of(stored, |node_id| node_id == self.me.node_id);
+        let has_own = own.iter().any(|process| *process != me);
+        let is_inherited = |total: &Total| {
+            total.process != me
+                && if has_own { own.contains(&total.process) } else { !members.contains(&total.process) }
+        };
+        self.restore_local(stored, is_inherited, |_, _| true, now);
+    }
+
+    /// Turns the local counts of this process into shared ones, in the periods that only shared limits have.
+    pub(super) fn share_local(&mut self, periods: &PolicyPeriods, now: Now) {
+        self.complete(now);
+        let me = self.me.id();
+        let is_due = |it: &TotalGroup| it.is_local && it.process == me && periods.is_only_shared(it.window.period);
+        if !self.book.groups().any(is_due) {
+            return;
+        }
+        for Total { counter, .. } in self.book.iter().filter(|total| is_due(&total.group())) {
+            self.counters.share_stored(counter.key, counter.window.period, now.cluster_ms);
+        }
+        self.collect(false, now);
+        self.write(false, now);
+    }
+
+    /// Queues a book for the database.
+    pub(super) fn queue(&mut self, book: CountBook, now: Now) {
+        // These books are only a part of the counts, so they are no basis for folding.
+        let rules = MergeRules { is_informed: false, ..self.rules(now) };
+        let Some(unsent) = &mut self.unsent else { return };
+        if unsent.len() >= UNSENT_MAX {
+            *unsent = [Arc::new(CountBook::merge(unsent.iter().map(|book| &**book), rules))].into();
+        }
+        unsent.push_back(Arc::new(book));
+    }
+
+    pub(super) fn rules(&self, now: Now) -> MergeRules {
+        MergeRules {
+            now_ms: now.cluster_ms,
+            capacity: self.counters.room().saturating_mul(BOOK_PER_TABLE),
+            is_informed: now.mono_ms >= self.informed_ms && !self.has_paused(now),
+        }
+    }
+
+    /// Whether the process was suspended for long, or its clock has jumped. The others then only seem to be silent.
+    fn has_paused(&self, now: Now) -> bool {
+        now.cluster_ms.abs_diff(self.saved_ms) >= INFORMED_AFTER_MS
+    }
+
+    /// Adds the selected local totals of a book to the counters, each less the shared totals that include it.
+    fn restore_local(
+        &self,
+        book: &CountBook,
+        is_selected: impl Fn(&Total) -> bool,
+        is_included: impl Fn(&Total, &Total) -> bool,
+        now: Now,
+    ) {
+        let mut rests = Vec::new();
+        for totals in book.keys().filter(|totals| totals.iter().any(&is_selected)) {
+            let own = self.book.totals_at(totals[0].counter.key);
+            let shared = own.iter().filter(|total| !total.counter.is_local);
+            rests.extend(totals.iter().filter(|total| is_selected(total)).map(|local| {
+                let including =
+                    shared.clone().filter(|it| it.counter.window == local.counter.window && is_included(local, it));
+                Total { count: including.fold(local.count, |rest, it| rest.saturating_sub(it.count)), ..*local }
+            }));
+            CountBook::restore_local(&rests, &self.counters, now.cluster_ms);
+            rests.clear();
+        }
+    }
+
+    /// All processes sign at the same times, so that an idle database can sleep between them.
+    fn is_sign_due(&self, now: Now) -> bool {
+        now.cluster_ms / SIGN_OF_LIFE_MS != self.signed_ms / SIGN_OF_LIFE_MS
+    }
+
+    fn adopt(&mut self, key: HashKey, now: Now) {
+        if key.bytes != self.key.bytes && self.counters.stats().admitted > 0 {
+            tracing::warn!("adopted the older counter key of the cluster: the counts of this node alone start again");
+        }
+        self.key = key;
+        self.counters.set_hash_key(key.bytes);
+        self.add(vec![CountBook::new(Some(key), ProcessTable::default(), Vec::new())], now);
+    }
+
+    /// Adds the changed counts of this process and of its peers to the book. `is_sign_due`: whether this process is
+    /// recorded even without a change.
+    pub(super) fn collect(&mut self, is_sign_due: bool, now: Now) {
+        let process = self.me.id();
+        let mut totals = Vec::new();
+        self.counters.lasting_changes(&mut self.marks, now.cluster_ms, |reading| {
+            totals.extend(totals_of(reading, process));
+        });
+
+        self.me.seen_ms = now.cluster_ms;
+        self.has_counted |= !totals.is_empty();
+        if is_sign_due {
+            self.signed_ms = now.cluster_ms;
+            self.digests.forget_answers();
+        }
+        let mut changes = Vec::new();
+        if is_sign_due || !totals.is_empty() {
+            let mut own = CountBook::new(Some(self.key), ProcessTable::default(), totals);
+            own.processes.insert(self.me.clone());
+            if self.unsent.is_some() {
+                self.queue(own.clone(), now);
+            }
+            changes.push(own);
+        }
+        changes.extend(Some(self.host.take_received()).filter(|received| !received.is_empty()));
+
+        for changes in &changes {
+            self.digests.on_collected(changes, now.mono_ms);
+        }
+        self.add(changes, now);
+    }
+
+    /// Records the peers that have left, and with each sign of life those that run. A peer that was out of reach at the
+    /// last ones, as after a suspension, is recorded at once, because it could be folded before the next.
+    fn observe(&mut self, peers: &[KeeperPeer], is_sign_due: bool, now: Now) {
+        if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || self.book.is_empty() {
+            return;
+        }
+        let mut processes = ProcessTable::default();
+        for peer in peers {
+            let process = CountingProcess::new(&peer.node_id, peer.incarnation, 0);
+            let known = self.book.processes.find(process.id());
+            let is_overdue =
+                known.is_some_and(|known| now.cluster_ms.saturating_sub(known.seen_ms) >= 2 * SIGN_OF_LIFE_MS);
+            match peer.presence {
+                PeerPresence::Left => processes.insert(CountingProcess { ended_ms: now.cluster_ms, ..process }),
+                PeerPresence::Connected | PeerPresence::Indirect if is_sign_due || is_overdue => {
+                    processes.insert(CountingProcess { seen_ms: now.cluster_ms, ..process })
+                }
+                _ => continue,
+            };
+        }
+        self.observed_ms = now.mono_ms;
+        if !processes.is_empty() {
+            self.add(vec![CountBook::new(None, processes, Vec::new())], now);
+        }
+    }
+
+    /// Appends the books that the file lacks, or rewrites it. After a failure, the file is rewritten after a pause.
+    fn write(&mut self, rewrites: bool, now: Now) {
+        let unwritten = std::mem::take(&mut self.unwritten);
+        let is_due = match self.disk_retry_ms {
+            Some(retry_ms) => retry_ms <= now.mono_ms,
+            None => rewrites || !unwritten.is_empty(),
+        };
+        if !is_due {
+            return;
+        }
+        let is_durable = if rewrites || self.disk_retry_ms.is_some() || self.host.is_file_full() {
+            self.written_len = self.book.len();
+            self.host.rewrite(&self.book)
+        } else {
+            self.written_len += unwritten.iter().map(CountBook::len).sum::<usize>();
+            self.host.append(&unwritten)
+        };
+        self.disk_retry_ms = (!is_durable).then_some(now.mono_ms + DISK_RETRY_PAUSE_MS);
+    }
+
+    /// Adds changes to the book that the counters have already.
+    fn add(&mut self, changes: Vec<CountBook>, now: Now) {
+        if !changes.is_empty() {
+            self.publish(self.book.extended(&changes, self.rules(now)), &CountBook::default(), now);
+            self.unwritten.extend(changes);
+        }
+    }
+
+    /// Replaces the book. The counters with totals in `changed` follow it.
+    fn publish(&mut self, mut book: CountBook, changed: &CountBook, now: Now) {
+        if book.dropped() > 0 {
+            self.counters.record_loss();
+        }
+        book.key = Some(self.key);
+        self.book = Arc::new(book);
+        self.book.lend_to(&self.counters, self.me.id(), now.cluster_ms);
+
+        for Total { counter, .. } in changed.keys().filter_map(|totals| totals.first().copied()) {
+            let window = AnyWindow::at(counter.window.period, now.cluster_ms / 1_000);
+            self.counters.refresh(counter.key, window, now.cluster_ms);
+        }
+        self.host.use_book(self.book.clone(), changed);
+    }
+}
+
+/// Returns the totals of a counter of this process that a decision may need.
+pub(super) fn totals_of(reading: &AnyReading, process: ProcessId) -> impl Iterator<Item = Total> {
+    let previous = reading.previous.filter(|_| reading.window.period.is_sliding());
+    let counts = previous.into_iter().chain([(reading.window, reading.own)]).filter(|(_, count)| *count > 0);
+    counts.map(move |(window, count)| {
+        let counter = CounterId { key: reading.key, window, is_local: reading.consistency == Consistency::Local };
+        Total { counter, process, count, limit: reading.limit }
+    })
+}
+
+/// Returns the processes of the selected nodes.
+pub(super) fn processes_of(book: &CountBook, is_selected: impl Fn(&str) -> bool) -> BTreeSet<ProcessId> {
+    book.processes.iter().filter(|(_, process)| is_selected(&process.node_id)).map(|(id, _)| id).collect()
+}

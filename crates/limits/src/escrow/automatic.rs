@@ -1,0 +1,334 @@
+//! Decides the next automatic weights from the stored ones and the members of the cluster.
+//!
+//! A change shrinks shares at once, but they grow only when all listed nodes have promised it. So the share of an absent
+//! node is frozen, and no node waits for it. Where that is not possible, nothing is written until the node is back.
+
+use std::collections::BTreeMap;
+
+use crate::escrow::assignment::{AssignmentVersion, NUMBER_MAX, Promise, ShareAssignment};
+use crate::escrow::handoff::Seat;
+use crate::escrow::weights::{AutomaticWeights, ClusterWeights, NODES_MAX};
+
+/// A change of automatic weights applies to windows that start this many seconds after it was written. That is longer
+/// than any node may open windows ahead, so all nodes switch at the same window, and none goes without a holder.
+pub const LEAD_S: u64 = 20;
+/// Longest time in seconds for which a change waits until the shares of the previous one have grown.
+const GROWTH_S: u64 = 5;
+
+/// What a node knows when it decides about the weights.
+#[derive(Clone, Debug, Default)]
+pub struct Roster {
+    pub me: String,
+    /// Cluster time in Unix seconds.
+    pub now_s: u64,
+    /// The running nodes that can follow automatic weights, including this one, with their terms.
+    pub members: BTreeMap<String, u64>,
+    /// The nodes that an operator has removed, with their greatest removed incarnations.
+    pub removed: BTreeMap<String, u64>,
+    /// Version of this node's last promise.
+    pub promised: Option<AssignmentVersion>,
+    /// The nodes of the assignments that this node has promised, with their terms, except those that are gone.
+    pub required: BTreeMap<String, u64>,
+    /// Whether a peer has promised any assignment.
+    pub has_peer_promise: bool,
+    /// Whether a running peer is not among `members`, for example because of its version.
+    pub has_strangers: bool,
+    /// Whether no other node can write first weights unnoticed: the store orders all writes, or there is no other node.
+    pub may_begin: bool,
+}
+
+/// A roster, with what the rights of this node add to it.
+#[derive(Clone, Debug, Default)]
+pub struct WeightsWriter {
+    pub(super) roster: Roster,
+    /// Whether a database orders all changes, and all members can follow weights with frozen shares.
+    pub(super) may_freeze: bool,
+    /// The latest weights that all their nodes have promised.
+    pub(super) settled: Option<Promise>,
+    /// For the members that report it, the version of the weights to which their shares have grown.
+    pub(super) grown: BTreeMap<String, Option<AssignmentVersion>>,
+    /// The seats of the nodes that have left.
+    pub(super) seats: Vec<Seat>,
+    pub(super) reclaimed_s: u64,
+}
+
+/// Weights that replace the stored ones.
+#[derive(Clone, Debug)]
+pub struct WeightsChange {
+    pub weights: ClusterWeights,
+    /// The seats of the nodes that the change retires.
+    pub(super) seats: Vec<Seat>,
+}
+
+impl Roster {
+    /// Like `WeightsWriter::next`, for a node that has no seats and freezes no shares.
+    pub fn next_weights(&self, stored: Option<&AutomaticWeights>) -> Option<AutomaticWeights> {
+        let writer = WeightsWriter { roster: self.clone(), ..WeightsWriter::default() };
+        writer.next(stored.cloned().map(ClusterWeights::from).as_ref()).map(|change| change.weights.listed)
+    }
+
+    /// Whether this node can leave the weights without freezing or blocking the shares of others.
+    pub fn may_depart(&self, stored: &AutomaticWeights) -> bool {
+        stored.nodes.get(&self.me) == self.members.get(&self.me)
+            && self.promised <= Some(ShareAssignment::automatic(stored).version())
+            && self.absent(stored).next().is_none()
+    }
+
+    /// Returns the weights without this node, which has no share in windows that start at `departure_s` or later.
+    pub fn without_me(&self, stored: &AutomaticWeights, departure_s: u64) -> Option<AutomaticWeights> {
+        let listed = stored.nodes.get(&self.me)?;
+        let term = self.members.get(&self.me).filter(|term| listed <= term)?;
+        let mut next = stored.clone();
+        retire(&mut next, &self.me, *term);
+        next.from_s = next.from_s.max(departure_s);
+        next.floor_s = next.floor_s.max(departure_s);
+        Some(self.numbered(next, Some(stored)))
+    }
+
+    /// Returns the listed nodes that are no members.
+    pub(super) fn absent<'a>(&self, weights: &'a AutomaticWeights) -> impl Iterator<Item = &'a String> {
+        weights.nodes.keys().filter(|node| !self.members.contains_key(*node))
+    }
+
+    /// Gives weights a version above that of the stored ones and of this node's promise.
+    pub(super) fn numbered(&self, next: AutomaticWeights, stored: Option<&AutomaticWeights>) -> AutomaticWeights {
+        let last = stored.map(|stored| ShareAssignment::automatic(stored).version()).max(self.promised);
+        let (epoch, number) = last.map_or((0, 0), |last| (last.epoch, last.number()));
+        let (epoch, number) = if number < NUMBER_MAX { (epoch, number + 1) } else { (epoch + 1, 1) };
+        AutomaticWeights { epoch, number, ..next }
+    }
+
+    /// Lists the nodes of this node's promises that the weights have lost.
+    fn list_required(&self, next: &mut AutomaticWeights) {
+        for (node, term) in &self.required {
+            if !next.nodes.contains_key(node) && next.gone.get(node).is_none_or(|gone| gone < term) {
+                list(next, node, *term);
+            }
+        }
+    }
+
+    /// Retires the nodes that an operator has removed. Returns whether there were any.
+    fn retire_removed(&self, next: &mut AutomaticWeights) -> bool {
+        let is_removed = |(node, term): &(String, u64)| {
+            !self.members.contains_key(node) && self.removed.get(node).is_some_and(|incarnation| term <= incarnation)
+        };
+        let removed: Vec<(String, u64)> = next.nodes.clone().into_iter().filter(is_removed).collect();
+        for (node, term) in &removed {
+            retire(next, node, *term);
+        }
+        !removed.is_empty()
+    }
+
+    /// Lists the members that are new, or have a new term.
+    fn list_members(&self, next: &mut AutomaticWeights) {
+        for (node, term) in &self.members {
+            let known = next.nodes.get(node).or_else(|| next.gone.get(node));
+            if known.is_none_or(|known| known < term) && (next.nodes.len() < NODES_MAX || known.is_some()) {
+                list(next, node, *term);
+            }
+        }
+    }
+}
+
+impl WeightsWriter {
+    /// Returns the weights that should replace the stored ones; `None` if these should stay.
+    ///
+    /// Stored weights with the number 0 are an operator's request to their only node to write the first weights.
+    pub fn next(&self, stored: Option<&ClusterWeights>) -> Option<WeightsChange> {
+        let roster = &self.roster;
+        let current = stored.filter(|stored| stored.listed.number > 0);
+        let is_asked = stored.is_some_and(|stored| stored.listed.nodes.contains_key(&roster.me));
+        let is_first = current.is_none() && roster.promised.is_none();
+        if is_first && (roster.has_strangers || roster.has_peer_promise || !(roster.may_begin || is_asked)) {
+            return None;
+        }
+        if current.is_some_and(|current| self.is_growing(current)) {
+            return None;
+        }
+
+        let mut next = current.cloned().unwrap_or_default();
+        roster.list_required(&mut next.listed);
+        let seats = self.retire_departed(&mut next.listed);
+        let has_removed = roster.retire_removed(&mut next.listed);
+        let is_vacant = next.listed.nodes.is_empty();
+        roster.list_members(&mut next.listed);
+        next.reclaimed_s = next.reclaimed_s.max(self.reclaimed_s);
+        let is_outdated = self.is_outdated(current);
+        if current == Some(&next) && !is_outdated && !self.can_thaw(&next) {
+            return None;
+        }
+        self.freeze_absent(&mut next, current)?;
+
+        let listed = &mut next.listed;
+        if !is_first {
+            listed.from_s = roster.now_s + LEAD_S;
+        }
+        // Weights that were deleted or lost may have had nodes that are gone. Up to the floor, the writer inherits the
+        // shares of the seats, because those of the remaining nodes do not move earlier.
+        if has_removed || is_outdated || !seats.is_empty() && !is_vacant {
+            listed.floor_s = listed.floor_s.max(listed.from_s);
+        }
+        next.listed = roster.numbered(next.listed, current.map(|current| &current.listed));
+        Some(WeightsChange { weights: next, seats })
+    }
+
+    /// Returns the weights without this node, which has no share in windows that start at `departure_s` or later.
+    /// `None` if they would block the shares of others.
+    pub fn without_me(&self, stored: &ClusterWeights, departure_s: u64) -> Option<WeightsChange> {
+        let listed = self.roster.without_me(&stored.listed, departure_s).filter(|_| !self.is_outdated(Some(stored)))?;
+        let mut next = ClusterWeights { listed, ..stored.clone() };
+        self.freeze_absent(&mut next, Some(stored))?;
+        Some(WeightsChange { weights: next, seats: Vec::new() })
+    }
+
+    /// Whether `without_me` has weights.
+    pub fn can_depart(&self, stored: &ClusterWeights) -> bool {
+        self.without_me(stored, 0).is_some()
+    }
+
+    /// Whether this node has promised later weights than the stored ones.
+    fn is_outdated(&self, stored: Option<&ClusterWeights>) -> bool {
+        self.roster.promised > stored.map(|stored| ShareAssignment::of_nodes(stored).version())
+    }
+
+    /// Whether the weights were just written, and a node has not taken its new share yet. Another change now would
+    /// leave that share without a holder for some windows.
+    fn is_growing(&self, stored: &ClusterWeights) -> bool {
+        let version = Some(ShareAssignment::of_nodes(stored).version());
+        let written_s = stored.listed.from_s.saturating_sub(LEAD_S);
+        let lags = |node: &String| self.grown.get(node).is_some_and(|grown| *grown < version);
+        self.roster.now_s.abs_diff(written_s) < GROWTH_S && stored.listed.nodes.keys().any(lags)
+    }
+
+    /// Retires the nodes whose seats this node has, and returns the seats of the listed ones. The others become gone too,
+    /// because a peer may be about to list them.
+    fn retire_departed(&self, next: &mut AutomaticWeights) -> Vec<Seat> {
+        let mut used = Vec::new();
+        for seat in &self.seats {
+            if !seat.is_open_in(next) {
+                continue;
+            }
+            if next.nodes.contains_key(&seat.node_id) {
+                next.floor_s = next.floor_s.max(seat.departure_s);
+                used.push(seat.clone());
+            }
+            retire(next, &seat.node_id, seat.term);
+        }
+        used
+    }
+
+    /// Whether a frozen node is back, and no other is absent. So the sides of a partition do not undo each other.
+    fn can_thaw(&self, weights: &ClusterWeights) -> bool {
+        weights.frozen.keys().any(|node| self.roster.members.contains_key(node))
+            && self.roster.absent(&weights.listed).all(|node| weights.frozen.contains_key(node))
+    }
+
+    /// Lets the absent nodes keep their shares of the stored weights. `None` if one of them may have more than that.
+    fn freeze_absent(&self, next: &mut ClusterWeights, stored: Option<&ClusterWeights>) -> Option<()> {
+        next.frozen.clear();
+        let absent: Vec<String> = self.roster.absent(&next.listed).cloned().collect();
+        if absent.is_empty() {
+            return Some(());
+        }
+
+        let stored = ShareAssignment::of_nodes(stored.filter(|_| self.may_freeze && !self.is_outdated(stored))?);
+        for node in absent {
+            if !stored.is_frozen(&node) {
+                let settled = self.settled.filter(|it| it.version == stored.version() && stored.has_share(&node))?;
+                next.listed.floor_s = next.listed.floor_s.max(settled.from_s);
+            }
+            let bounds = stored.share(&node).bounds();
+            next.frozen.insert(node, bounds);
+        }
+        Some(())
+    }
+}
+
+fn list(weights: &mut AutomaticWeights, node: &str, term: u64) {
+    weights.gone.remove(node);
+    weights.nodes.insert(node.to_owned(), term);
+}
+
+/// Lists a node as gone. If there are too many, the one with the oldest term is forgotten.
+fn retire(weights: &mut AutomaticWeights, node: &str, term: u64) {
+    if weights.gone.len() >= NODES_MAX
+        && let Some(oldest) = weights.gone.iter().min_by_key(|(_, term)| **term).map(|(name, _)| name.clone())
+    {
+        weights.gone.remove(&oldest);
+    }
+    weights.nodes.remove(node);
+    weights.gone.insert(node.to_owned(), term);
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    const NOW_S: u64 = 1_000;
+
+    fn terms(nodes: &[(&str, u64)]) -> BTreeMap<String, u64> {
+        nodes.iter().map(|(node, term)| ((*node).to_owned(), *term)).collect()
+    }
+
+    fn roster(members: &[(&str, u64)]) -> Roster {
+        Roster { me: "a".into(), now_s: NOW_S, members: terms(members), may_begin: true, ..Roster::default() }
+    }
+
+    fn first() -> AutomaticWeights {
+        roster(&[("a", 1), ("b", 1)]).next_weights(None).unwrap()
+    }
+
+    #[test]
+    fn the_first_weights_apply_to_all_windows_and_need_a_single_writer() {
+        let expected = AutomaticWeights { number: 1, nodes: terms(&[("a", 1), ("b", 1)]), ..Default::default() };
+        assert_eq!(first(), expected);
+        let alone = roster(&[("a", 1)]);
+        assert_eq!(Roster { has_strangers: true, ..alone.clone() }.next_weights(None), None);
+        assert_eq!(Roster { has_peer_promise: true, ..alone.clone() }.next_weights(None), None);
+        let embedded = Roster { may_begin: false, ..alone };
+        let request = |node| AutomaticWeights { nodes: terms(&[(node, 0)]), ..Default::default() };
+        assert_eq!((embedded.next_weights(None), embedded.next_weights(Some(&request("b")))), (None, None));
+        assert_eq!(embedded.next_weights(Some(&request("a"))).unwrap().nodes, terms(&[("a", 1)]));
+    }
+
+    #[test]
+    fn nodes_join_only_while_no_listed_node_is_absent() {
+        assert_eq!(roster(&[("a", 1), ("b", 1)]).next_weights(Some(&first())), None);
+        assert_eq!(roster(&[("a", 1), ("c", 1)]).next_weights(Some(&first())), None);
+        let joined = roster(&[("a", 1), ("b", 2), ("c", 1)]).next_weights(Some(&first())).unwrap();
+        assert_eq!(joined.nodes, terms(&[("a", 1), ("b", 2), ("c", 1)]));
+        assert_eq!((joined.number, joined.from_s, joined.floor_s), (2, NOW_S + LEAD_S, 0));
+    }
+
+    #[test]
+    fn a_node_that_left_or_was_removed_returns_only_with_a_new_term() {
+        let removed = Roster { removed: terms(&[("b", 7)]), ..roster(&[("a", 1)]) };
+        let next = removed.next_weights(Some(&first())).unwrap();
+        assert_eq!((&next.nodes, &next.gone), (&terms(&[("a", 1)]), &terms(&[("b", 1)])));
+        assert_eq!(next.floor_s, NOW_S + LEAD_S);
+        assert_eq!(roster(&[("a", 1), ("b", 1)]).next_weights(Some(&next)), None);
+        let returned = roster(&[("a", 1), ("b", 8)]).next_weights(Some(&next)).unwrap();
+        assert_eq!(removed.next_weights(Some(&returned)), None, "the removal was about an earlier process");
+
+        assert!(!roster(&[("a", 1)]).may_depart(&first()) && roster(&[("a", 1), ("b", 1)]).may_depart(&first()));
+        let left = roster(&[("a", 1)]).without_me(&first(), 5_000).unwrap();
+        assert_eq!((left.nodes, left.from_s, left.floor_s), (terms(&[("b", 1)]), 5_000, 5_000));
+    }
+
+    #[test]
+    fn weights_that_were_deleted_or_restored_are_succeeded_with_all_their_nodes() {
+        for digest in [0, 12_345 << 40, u64::MAX] {
+            let promised = Some(AssignmentVersion { epoch: 4, digest });
+            let mut roster = Roster { promised, required: terms(&[("a", 0), ("c", 0)]), ..roster(&[("a", 1)]) };
+            assert_eq!(roster.next_weights(None), None, "c is absent");
+            roster.members = terms(&[("a", 1), ("b", 1), ("c", 3)]);
+            for stored in [None, Some(first())] {
+                let next = roster.next_weights(stored.as_ref()).unwrap();
+                assert!(Some(ShareAssignment::automatic(&next).version()) > promised);
+                assert_eq!((&next.nodes, next.floor_s), (&roster.members, NOW_S + LEAD_S));
+            }
+        }
+    }
+}

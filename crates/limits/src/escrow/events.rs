@@ -1,0 +1,85 @@
+//! Events and actions of the `Rights` state machine. A right permits one request in one window of a strict limit.
+
+use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
+
+use crate::escrow::assignment::{Promise, ShareAssignment};
+use crate::escrow::persisted::PersistedShares;
+use crate::escrow::status::StrictStatus;
+
+/// Identity of this process.
+#[derive(Clone, Debug)]
+pub struct RightsIdentity {
+    pub node_id: String,
+    /// Number of the process: greater after each restart of the node.
+    pub incarnation: u64,
+    /// Whether the node runs without peers. It then has all rights of every limit.
+    pub standalone: bool,
+}
+
+/// The current time on two clocks.
+#[derive(Clone, Copy, Debug)]
+pub struct Now {
+    /// Monotonic time, for timeouts.
+    pub mono_ms: u64,
+    /// Cluster time in Unix ms, for windows.
+    pub cluster_ms: u64,
+}
+
+/// Event that the caller reports with `Rights::on`.
+#[derive(Clone, Debug)]
+pub enum RightsInput {
+    Connected {
+        peer: String,
+        incarnation: u64,
+    },
+    Disconnected {
+        peer: String,
+    },
+    Rtt {
+        peer: String,
+        rtt_ms: f64,
+    },
+    RightsRequest {
+        peer: String,
+        request: RightsRequest,
+    },
+    RightsGrant {
+        peer: String,
+        grant: RightsGrant,
+    },
+    /// A heartbeat of the peer contained this promise.
+    Promise {
+        peer: String,
+        promise: Promise,
+    },
+    /// The weights in the configuration, reported when the configuration was loaded and after each change.
+    Assignment(Option<ShareAssignment>),
+    /// Whether the configuration contains strict limits.
+    InUse(bool),
+    /// Whether this node's clock differs too much from those of its peers to determine windows. While it does, the node
+    /// refuses all hits and gives its rights to peers that request them.
+    Skewed(bool),
+    /// The process shuts down and admits no more hits. Its rights go to peers.
+    Leaving,
+    /// The content of the last `Persist` is on the disk.
+    Persisted,
+    /// The content of the last `Persist` could not be written.
+    PersistFailed,
+}
+
+/// Action that the caller has to perform.
+#[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "released without a box, and never stored")]
+pub enum RightsOutput {
+    Send {
+        peer: String,
+        frame: Frame,
+    },
+    /// Replace the file on the disk with this, then report `Persisted` or `PersistFailed`. There is at most one write
+    /// at a time.
+    Persist(PersistedShares),
+    /// Send this promise in every heartbeat from now on.
+    Promise(Promise),
+    /// The status changed; to be logged.
+    Status(StrictStatus),
+}

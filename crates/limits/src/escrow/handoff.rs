@@ -1,0 +1,127 @@
+//! The forms in which rights pass from one process to another: through a disk, a call or the database.
+
+use std::collections::VecDeque;
+use std::io::Read;
+
+use serde::{Deserialize, Serialize};
+
+use crate::counter::strict::{InheritedShare, SavedRights};
+use crate::escrow::assignment::{AssignmentVersion, Promise};
+use crate::escrow::weights::AutomaticWeights;
+
+/// Maximum length in bytes of the JSON of a parcel.
+const TEXT_LEN_MAX: u64 = 128 << 20;
+
+/// All rights of a process that has stopped.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Estate {
+    /// Fingerprint of the key with which the subjects of the counters were hashed.
+    pub key_id: u64,
+    pub rights: SavedRights,
+}
+
+/// Rights on their way to a peer, or in the database. Release 0.2.0 reads and writes the first two fields, as an `Estate`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Parcel {
+    pub(super) key_id: u64,
+    pub(super) rights: SavedRights,
+    /// The latest reclaim that the sender has applied.
+    pub(super) reclaimed_s: Option<u64>,
+    #[serde(default)]
+    pub(super) seats: Vec<Seat>,
+    #[serde(default)]
+    pub(super) found: Vec<FoundRights>,
+    /// Set if the parcel may arrive more than once.
+    pub(super) label: Option<GiftLabel>,
+    /// Set by a node without peers: nobody has opened the windows that start at this Unix time or later.
+    pub(super) unused_from_s: Option<u64>,
+    /// `DiskHistory::settled` of a node that stops. Without it, nodes on new disks could not freeze a dead one's share.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) settled: Option<Promise>,
+}
+
+/// The place in the weights of a node that has ended its term. Only the one process that has the seat may either retire
+/// the node, or give the seat back to it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Seat {
+    pub node_id: String,
+    pub term: u64,
+    /// The version of the node's last promise.
+    pub promised: Option<AssignmentVersion>,
+    /// The node has no share in windows that start at this Unix time or later.
+    pub departure_s: u64,
+    /// The shares that it would have had from then on, the earliest first.
+    pub shares: Vec<InheritedShare>,
+    /// Whether a write has begun that retires the node. The seat is then never given back.
+    pub is_retiring: bool,
+}
+
+/// The rights that a killed node has left on a disk with which another node has started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct FoundRights {
+    pub node_id: String,
+    pub estate: Estate,
+}
+
+/// Names a gift, and the only file `leases` that may record it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct GiftLabel {
+    pub id: String,
+    pub node_id: String,
+    pub lease_id: u64,
+}
+
+/// What the file `leases` records besides the rights that the process may spend.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Custody {
+    pub found: Vec<FoundRights>,
+    /// The gift that its receiver has not confirmed.
+    pub gift: Option<Parcel>,
+    /// Whether `gift` has certainly not arrived, so that it can be taken back.
+    #[serde(skip)]
+    pub is_gift_unsent: bool,
+    /// The ids of the latest gifts that were added, the oldest first.
+    pub received: VecDeque<String>,
+}
+
+/// What has become of a parcel that was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Receipt {
+    Taken,
+    /// It has certainly not been taken.
+    Refused,
+    Unknown,
+}
+
+impl Seat {
+    /// Whether weights have neither retired the node, nor listed a later term of it.
+    pub(super) fn is_open_in(&self, weights: &AutomaticWeights) -> bool {
+        match weights.nodes.get(&self.node_id) {
+            Some(listed) => *listed <= self.term,
+            None => weights.gone.get(&self.node_id).is_none_or(|gone| *gone < self.term),
+        }
+    }
+}
+
+impl Parcel {
+    /// Maximum length in bytes of the result of `to_bytes`.
+    pub const LEN_MAX: usize = 16 << 20;
+
+    /// Returns compressed JSON; `None` if that is too long.
+    pub fn to_bytes(&self) -> Option<Vec<u8>> {
+        let text = serde_json::to_vec(self).ok()?;
+        zstd::bulk::compress(&text, 1).ok().filter(|bytes| bytes.len() <= Self::LEN_MAX)
+    }
+
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let mut text = Vec::new();
+        zstd::Decoder::new(bytes).ok()?.take(TEXT_LEN_MAX).read_to_end(&mut text).ok()?;
+        serde_json::from_slice(&text).ok()
+    }
+
+    /// Whether the sender keeps a copy until the receiver confirms that its disk has the rights.
+    pub fn is_gift(&self) -> bool {
+        self.label.is_some()
+    }
+}

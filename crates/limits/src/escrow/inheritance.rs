@@ -1,0 +1,169 @@
+//! Adds the rights of other processes: from a peer, from the database, or from a disk that another node has used.
+
+use crate::counter::strict::share::{SHARE_PLACES, Share};
+use crate::counter::strict::{InheritedShare, LostWindows, SavedRights};
+use crate::counter::{AnyPeriod, Window};
+use crate::escrow::Rights;
+use crate::escrow::events::Now;
+use crate::escrow::handoff::{Estate, FoundRights, Parcel};
+use crate::escrow::transfer::key_id;
+use crate::escrow::weights::NODES_MAX;
+
+/// Maximum number of inherited shares. A node that has as many refuses further bequests.
+pub(super) const INHERITED_MAX: usize = 1_024;
+/// Maximum number of killed nodes whose rights wait for their removal. Those of further ones need a reclaim.
+const FOUND_MAX: usize = 32;
+/// Number of received gifts whose ids are kept. Each peer repeats at most one.
+const RECEIVED_MAX: usize = 256;
+
+impl Rights {
+    /// Adds the bequest of a peer to this node's rights. Returns `false`, and adds nothing, if it cannot use them.
+    pub fn inherit(&mut self, estate: &Estate) -> bool {
+        self.can_add(estate.key_id, &estate.rights) && self.add(&estate.rights)
+    }
+
+    /// Like `inherit`. A gift is added once, however often it arrives.
+    pub fn accept(&mut self, parcel: &Parcel) -> bool {
+        if parcel.label.as_ref().is_some_and(|label| self.custody.received.contains(&label.id)) {
+            return true;
+        }
+        if !self.can_accept(parcel) || !self.add(&parcel.rights) {
+            return false;
+        }
+
+        // The sender may have reported these windows to a reclaim already.
+        self.may_report_holdings &= parcel.rights.windows.is_empty();
+        self.shares.receive_settled(parcel.settled);
+        self.seats.extend_from_slice(&parcel.seats);
+        self.seats.truncate(NODES_MAX);
+        self.custody.found.extend_from_slice(&parcel.found);
+        self.custody.found.truncate(FOUND_MAX);
+        self.custody.received.extend(parcel.label.as_ref().map(|label| label.id.clone()));
+        if self.custody.received.len() > RECEIVED_MAX {
+            self.custody.received.pop_front();
+        }
+        self.take_own_seat();
+        true
+    }
+
+    /// Changes a deposit to what this node has to `accept` once it has claimed it. Returns whether it can do that now.
+    pub fn prepare_claim(&self, deposit: &mut Parcel) -> bool {
+        if deposit.reclaimed_s.is_some_and(|reclaimed_s| reclaimed_s < self.shares.reclaimed_s) {
+            // A reclaim has replaced the rights.
+            *deposit = Parcel { seats: std::mem::take(&mut deposit.seats), ..self.parcel_of(SavedRights::default()) };
+        }
+
+        let rights = &mut deposit.rights;
+        if self.shares.persisted().standalone {
+            let own = self.shares.persisted().to_inherited(u64::MAX, self.lost_windows());
+            rights
+                .inherited
+                .extend(deposit.unused_from_s.take().map(|it| InheritedShare::new(it..u64::MAX, Share::WHOLE)));
+            rights.truncate(own.first().map_or(0, |share| share.from_s));
+        }
+        // The database has the key of the subject hash only together with counts of long windows.
+        if deposit.key_id != key_id(&self.counters) && !rights.open_windows().any(|it| it.period.is_lasting()) {
+            deposit.key_id = key_id(&self.counters);
+            rights.windows.clear();
+            rights.inherited = rights.inherited.iter().flat_map(|share| share.without(LostWindows::SHORT)).collect();
+        }
+        self.can_accept(deposit)
+    }
+
+    /// Drops the rights in the deposit of a node without peers if that node's disk has brought them already. Returns
+    /// whether this is known now.
+    pub fn drop_if_held(&self, deposit: &mut Parcel, now: Now) -> bool {
+        if deposit.unused_from_s.is_none() {
+            return true;
+        }
+        let Some(places) =
+            self.places_by_period(now).filter(|_| self.is_holding() && self.transfers.history.limits.is_some())
+        else {
+            return false;
+        };
+
+        let is_held = |&(period, own, at_peers): &(AnyPeriod, u32, u32)| {
+            let window = Window::at(period, now.cluster_ms / 1_000);
+            let copied = deposit.rights.inherited.iter().map(|share| share.in_window(window).places());
+            copied.fold(0, u32::saturating_add) <= own.saturating_add(at_peers)
+        };
+        if places.iter().any(|(_, own, at_peers)| *own > 0 || *at_peers > 0) && places.iter().all(is_held) {
+            *deposit = self.parcel_of(SavedRights::default());
+        }
+        true
+    }
+
+    /// Whether the rights of this process are in its counters, and it is known not to have been removed.
+    pub(super) fn is_holding(&self) -> bool {
+        !self.is_closed && !self.shares.has_old_rights() && self.shares.is_confirmed()
+    }
+
+    /// Returns a parcel of this process with these rights.
+    pub(super) fn parcel_of(&self, rights: SavedRights) -> Parcel {
+        let reclaimed_s = Some(self.shares.reclaimed_s);
+        Parcel { key_id: key_id(&self.counters), rights, reclaimed_s, ..Parcel::default() }
+    }
+
+    /// Adds the found rights of a node that has been removed. If that node runs, the disk was a copy.
+    pub(super) fn continue_found(&mut self, now: Now) {
+        let is_copy = |found: &FoundRights| self.peers.iter().any(|it| it.node_id == found.node_id && it.is_direct);
+        if let Some(at) = self.custody.found.iter().position(is_copy) {
+            self.custody.found.remove(at);
+            self.rewrite_leases();
+        }
+        if let Some(at) = self.custody.found.iter().position(|found| self.may_continue(found, now)) {
+            let found = self.custody.found.remove(at);
+            self.add(&found.estate.rights);
+            tracing::info!(
+                node = found.node_id,
+                "continuing the permits of strict limits that a removed node has left"
+            );
+        }
+    }
+
+    pub(super) fn add(&mut self, rights: &SavedRights) -> bool {
+        let is_added = self.counters.strict().inherit(rights);
+        if is_added {
+            self.is_balanced = false;
+            self.transfers.rights_changed();
+            self.rewrite_leases();
+        }
+        is_added
+    }
+
+    fn can_accept(&self, parcel: &Parcel) -> bool {
+        let is_for_this_disk = parcel.label.as_ref().is_none_or(|label| {
+            label.node_id == self.me
+                && self.shares.lease_id == Some(label.lease_id)
+                && self.counters.strict().has_room_for(&parcel.rights)
+        });
+        let is_current = parcel.reclaimed_s.is_none_or(|reclaimed_s| reclaimed_s == self.shares.reclaimed_s);
+        is_for_this_disk && is_current && self.can_add(parcel.key_id, &parcel.rights)
+    }
+
+    fn can_add(&self, their_key_id: u64, rights: &SavedRights) -> bool {
+        self.is_holding()
+            && their_key_id == key_id(&self.counters)
+            && !rights.open_windows().any(|window| self.shares.is_too_early_for(window))
+            && self.counters.strict().inherited().len() + rights.inherited.len() <= INHERITED_MAX
+    }
+
+    /// Whether the weights no longer list the node, and the cluster lacks as much as the node has left. It does not if
+    /// the disk is a copy, and the original has passed the rights on.
+    fn may_continue(&self, found: &FoundRights, now: Now) -> bool {
+        let Some(assignment) = self.shares.assignment() else { return false };
+        let is_gone = found.node_id == self.me || !assignment.has_share(&found.node_id);
+        let donors = self.donors();
+        let is_known = |node: &String| *node == self.me || donors.contains_key(node) || assignment.is_frozen(node);
+        let fits = |&(period, own, at_peers): &(AnyPeriod, u32, u32)| {
+            let window = Window::at(period, now.cluster_ms / 1_000);
+            let left = found.estate.rights.inherited.iter().map(|share| share.in_window(window).places());
+            !period.is_lasting() || left.chain([own, at_peers]).fold(0, u32::saturating_add) <= SHARE_PLACES
+        };
+        is_gone
+            && self.shares.is_at_rest()
+            && assignment.nodes().all(is_known)
+            && self.places_by_period(now).is_some_and(|places| places.iter().all(fits))
+            && self.can_add(found.estate.key_id, &found.estate.rights)
+    }
+}

@@ -1,0 +1,131 @@
+//! The file `leases`, from which a process continues after a crash in windows of an hour and longer.
+//!
+//! It is a log of lines, each with a checksum. The first has all records of `counter::strict` and the inherited shares;
+//! each further one has records that replace earlier ones.
+
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use crate::counter::strict::{LostWindows, SavedRights, SavedWindow};
+use crate::counter::{AnyWindow, Period};
+use crate::escrow::events::RightsOutput;
+use crate::escrow::handoff::{Custody, Estate};
+use crate::escrow::persisted::PersistedShares;
+
+/// The beginning of the file, with the version of its format. The stamp follows.
+const HEADER: &str = "tidegate leases 1";
+
+/// The content of the file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StoredLeases {
+    /// The file is valid while `strict.json` has this number.
+    pub(super) id: u64,
+    pub(super) node_id: String,
+    /// The windows in which the writer had lost the shares of `strict.json`.
+    pub(super) lost: [LostWindows; 2],
+    pub(super) estate: Estate,
+    /// The latest reclaim that the writer had applied. The file is valid only if `strict.json` has the same.
+    #[serde(default)]
+    pub(super) reclaimed_s: u64,
+    #[serde(default)]
+    pub(super) custody: Box<Custody>,
+}
+
+/// One write to the file.
+#[derive(Clone, Debug)]
+pub enum LeaseWrite {
+    /// Replace the file atomically.
+    Replace(StoredLeases),
+    Append(Vec<SavedWindow>),
+}
+
+/// What has become of a `LeaseWrite`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseOutcome {
+    /// It is durable.
+    Written,
+    /// It has failed, and the file is durably removed. Rights are then spent without records, and lost in a crash.
+    Removed,
+    /// It has failed, and the file may have any part of it. Rights beyond the records are not spent.
+    Failed,
+}
+
+/// The state of the writes.
+#[derive(Default)]
+pub(super) struct Leases {
+    pub id: u64,
+    pub wake: Arc<Notify>,
+    /// The outcome of the latest write that has ended.
+    pub outcome: Option<LeaseOutcome>,
+    /// Number of records that may still be appended; with 0, the next write replaces the file.
+    pub room: usize,
+    /// The fingerprint of the key and the lost windows in the file.
+    pub basis: (u64, [LostWindows; 2]),
+    pub retry_ms: u64,
+    /// Frames that wait for a record, with the key and the window of their counter.
+    pub held: Vec<(u64, AnyWindow, RightsOutput)>,
+    /// During a write, the number of `held` frames that wait for it.
+    pub writing: Option<usize>,
+    /// Number of changes that need a new file: all so far, those in the latest write, and those on the disk.
+    pub changes: u64,
+    pub writing_changes: u64,
+    pub written_changes: u64,
+}
+
+impl LeaseWrite {
+    /// Returns the bytes to write. `stamp` distinguishes the file from its copies.
+    pub fn to_bytes(&self, stamp: u64) -> Vec<u8> {
+        let (header, json) = match self {
+            Self::Replace(whole) => (format!("{HEADER} {stamp}\n"), serde_json::to_string(whole)),
+            Self::Append(records) => (String::new(), serde_json::to_string(records)),
+        };
+        let json = json.unwrap_or_default();
+        format!("{header}{:08x} {json}\n", crc32fast::hash(json.as_bytes())).into_bytes()
+    }
+}
+
+impl StoredLeases {
+    /// Reads a file that has this stamp now. An incomplete last line was never confirmed, and is ignored. The error
+    /// says why the file cannot be used.
+    pub fn from_bytes(bytes: &[u8], stamp: u64) -> Result<Self, &'static str> {
+        const DAMAGED: &str = "it is damaged";
+        let mut lines = bytes.split_inclusive(|byte| *byte == b'\n').filter_map(|line| line.strip_suffix(b"\n"));
+        let written_stamp = lines.next().and_then(|line| line.strip_prefix(HEADER.as_bytes())).ok_or(DAMAGED)?;
+        if written_stamp != format!(" {stamp}").as_bytes() {
+            return Err("it is a copy");
+        }
+        let mut stored: Self = lines.next().and_then(read_line).ok_or(DAMAGED)?;
+        for line in lines {
+            stored.estate.rights.windows.extend(read_line::<Vec<SavedWindow>>(line).ok_or(DAMAGED)?);
+        }
+        Ok(stored)
+    }
+
+    /// Returns the rights that the crashed process has left. Its shares become inherited ones, so they are lost in
+    /// `state`, as after any crash. `None` if the file does not belong to `state` and this key.
+    pub(super) fn recover(self, state: &mut PersistedShares, key_id: u64, now_s: u64) -> Option<SavedRights> {
+        let has_other_key = self.estate.key_id != key_id && !self.estate.rights.windows.is_empty();
+        let has_other_reclaim = self.reclaimed_s != state.history.reclaimed_s.unwrap_or(0);
+        if state.history.leases != Some(self.id) || has_other_reclaim || has_other_key {
+            return None;
+        }
+        let until_s = state.until_s;
+        let history = &state.history;
+        let unrecorded = LostWindows { length_s: history.longest_s.min(Period::Hour.length_s() - 1), until_s };
+        let rights = self.estate.rights.after_crash(&state.to_inherited(until_s, self.lost), unrecorded, now_s)?;
+        if state.spans().any(|(from_s, ..)| from_s < until_s) {
+            state.history.lost = state.history.lost.union(LostWindows::before(until_s));
+        }
+        Some(rights)
+    }
+}
+
+/// Parses one line of the file, which is a checksum followed by JSON. `None` if the line is damaged.
+fn read_line<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
+    let (checksum, json) = line.split_at_checked(9)?;
+    let is_intact = checksum == format!("{:08x} ", crc32fast::hash(json)).as_bytes();
+    serde_json::from_slice(json).ok().filter(|_| is_intact)
+}

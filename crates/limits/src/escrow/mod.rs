@@ -1,0 +1,414 @@
+//! Strict limits: the whole cluster never admits more requests than the limit, whatever fails.
+//!
+#![doc = include_str!("proof.md")]
+
+mod assignment;
+mod automatic;
+mod configured;
+mod events;
+mod handoff;
+mod inheritance;
+mod lease_log;
+mod leases;
+mod members;
+mod peers;
+mod persisted;
+mod problems;
+pub mod rebalance;
+pub mod reclaim;
+mod relay;
+mod report;
+mod retirement;
+mod share_protocol;
+mod spans;
+mod status;
+mod stop;
+mod transfer;
+pub mod weights;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tidegate_proto::frame::RightsRequest;
+
+pub use crate::escrow::assignment::{AssignmentVersion, Promise, ShareAssignment};
+pub use crate::escrow::automatic::{LEAD_S, Roster, WeightsChange, WeightsWriter};
+pub use crate::escrow::events::{Now, RightsIdentity, RightsInput, RightsOutput};
+pub use crate::escrow::handoff::{Estate, Parcel, Receipt};
+pub use crate::escrow::lease_log::{LeaseOutcome, LeaseWrite, StoredLeases};
+pub use crate::escrow::peers::{RightsPeer, RightsStanding};
+pub use crate::escrow::persisted::PersistedShares;
+pub use crate::escrow::problems::StrictFacts;
+pub use crate::escrow::problems::Surroundings;
+pub use crate::escrow::status::StrictStatus;
+pub use crate::escrow::transfer::TransferStats;
+
+#[doc(hidden)]
+pub use crate::escrow::rebalance as gifts;
+
+use crate::counter::strict::{ConfiguredLimit, CounterFamily, LostWindows, RightProspect, ShareSchedule};
+use crate::counter::{Counters, Period};
+use crate::escrow::handoff::{Custody, Seat};
+use crate::escrow::lease_log::Leases;
+use crate::escrow::relay::{Arrival, Relays};
+use crate::escrow::share_protocol::ShareProtocol;
+use crate::escrow::transfer::{RightsTransfers, family_field, key_id};
+
+/// Extension number in `Heartbeat::extensions` of the sender's promise, 24 bytes (`Promise::to_bytes`).
+pub const PROMISE: u16 = 2;
+
+/// Time in ms until a failed write to the disk is repeated.
+const RETRY_MS: u64 = 1_000;
+/// Time in ms after the start, or after the first strict limit was configured, in which a node without a share expects
+/// one. Requests wait for it meanwhile.
+const SETTLING_MS: u64 = 5_000;
+/// Time in ms for which requests still wait after this node has its share, because those of its peers grow later.
+const PEERS_SETTLING_MS: u64 = 700;
+/// Maximum number of requests of peers that wait for a write to the disk. Further ones may get no answer.
+const DEFERRED_MAX: usize = 1_024;
+
+/// Strict limits of this process: its shares, and the transfers of rights.
+pub struct Rights {
+    me: String,
+    counters: Arc<Counters>,
+    pub(crate) shares: ShareProtocol,
+    transfers: RightsTransfers,
+    /// `None` if the caller keeps no leases.
+    leases: Option<Leases>,
+    /// Last reported status.
+    status: Option<StrictStatus>,
+    /// Last reported promise.
+    promise: Option<Promise>,
+    /// Whether the configuration contains strict limits.
+    in_use: bool,
+    /// Requests of peers, with their senders, whose families are not on the disk yet.
+    deferred: Vec<(String, RightsRequest)>,
+    /// Length of the longest window that a hit needed before it could be opened. Strict limits are then in use as well.
+    early_length_s: u64,
+    /// Earliest time of the next write to the disk.
+    retry_ms: u64,
+    has_disk_failed: bool,
+    /// The rights that are not in the counters: those of the previous process until they are removed from the disk, or
+    /// those of this process while it stops.
+    estate: Option<Estate>,
+    /// Whether the counters were closed, because the process stops.
+    is_closed: bool,
+    /// The lost windows when the counters were closed for an heir.
+    lost_at_close: Option<[LostWindows; 2]>,
+    /// Time until which requests without a right wait for this node's share.
+    settling_until_ms: u64,
+    prospect: RightProspect,
+    /// Frames that the next `poll` returns.
+    unsent: Vec<RightsOutput>,
+    /// Time at which the write of `strict.json` began that is under way.
+    writing_since_ms: Option<u64>,
+    has_database: bool,
+    peers: Vec<RightsPeer>,
+    relays: Relays,
+    /// Time since which the connected nodes lack shares.
+    short_since_ms: Option<u64>,
+    /// The seats of nodes that have left.
+    seats: Vec<Seat>,
+    custody: Custody,
+    /// Whether no peer needs a gift until shares, weights or peers change.
+    is_balanced: bool,
+    /// Earliest time of the next gift.
+    gifts_from_ms: u64,
+    /// The latest reclaim that this process has begun.
+    own_reclaim_s: u64,
+    /// Whether this process has applied the latest reclaim, and has neither reported nor given away shares since.
+    may_report_holdings: bool,
+}
+
+impl Rights {
+    /// Creates the state at the start of the process. `persisted`: content of the file on the disk; `None` if there is
+    /// none. A crash loses all rights of such a process; see `with_leases`.
+    pub fn new(
+        me: RightsIdentity,
+        counters: Arc<Counters>,
+        mut persisted: Option<PersistedShares>,
+        now: Now,
+    ) -> Rights {
+        let has_file = persisted.is_some();
+        let now_s = now.cluster_ms / 1000;
+        if let Some(file) = &mut persisted {
+            file.saved.take_if(|estate| estate.key_id != key_id(&counters));
+        }
+        let mut state = PersistedShares::at_start(persisted, me.standalone, me.incarnation, now_s);
+        let estate = state.saved.as_mut().map(std::mem::take);
+        let mut seats = std::mem::take(&mut state.seats);
+        let mut found = std::mem::take(&mut state.found);
+        if estate.is_none() {
+            // Only saved rights make the process remove them from the disk first.
+            seats.clear();
+            found.clear();
+        }
+        let mut rights = Rights {
+            shares: ShareProtocol::new(&me.node_id, me.incarnation, state, has_file, now_s),
+            transfers: RightsTransfers::new(&me.node_id, me.incarnation, counters.clone()),
+            leases: None,
+            me: me.node_id,
+            counters,
+            status: None,
+            promise: None,
+            in_use: false,
+            deferred: Vec::new(),
+            early_length_s: 0,
+            retry_ms: 0,
+            has_disk_failed: false,
+            estate,
+            is_closed: false,
+            lost_at_close: None,
+            settling_until_ms: now.mono_ms + SETTLING_MS,
+            prospect: RightProspect::None,
+            unsent: Vec::new(),
+            writing_since_ms: None,
+            has_database: false,
+            peers: Vec::new(),
+            relays: Relays::default(),
+            short_since_ms: None,
+            seats,
+            custody: Custody { found, ..Custody::default() },
+            is_balanced: false,
+            gifts_from_ms: 0,
+            own_reclaim_s: 0,
+            may_report_holdings: false,
+        };
+        rights.transfers.reclaimed_s = rights.shares.reclaimed_s;
+        rights.apply_schedule();
+        rights
+    }
+
+    /// Applies an event, and returns the frames that it causes at once. The caller has to call `poll` afterwards.
+    pub fn on(&mut self, input: RightsInput, now: Now) -> Vec<RightsOutput> {
+        match relay::receive(input) {
+            Arrival::Forward { peer, frame } => vec![RightsOutput::Send { peer, frame }],
+            Arrival::Apply(input) => {
+                let outputs = self.apply(input, now);
+                self.relays.send(outputs)
+            }
+        }
+    }
+
+    fn apply(&mut self, input: RightsInput, now: Now) -> Vec<RightsOutput> {
+        match input {
+            RightsInput::Connected { peer, incarnation } => {
+                self.transfers.connected(&peer, incarnation);
+                self.relays.routes.remove(&peer);
+                self.relays.connected.insert(peer, incarnation);
+            }
+            RightsInput::Disconnected { peer } => {
+                self.relays.connected.remove(&peer);
+                if !self.relays.routes.contains_key(&peer) {
+                    self.transfers.disconnected(&peer);
+                }
+            }
+            RightsInput::Rtt { peer, rtt_ms } => self.transfers.set_rtt(&peer, rtt_ms),
+            RightsInput::RightsRequest { peer, request } => return self.receive_request(peer, request, now),
+            RightsInput::RightsGrant { peer, grant } => {
+                let outputs = self.transfers.receive_grant(&peer, &grant, now);
+                return self.hold_unrecorded(outputs);
+            }
+            RightsInput::Promise { peer, promise } => self.shares.receive_promise(&peer, promise),
+            RightsInput::Assignment(assignment) => self.set_assignment(assignment, now),
+            RightsInput::InUse(in_use) => {
+                if in_use && !self.in_use {
+                    self.expect_share(now);
+                }
+                self.in_use = in_use;
+            }
+            RightsInput::Skewed(skewed) => {
+                self.shares.set_skewed(skewed);
+                self.transfers.set_idle(skewed);
+                self.counters.strict().suspend(skewed);
+            }
+            RightsInput::Leaving => {
+                let outputs = self.transfers.leave(now);
+                return self.hold_unrecorded(outputs);
+            }
+            RightsInput::Persisted => self.write_finished(now),
+            RightsInput::PersistFailed => {
+                self.shares.write_failed();
+                self.retry_ms = now.mono_ms + RETRY_MS;
+                self.has_disk_failed = true;
+                self.writing_since_ms = None;
+            }
+        }
+        self.update_prospect(now);
+        Vec::new()
+    }
+
+    /// Does everything that is due, and returns the resulting actions.
+    pub fn poll(&mut self, now: Now) -> Vec<RightsOutput> {
+        let mut outputs = std::mem::take(&mut self.unsent);
+        let frames = self.transfers.poll(now);
+        outputs.extend(self.hold_unrecorded(frames));
+        self.early_length_s = self.early_length_s.max(self.counters.strict().take_early_length_s());
+        let history = &self.transfers.history;
+        let mut configured_s = history.families.keys().map(|period| period.length_s()).max().unwrap_or(0);
+        if history.limits.is_none() && (self.in_use || self.early_length_s > 0) {
+            configured_s = if self.in_use { u64::MAX } else { 0 };
+            self.shares.record_family(CounterFamily::UNKNOWN, Period::Second.into());
+        }
+        self.shares.set_longest(configured_s.max(self.early_length_s));
+        outputs.extend(self.tend_leases(now));
+        if now.mono_ms >= self.retry_ms
+            && !self.awaits_leases()
+            && let Some(content) = self.shares.poll(now.cluster_ms / 1000)
+        {
+            self.writing_since_ms = Some(now.mono_ms);
+            outputs.push(RightsOutput::Persist(content));
+        }
+        if let Some(promise) = self.shares.promise().filter(|promise| self.promise != Some(*promise)) {
+            self.promise = Some(promise);
+            outputs.push(RightsOutput::Promise(promise));
+        }
+        let status = self.shares.status();
+        if self.status.as_ref() != Some(&status) {
+            self.status = Some(status.clone());
+            outputs.push(RightsOutput::Status(status));
+        }
+        self.update_prospect(now);
+        self.relays.send(outputs)
+    }
+
+    /// Returns the monotonic time in ms of the next `poll` if there is no event and no hit before.
+    pub fn wake_ms(&self, now: Now) -> u64 {
+        let renewal_ms = self.shares.renewal_s().saturating_add(1).saturating_mul(1000);
+        let renewal_ms = renewal_ms.saturating_sub(now.cluster_ms).saturating_add(now.mono_ms);
+        let settled_ms = if self.prospect == RightProspect::FromShare { self.settling_until_ms } else { u64::MAX };
+        let write_ms = if self.awaits_leases() { u64::MAX } else { renewal_ms.max(self.retry_ms) };
+        self.transfers.wake_ms().min(write_ms).min(settled_ms)
+    }
+
+    /// Sets the configured strict limits. A crash then closes no windows of other families and periods, and lowered
+    /// limits are settled.
+    pub fn set_limits(&mut self, limits: BTreeSet<ConfiguredLimit>, now: Now) {
+        for limit in &limits {
+            self.shares.record_family(limit.family, limit.period);
+        }
+        self.transfers.set_limits(limits, now);
+    }
+
+    /// Records that the last `RightsInput::Assignment` was read from the database after the start of the process.
+    pub fn confirm_assignment(&mut self) {
+        self.shares.confirm();
+    }
+
+    /// Whether the node opens no further windows until `confirm_assignment` is called or most nodes agree with it.
+    pub fn needs_confirmation(&self) -> bool {
+        !self.shares.is_confirmed()
+    }
+
+    /// Records that no earlier disk can have had these limits. A node without peers then has the whole of the windows
+    /// that began before its first start.
+    pub fn confirm_first_disk(&mut self) {
+        self.shares.confirm_first_disk();
+    }
+
+    fn set_assignment(&mut self, assignment: Option<ShareAssignment>, now: Now) {
+        if let Some(assignment) = &assignment {
+            if assignment.reclaimed_s() > self.shares.reclaimed_s {
+                if self.is_closed {
+                    // A promise would let the next process keep rights that the reclaim has cancelled.
+                    return;
+                }
+                self.apply_reclaim(assignment, now);
+            }
+            if self.shares.assignment().is_none() {
+                self.expect_share(now);
+                self.counters.strict().carry_counts_over();
+            }
+            self.reconsider_gifts(assignment, now);
+        }
+        self.shares.set_assignment(assignment, now.cluster_ms / 1000);
+    }
+
+    /// Answers the request of a peer, or defers it until the family of its counter is on the disk.
+    fn receive_request(&mut self, peer: String, request: RightsRequest, now: Now) -> Vec<RightsOutput> {
+        if self.deferred.len() >= DEFERRED_MAX
+            || family_field::with_period(&request)
+                .is_none_or(|(family, period)| self.shares.record_family(family, period))
+        {
+            let outputs = self.transfers.receive_request(&peer, &request, now);
+            return self.hold_unrecorded(outputs);
+        }
+        self.deferred.push((peer, request));
+        Vec::new()
+    }
+
+    /// Puts the content that was written into effect.
+    fn write_finished(&mut self, now: Now) {
+        let had_old_rights = self.shares.has_old_rights();
+        let shares = self.shares.persisted().shares.clone();
+        self.shares.write_finished();
+        self.has_disk_failed = false;
+        self.writing_since_ms = None;
+        if let Some(estate) = self.estate.take_if(|_| had_old_rights && !self.is_closed) {
+            let until_s = self.shares.persisted().until_s;
+            if estate.key_id == key_id(&self.counters) {
+                self.counters.strict().restore(&estate.rights, until_s);
+            } else {
+                self.counters.strict().set_longest(0, LostWindows::before(until_s));
+            }
+        }
+        self.apply_schedule();
+        if shares != self.shares.persisted().shares {
+            self.transfers.rights_changed();
+        }
+        for (peer, request) in std::mem::take(&mut self.deferred) {
+            let outputs = self.receive_request(peer, request, now);
+            self.unsent.extend(outputs);
+        }
+    }
+
+    /// Lets the counters open the windows that the file permits.
+    fn apply_schedule(&self) {
+        let strict = self.counters.strict();
+        let persisted = self.shares.persisted();
+        let until_s = if self.shares.has_old_rights() { 0 } else { persisted.until_s };
+        strict.set_longest(persisted.history.longest_s, persisted.history.lost);
+        strict.set_families(&persisted.history.families);
+        if persisted.history.longest_s > 0 {
+            strict.carry_counts_over();
+        }
+        strict.set_schedule(&ShareSchedule { until_s, ..persisted.schedule() });
+    }
+
+    /// Returns the windows in which this node's shares are lost: in all families, and in some.
+    fn lost_windows(&self) -> [LostWindows; 2] {
+        [self.counters.strict().lost(), self.shares.persisted().history.families.lost()]
+    }
+
+    /// Lets requests wait for a share, unless this node has one.
+    fn expect_share(&mut self, now: Now) {
+        if self.shares.persisted().promised.is_none() {
+            self.settling_until_ms = now.mono_ms + SETTLING_MS;
+        }
+    }
+
+    fn update_prospect(&mut self, now: Now) {
+        let persisted = self.shares.persisted();
+        let is_settled = match persisted.standalone {
+            true => !persisted.history.is_unused,
+            false => matches!(self.status, Some(StrictStatus::Active { .. })),
+        };
+        if is_settled {
+            let rest_ms = if persisted.standalone { 0 } else { PEERS_SETTLING_MS };
+            self.settling_until_ms = self.settling_until_ms.min(now.mono_ms + rest_ms);
+        }
+        let prospect = if now.mono_ms < self.settling_until_ms {
+            RightProspect::FromShare
+        } else if self.transfers.has_peers() {
+            RightProspect::FromPeers
+        } else {
+            RightProspect::None
+        };
+        if std::mem::replace(&mut self.prospect, prospect) != prospect {
+            self.counters.strict().set_prospect(prospect);
+        }
+    }
+}

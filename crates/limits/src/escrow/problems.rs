@@ -1,0 +1,164 @@
+//! Explains why strict limits may refuse requests before they are used up, and until when.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use tidegate_base::problem_codes;
+
+use crate::counter::strict::share::SHARE_PLACES;
+use crate::counter::{AnyPeriod, Window};
+use crate::escrow::status::StrictStatus;
+
+/// Maximum number of nodes that a sentence names.
+const NAMED_MAX: usize = 5;
+
+/// What a node reports to its peers about its strict limits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StrictFacts {
+    /// Its term in automatic weights; `None` if it cannot follow them, because it does not replicate the configuration.
+    pub term: Option<u64>,
+    /// Its share in the current windows, in places of `SHARE_PLACES`, by the code of the period.
+    pub held: BTreeMap<u32, u32>,
+}
+
+/// The state of strict limits on this node.
+#[derive(Clone, Debug)]
+pub struct StrictCondition {
+    pub status: StrictStatus,
+    pub is_automatic: bool,
+    pub facts: StrictFacts,
+    /// The periods of the configured strict limits.
+    pub periods: Vec<AnyPeriod>,
+    /// Sum of all shares in the weights, in places.
+    pub assigned: u32,
+    /// The nodes that the weights list.
+    pub listed: Vec<String>,
+    /// Whether the node opens no new window until it knows that it was not removed.
+    pub is_unconfirmed: bool,
+    pub has_disk_failed: bool,
+}
+
+/// What the node's `Rights` cannot know.
+pub struct Surroundings<'a> {
+    pub me: &'a str,
+    /// The connected peers, with their facts if they report any.
+    pub peers: &'a BTreeMap<String, Option<StrictFacts>>,
+    /// Why there are no automatic weights, and the way out.
+    pub without_weights: &'a str,
+    pub now_s: u64,
+}
+
+impl StrictFacts {
+    /// Returns the peers that a node which stops asks in turn to take its rights. Those with the least shares come
+    /// first, because they may replace it. `rank`: the number of peers that stop too and have lower ids, so that nodes
+    /// which stop together begin with different heirs.
+    pub fn heirs(mut staying: Vec<(String, StrictFacts)>, rank: usize) -> Vec<String> {
+        staying.sort_by_key(|(_, facts)| facts.held.values().copied().map(u64::from).sum::<u64>());
+        let first = rank.checked_rem(staying.len()).unwrap_or(0);
+        staying.rotate_left(first);
+        staying.into_iter().map(|(peer, _)| peer).collect()
+    }
+}
+
+impl StrictCondition {
+    /// Returns the code of each possible problem, with its sentence if it exists now.
+    pub fn problems(&self, around: &Surroundings<'_>) -> [(&'static str, Option<String>); 4] {
+        let is_in_use = !self.periods.is_empty();
+        let disk = "strict limits may refuse requests, and a crash loses their permits, until the files strict.json and \
+                    leases can be written: check the space and the permissions of the prefix";
+        let unconfirmed = "strict limits refuse requests in new windows until this node reaches the database or most \
+                           nodes, because it may have been removed while it did not run";
+        [
+            (problem_codes::STRICT_WEIGHTS, self.of_weights(around)),
+            (problem_codes::STRICT_DISK, self.has_disk_failed.then(|| disk.to_owned())),
+            (problem_codes::STRICT_UNCONFIRMED, self.is_unconfirmed.then(|| unconfirmed.to_owned())),
+            (problem_codes::STRICT_RIGHTS_MISSING, self.missing_rights(around)),
+        ]
+        .map(|(code, sentence)| (code, sentence.filter(|_| is_in_use)))
+    }
+
+    fn of_weights(&self, around: &Surroundings<'_>) -> Option<String> {
+        Some(match &self.status {
+            StrictStatus::Standalone | StrictStatus::Active { .. } => return None,
+            StrictStatus::Skewed => "strict limits refuse all requests until the clock of this node differs by less \
+                                     than 500 ms from those of its peers: synchronize it"
+                .to_owned(),
+            StrictStatus::NoWeights => format!("strict limits refuse all requests until {}", around.without_weights),
+            StrictStatus::NewDisk { epoch } => format!(
+                "this node has no share of strict limits until the epoch of the strict_weights is greater than \
+                 {epoch}, because its disk is new: increase the epoch"
+            ),
+            StrictStatus::MissingNode { node, .. } => format!(
+                "new strict weights are not applied until they name the node {node}, which had a share: start it, or \
+                 if it will never run again, {}",
+                self.removal_of(&[node])
+            ),
+            StrictStatus::Waiting { nodes, .. } => {
+                let others: Vec<&String> = nodes.iter().filter(|node| *node != around.me).collect();
+                let way_out = match others.is_empty() {
+                    true => "check its disk and the database".to_owned(),
+                    false => format!("start each, or if it will never run again, {}", self.removal_of(&others)),
+                };
+                let subject = subject(nodes.iter());
+                format!("a part of each strict limit cannot be used until {subject} confirmed the weights: {way_out}")
+            }
+        })
+    }
+
+    /// Returns a sentence if the connected nodes together have less than the whole of a limit in its current window.
+    fn missing_rights(&self, around: &Surroundings<'_>) -> Option<String> {
+        // Peers of another version do not report their shares.
+        let peers: Option<Vec<&StrictFacts>> = around.peers.values().map(Option::as_ref).collect();
+        let all: Vec<&StrictFacts> = peers?.into_iter().chain([&self.facts]).collect();
+        let held = |period: AnyPeriod| -> u64 {
+            all.iter().filter_map(|facts| facts.held.get(&period.code())).map(|places| u64::from(*places)).sum()
+        };
+        let short = self.periods.iter().copied().filter(|period| held(*period) < u64::from(self.assigned));
+        let period = short.max_by_key(|period| period.length_s())?;
+        let percent = held(period) * 100 / u64::from(SHARE_PLACES);
+        let part = format!("strict limits per {period} admit only {percent} % of their requests");
+        let is_absent = |node: &&String| *node != around.me && !around.peers.contains_key(*node);
+        let absent: Vec<&String> = self.listed.iter().filter(is_absent).collect();
+        if !absent.is_empty() {
+            let remove = self.removal_of(&absent);
+            return Some(format!(
+                "{part} until {} returned with the rest: if a node will never run again, {remove}",
+                subject(absent.into_iter())
+            ));
+        }
+        let until = match i64::try_from(Window::at(period, around.now_s).end_s()).map(Timestamp::from_second) {
+            Ok(Ok(end)) if period.length_s() >= 60 => format!("until {}", end.strftime("%Y-%m-%d %H:%M:%S UTC")),
+            _ => "for a few seconds".to_owned(),
+        };
+        let way_out = match (period.is_lasting(), self.is_automatic) {
+            (false, _) => "",
+            (true, true) => ". Start a node with that disk, or else run 'tidegate limits reclaim'",
+            (true, false) => ". To admit more, give a client a credit with 'tidegate limits credit'",
+        };
+        Some(format!(
+            "{part} {until}: the rest belongs to a node that was removed, lost its disk, was killed without leases, \
+             or has stopped without a peer and the database; or the window began before the weights{way_out}"
+        ))
+    }
+
+    /// Returns the advice that tells an operator how to take these nodes out of the weights.
+    fn removal_of(&self, nodes: &[&String]) -> String {
+        if !self.is_automatic {
+            return "list it in 'gone'".to_owned();
+        }
+        let commands = nodes.iter().take(NAMED_MAX).map(|node| format!("'tidegate cluster remove {node}'"));
+        format!("run {}", commands.collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Returns "the node a has" or "the nodes a, b have".
+fn subject<'a>(nodes: impl ExactSizeIterator<Item = &'a String>) -> String {
+    let count = nodes.len();
+    let names = nodes.take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
+    match count {
+        1 => format!("the node {names} has"),
+        ..=NAMED_MAX => format!("the nodes {names} have"),
+        _ => format!("the nodes {names} and {} more have", count - NAMED_MAX),
+    }
+}

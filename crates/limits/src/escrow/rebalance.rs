@@ -1,0 +1,217 @@
+//! Evens out the shares in the long windows that have begun, so that a node which has joined or returned has its part.
+//!
+//! Weights change only later windows. In the current ones, a node that has more than its weight gives the surplus to a
+//! peer that has less. The caller takes these steps about once a second:
+//!
+//! 1. If `has_surplus`, it asks the peers for their `held_shares`, and passes the answers to `prepare_gift`.
+//! 2. It sends the `next_delivery`, and reports the outcome to `delivered`. The receiver calls `accept`, and confirms
+//!    a gift once it `is_durable`.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::counter::strict::{InheritedShare, LostWindows, SavedRights};
+use crate::counter::{AnyPeriod, Window};
+use crate::escrow::Rights;
+use crate::escrow::assignment::ShareAssignment;
+use crate::escrow::events::Now;
+use crate::escrow::handoff::{GiftLabel, Parcel, Receipt};
+use crate::escrow::inheritance::INHERITED_MAX;
+use crate::escrow::peers::RightsPeer;
+use crate::escrow::spans::{cut, places_at, spans};
+use crate::escrow::transfer::key_id;
+
+/// No share is cut into parts below the weight of the receiver divided by this.
+const GIFT_MIN_DIVISOR: u32 = 16;
+/// Time in ms for which the share of a node that has left is kept in one piece, because the node may only restart.
+const RESTART_MS: u64 = 20_000;
+/// Time in ms for which a node with a new id gets no gift. A deployment tries its canary for less, and then kills it.
+pub(super) const TRIAL_MS: u64 = 45_000;
+/// Time in ms after a refused gift in which no other is made.
+const REFUSED_MS: u64 = 5_000;
+/// Time in ms for which a gift is expected to be on its way, and after which its receiver has offered the rights to the
+/// peers that wait for some.
+const TRANSIT_MS: u64 = 3_000;
+const OFFERED_MS: u64 = 300;
+/// Time in ms after which a write to the disk counts as hanging.
+const HANGING_MS: u64 = 3_000;
+
+/// A parcel that the caller has to send.
+#[derive(Debug)]
+pub struct Delivery {
+    pub peer: String,
+    pub parcel: Parcel,
+    /// Whether no earlier attempt can have arrived.
+    is_first: bool,
+}
+
+impl Rights {
+    /// Returns this node's shares in the windows that may be open; `None` while its disk fails, so that it can neither
+    /// take a gift nor promise weights.
+    pub fn held_shares(&self, now: Now) -> Option<Vec<InheritedShare>> {
+        let hangs = self.writing_since_ms.is_some_and(|since_ms| since_ms + HANGING_MS <= now.mono_ms);
+        (!hangs && !self.has_disk_failed).then(|| self.shares_before(self.shares.persisted().until_s, now))
+    }
+
+    /// Whether this node has more than its weight in a long window, and a peer may have less.
+    pub fn has_surplus(&self, now: Now) -> bool {
+        let is_idle = self.custody.gift.is_none() && self.gifts_from_ms <= now.mono_ms;
+        if self.is_balanced || !is_idle || !self.is_holding() || !self.shares.is_at_rest() || !self.is_durable() {
+            return false;
+        }
+        let held = self.held_shares(now).unwrap_or_default();
+        let weight = self.weight_of(&self.me);
+        self.current_spans(&held, &[], now).iter().any(|span| places_at(&held, span.start) > weight)
+    }
+
+    /// Takes a gift for the peer that lacks most out of the counters. `answers`: the `held_shares` of the peers.
+    pub fn prepare_gift(&mut self, answers: &BTreeMap<String, Vec<InheritedShare>>, now: Now) {
+        if !self.has_surplus(now) {
+            return;
+        }
+        let until_s = self.shares.persisted().until_s;
+        let held = self.shares_before(until_s, now);
+        let plan = |peer: &RightsPeer| {
+            let id = format!("{} {} {}", self.me, self.transfers.incarnation, now.mono_ms);
+            let label = GiftLabel { id, node_id: peer.node_id.clone(), lease_id: peer.lease_id()? };
+            let mut kept = held.clone();
+            let given = self.cut_surplus(&mut kept, &peer.node_id, answers.get(&peer.node_id)?, now);
+            let has_room = kept.len().max(answers.get(&peer.node_id)?.len() + given.len()) <= INHERITED_MAX / 4;
+            (has_room && !given.is_empty()).then_some((label, kept, given))
+        };
+        let receivers = || self.peers.iter().filter(|peer| peer.takes_parcels());
+        let size =
+            |shares: &[InheritedShare]| shares.iter().map(|it| u64::from(it.bounds.1 - it.bounds.0)).sum::<u64>();
+        let Some((label, kept, given)) = receivers().filter_map(plan).max_by_key(|(.., given)| size(given)) else {
+            self.is_balanced = receivers().all(|peer| answers.contains_key(&peer.node_id));
+            return;
+        };
+
+        let rights = self.divide(until_s, &kept, given);
+        self.custody.gift = Some(Parcel { label: Some(label), ..self.parcel_of(rights) });
+        self.custody.is_gift_unsent = true;
+        self.may_report_holdings = false;
+        self.transfers.in_transit_until_ms = now.mono_ms + TRANSIT_MS;
+    }
+
+    /// Returns the next parcel to send to a peer: first the seats of stopped nodes, then a gift that is on the disk.
+    pub fn next_delivery(&mut self) -> Option<Delivery> {
+        if !self.is_holding() {
+            return None;
+        }
+        if let Some((peer, parcel)) = self.seat_to_return().or_else(|| self.seats_to_gather()) {
+            return Some(Delivery { peer, parcel, is_first: true });
+        }
+
+        let gift = self.custody.gift.as_ref().filter(|_| self.is_durable())?;
+        let label = gift.label.as_ref()?;
+        let receiver = self.peers.iter().find(|peer| peer.node_id == label.node_id);
+        if receiver.is_some_and(|peer| peer.is_direct && peer.lease_id() == Some(label.lease_id)) {
+            let delivery =
+                Delivery { peer: label.node_id.clone(), parcel: gift.clone(), is_first: self.custody.is_gift_unsent };
+            self.custody.is_gift_unsent = false;
+            return Some(delivery);
+        }
+
+        let has_other_file = receiver.and_then(RightsPeer::lease_id).is_some_and(|id| id != label.lease_id);
+        let has_left = self.shares.assignment().is_some_and(|assignment| !assignment.has_share(&label.node_id));
+        if has_other_file || has_left || self.custody.is_gift_unsent {
+            self.take_gift_back();
+        }
+        None
+    }
+
+    pub fn delivered(&mut self, delivery: Delivery, receipt: Receipt, now: Now) {
+        let is_the_gift = self.custody.gift.as_ref().is_some_and(|gift| gift.label == delivery.parcel.label);
+        match receipt {
+            Receipt::Taken if is_the_gift => {
+                self.custody.gift = None;
+                self.transfers.in_transit_until_ms = now.mono_ms + OFFERED_MS;
+                self.rewrite_leases();
+            }
+            Receipt::Refused if is_the_gift && delivery.is_first => {
+                self.custody.is_gift_unsent = true;
+                self.gifts_from_ms = now.mono_ms + REFUSED_MS;
+                self.take_gift_back();
+            }
+            Receipt::Refused => self.seats.extend(delivery.parcel.seats),
+            Receipt::Taken | Receipt::Unknown => {}
+        }
+    }
+
+    /// To be called before weights take effect.
+    pub(super) fn reconsider_gifts(&mut self, next: &ShareAssignment, now: Now) {
+        self.is_balanced = false;
+        let Some(current) = self.shares.assignment() else { return };
+        let is_new = |node: &String| !current.has_share(node) && !current.automatic_weights().gone.contains_key(node);
+        self.gifts_from_ms = match next.nodes().count().cmp(&current.nodes().count()) {
+            Ordering::Less => now.mono_ms + RESTART_MS,
+            Ordering::Greater if next.nodes().any(is_new) => now.mono_ms + TRIAL_MS,
+            Ordering::Greater => 0,
+            Ordering::Equal => self.gifts_from_ms,
+        };
+    }
+
+    /// Ends the delivery of the gift. Its rights are given up unless it has certainly not arrived.
+    pub(super) fn take_gift_back(&mut self) {
+        let Some(gift) = self.custody.gift.take() else { return };
+        self.rewrite_leases();
+        if self.custody.is_gift_unsent && gift.key_id == key_id(&self.counters) {
+            self.add(&gift.rights);
+        }
+    }
+
+    /// Returns the inherited shares, and those of the schedule in the windows that start before `until_s`.
+    pub(super) fn shares_before(&self, until_s: u64, now: Now) -> Vec<InheritedShare> {
+        let mut shares = self.counters.strict().inherited();
+        shares.extend(self.shares.persisted().to_inherited(until_s, self.lost_windows()));
+        self.drop_unneeded(&mut shares, now);
+        shares
+    }
+
+    /// Like `StrictCounters::divide`, and has the result written.
+    pub(super) fn divide(&mut self, until_s: u64, kept: &[InheritedShare], given: Vec<InheritedShare>) -> SavedRights {
+        self.shares.lost = self.shares.lost.union(LostWindows::before(until_s));
+        self.rewrite_leases();
+        self.counters.strict().divide(until_s, kept, given)
+    }
+
+    /// Takes out of `held` what this node has beyond its weight, as far as a peer with the shares `of_peer` lacks it.
+    fn cut_surplus(
+        &self,
+        held: &mut Vec<InheritedShare>,
+        peer: &str,
+        of_peer: &[InheritedShare],
+        now: Now,
+    ) -> Vec<InheritedShare> {
+        let mut given = Vec::new();
+        for span in self.current_spans(held, of_peer, now) {
+            let surplus = places_at(held, span.start).saturating_sub(self.weight_of(&self.me));
+            let lack = self.weight_of(peer).saturating_sub(places_at(of_peer, span.start));
+            let places_min = self.weight_of(peer) / GIFT_MIN_DIVISOR;
+            // A cut may be off by `places_min`, which must not be enough for a gift in return.
+            if surplus.min(lack) > 2 * places_min {
+                given.extend(cut(held, &span, surplus.min(lack), places_min));
+            }
+        }
+        given
+    }
+
+    /// Returns the spans of two lists of shares in which a current long window of a configured limit may start.
+    fn current_spans(&self, own: &[InheritedShare], other: &[InheritedShare], now: Now) -> Vec<Range<u64>> {
+        let now_s = now.cluster_ms / 1_000;
+        let history = &self.transfers.history;
+        let mut spans = spans(own.iter().chain(other), now_s + 1);
+        spans.retain(|span| {
+            let starts =
+                |period: &AnyPeriod| period.is_lasting() && span.contains(&Window::at(*period, now_s).start_s());
+            history.families.keys().any(starts) || history.may_start_shifted(span.clone(), now_s)
+        });
+        spans
+    }
+
+    fn weight_of(&self, node: &str) -> u32 {
+        self.shares.assignment().map_or(0, |assignment| assignment.share(node).places())
+    }
+}

@@ -1,0 +1,99 @@
+//! Passes requests and grants through a third node while the link between two nodes is broken.
+//!
+//! The third node only replaces the name of the receiver with that of the sender. The totals in the frames remain those
+//! between the two ends, so it does not matter on which path, or how often, a frame arrives.
+
+use std::collections::BTreeMap;
+
+use tidegate_proto::frame::{Extensions, Frame};
+
+use crate::escrow::events::{RightsInput, RightsOutput};
+use crate::escrow::peers::RightsPeer;
+
+/// Extension numbers in both frames of a node id: that of the final receiver, and that of the original sender.
+const RELAY_TO: u16 = 8;
+const RELAYED_FROM: u16 = 9;
+
+#[derive(Default)]
+pub(super) struct Relays {
+    /// The incarnations of the peers with a connection.
+    pub connected: BTreeMap<String, u64>,
+    /// The peers that are reached through another one.
+    pub routes: BTreeMap<String, Route>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Route {
+    pub via: String,
+    /// That of the peer at the end of the route.
+    pub incarnation: u64,
+}
+
+/// What a node does with an event.
+pub(super) enum Arrival {
+    Apply(RightsInput),
+    Forward { peer: String, frame: Frame },
+}
+
+impl Relays {
+    /// Returns a route to each peer that only other nodes reach.
+    pub fn find_routes(&self, peers: &[RightsPeer]) -> BTreeMap<String, Route> {
+        let route = |far: &RightsPeer| {
+            let links_both = |via: &&RightsPeer| {
+                via.is_direct && self.connected.contains_key(&via.node_id) && reaches(via, far) && reaches(far, via)
+            };
+            let via = peers.iter().filter(links_both).min_by_key(|via| via.is_stopping)?;
+            Some((far.node_id.clone(), Route { via: via.node_id.clone(), incarnation: far.incarnation }))
+        };
+        peers.iter().filter(|peer| !peer.is_direct).filter_map(route).collect()
+    }
+
+    /// Redirects the frames for the peers that have a route, and puts the extensions of all frames in order.
+    pub fn send(&self, mut outputs: Vec<RightsOutput>) -> Vec<RightsOutput> {
+        for output in &mut outputs {
+            let (peer, extensions) = match output {
+                RightsOutput::Send { peer, frame: Frame::RightsRequest(request) } => (peer, &mut request.extensions),
+                RightsOutput::Send { peer, frame: Frame::RightsGrant(grant) } => (peer, &mut grant.extensions),
+                _ => continue,
+            };
+            if let Some(route) = self.routes.get(peer) {
+                let receiver = std::mem::replace(peer, route.via.clone());
+                extensions.push((RELAY_TO, receiver.into_bytes()));
+            }
+            extensions.sort_unstable();
+        }
+        outputs
+    }
+}
+
+/// Forwards a frame for another node, and gives a relayed one its original sender.
+pub(super) fn receive(mut input: RightsInput) -> Arrival {
+    let is_for_other = match &mut input {
+        RightsInput::RightsRequest { peer, request } => readdress(peer, &mut request.extensions),
+        RightsInput::RightsGrant { peer, grant } => readdress(peer, &mut grant.extensions),
+        _ => false,
+    };
+    let (peer, frame) = match input {
+        RightsInput::RightsRequest { peer, request } if is_for_other => (peer, Frame::RightsRequest(request)),
+        RightsInput::RightsGrant { peer, grant } if is_for_other => (peer, Frame::RightsGrant(grant)),
+        input => return Arrival::Apply(input),
+    };
+    Arrival::Forward { peer, frame }
+}
+
+/// Replaces `peer` with the node that the extensions name, if any. Returns whether that is the receiver.
+fn readdress(peer: &mut String, extensions: &mut Extensions) -> bool {
+    let mut names = extensions.extract_if(.., |(number, _)| [RELAY_TO, RELAYED_FROM].contains(number));
+    let Some((number, name)) = names.next() else { return false };
+    names.for_each(drop);
+
+    let neighbour = std::mem::replace(peer, String::from_utf8_lossy(&name).into_owned());
+    if number == RELAY_TO {
+        extensions.push((RELAYED_FROM, neighbour.into_bytes()));
+    }
+    number == RELAY_TO
+}
+
+fn reaches(from: &RightsPeer, to: &RightsPeer) -> bool {
+    from.standing.as_ref().is_some_and(|standing| !standing.cut_from.contains(&to.node_id))
+}

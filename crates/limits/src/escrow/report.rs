@@ -1,0 +1,126 @@
+//! What peers and operators see of the rights of this process.
+
+use std::collections::BTreeMap;
+
+use crate::counter::strict::share::SHARE_PLACES;
+use crate::counter::strict::{CounterFamily, WindowRights};
+use crate::counter::{AnyPeriod, Counters, Window};
+use crate::escrow::Rights;
+use crate::escrow::assignment::ShareAssignment;
+use crate::escrow::automatic::Roster;
+use crate::escrow::events::Now;
+use crate::escrow::lease_log::LeaseOutcome;
+use crate::escrow::problems::{StrictCondition, StrictFacts};
+use crate::escrow::status::StrictStatus;
+use crate::escrow::transfer::TransferStats;
+use crate::report::{CounterSummary, MostUsed};
+
+impl Rights {
+    /// Returns the part of a roster that follows from the promises. This node is its only member.
+    pub fn roster(&self, now: Now) -> Roster {
+        let persisted = self.shares.persisted();
+        let with_term = |node: &String| (node.clone(), persisted.history.terms.get(node).copied().unwrap_or(0));
+        Roster {
+            me: self.me.clone(),
+            now_s: now.cluster_ms / 1000,
+            members: [(self.me.clone(), persisted.history.term)].into(),
+            promised: persisted.promised.map(|promise| promise.version),
+            required: persisted.nodes.iter().map(with_term).collect(),
+            has_peer_promise: self.shares.has_peer_promise(),
+            ..Roster::default()
+        }
+    }
+
+    pub fn status(&self) -> StrictStatus {
+        self.shares.status()
+    }
+
+    /// Returns this node's share of every limit in windows that start now, 0 to 1.
+    pub fn share(&self, now: Now) -> f64 {
+        self.shares.share(now.cluster_ms / 1000).fraction()
+    }
+
+    pub fn stats(&self) -> TransferStats {
+        self.transfers.stats
+    }
+
+    /// Returns what peers need to know about this node.
+    pub fn facts(&self, now: Now) -> StrictFacts {
+        let lost = self.counters.strict().lost();
+        let inherited = self.counters.strict().inherited();
+        let recorded = &self.shares.persisted().history.families;
+        let held = |(period, families): (&AnyPeriod, &BTreeMap<CounterFamily, u64>)| {
+            let window = Window::at(*period, now.cluster_ms / 1000);
+            let is_lost = lost.contains(window) || families.keys().any(|family| recorded.is_lost(*family, window));
+            let own = Some(self.shares.share(window.start_s())).filter(|_| !is_lost);
+            let shares = inherited.iter().map(|share| share.in_window(window)).chain(own);
+            (period.code(), shares.map(|share| share.bounds().1 - share.bounds().0).fold(0, u32::saturating_add))
+        };
+        let term = Some(self.shares.persisted().history.term);
+        StrictFacts { term, held: self.transfers.history.families.iter().map(held).collect() }
+    }
+
+    /// Returns the state from which the problems follow.
+    pub fn condition(&self, now: Now) -> StrictCondition {
+        let assignment = self.shares.assignment();
+        let persisted = self.shares.persisted();
+        let assigned = |assignment: &ShareAssignment| match assignment.is_automatic() {
+            true => SHARE_PLACES,
+            false => assignment.places(),
+        };
+        StrictCondition {
+            status: self.shares.status(),
+            is_automatic: assignment.is_none_or(ShareAssignment::is_automatic),
+            facts: self.facts(now),
+            periods: self.transfers.history.families.keys().copied().collect(),
+            assigned: if persisted.standalone { SHARE_PLACES } else { assignment.map_or(0, assigned) },
+            listed: assignment.into_iter().flat_map(ShareAssignment::nodes).cloned().collect(),
+            is_unconfirmed: self.needs_confirmation(),
+            has_disk_failed: self.has_disk_failed
+                || self.leases.as_ref().and_then(|leases| leases.outcome).is_some_and(|it| it != LeaseOutcome::Written),
+        }
+    }
+
+    /// Returns the strict counters that have used the largest part of their limit, at most `max`.
+    pub fn most_used_any(&self, max: usize, now: Now) -> Vec<CounterSummary<AnyPeriod>> {
+        let mut rows = strict_usage(&self.counters, max, now.cluster_ms);
+        for row in &mut rows {
+            let window = Window::at(row.period, row.window_start_s);
+            // After a limit was lowered, a node may have rights that the debts of its peers need.
+            row.remaining = row.remaining.min(self.counters.strict().left(row.key, window, row.limit, now.cluster_ms));
+            row.sources = u32::try_from(self.transfers.partners(row.key, window)).unwrap_or(u32::MAX);
+        }
+        rows
+    }
+}
+
+/// Returns the usage of strict counters in current windows: those that have used the largest part of their limit, at
+/// most `max`. `own` is the number of requests admitted here, `remote` the rights given to peers, and `remaining` the
+/// unspent rights of this node.
+fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
+    let mut fullest = MostUsed::new(max);
+    counters.strict().for_each_any(|reading| {
+        let is_current =
+            |rights: &&WindowRights<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
+        // A window that a reclaim has opened has no limit before its next request.
+        if let Some(rights) = reading.windows.iter().find(is_current).filter(|rights| rights.limit > 0)
+            && fullest.has_room_for(reading.key, rights.admitted + rights.given, rights.limit)
+        {
+            fullest.add(CounterSummary {
+                key: reading.key,
+                period: rights.window.period,
+                window_start_s: rights.window.start_s(),
+                limit: rights.limit,
+                own: rights.admitted,
+                remote: rights.given,
+                forecast: 0.0,
+                remaining: rights.spare(),
+                sources: 1,
+                strict: true,
+                name: reading.name.clone(),
+            });
+        }
+        true
+    });
+    fullest.into_rows()
+}

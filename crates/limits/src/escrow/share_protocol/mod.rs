@@ -1,0 +1,413 @@
+//! Decides which share of strict limits this node has in which windows, and up to which start windows may be opened.
+//!
+//! A share is a part of every limit, which the node may use without asking its peers. The *base rights* of a window are
+//! the requests that this part permits in it. The module page of `rights` has the rules and the proof. Each decision is
+//! written to the disk before it takes effect.
+
+mod promises;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::counter::strict::share::Share;
+use crate::counter::strict::{CounterFamily, LostWindows};
+use crate::counter::{AnyPeriod, AnyWindow};
+use crate::escrow::assignment::{Promise, ShareAssignment};
+use crate::escrow::automatic::LEAD_S;
+use crate::escrow::handoff::{Estate, Parcel, Seat};
+use crate::escrow::persisted::{AHEAD_S, PersistedShares};
+use crate::escrow::status::StrictStatus;
+
+/// The file is written again when less than this many seconds of the permitted time remain: every 10 s while strict
+/// limits are in use.
+const RENEWAL_S: u64 = 5;
+/// An assignment that is found within this many seconds after the start of the process counts as older than the
+/// process. For as long, a node that is the only one in its weights waits for news of its removal.
+const DISCOVERY_S: u64 = 3;
+/// Maximum number of peers whose promises are remembered.
+const PROMISES_MAX: usize = 2_000;
+
+/// State machine for changes of this node's share.
+#[derive(Debug)]
+pub struct ShareProtocol {
+    me: String,
+    incarnation: u64,
+    /// Time of the start of the process, Unix s.
+    started_s: u64,
+    /// Whether the configuration has been loaded.
+    is_config_loaded: bool,
+    /// `DiskHistory::initial_epoch`, also before it is written.
+    initial_epoch: Option<u64>,
+    /// Content of the file, without saved rights. Until the first write, as `PersistedShares::at_start` changed it.
+    persisted: PersistedShares,
+    has_file: bool,
+    /// Whether the file still contains the saved rights of the previous process.
+    has_old_rights: bool,
+    /// Content that is being written, without saved rights.
+    pending: Option<PersistedShares>,
+    /// Known assignment with the greatest version.
+    assignment: Option<ShareAssignment>,
+    /// Last promise of each peer.
+    promises: BTreeMap<String, Promise>,
+    /// Length in seconds of the longest window of a strict limit; 0 if there is none.
+    longest_s: u64,
+    /// The families that the next write has to record.
+    unrecorded: BTreeSet<(CounterFamily, AnyPeriod)>,
+    skewed: bool,
+    /// Whether it is known that no operator removed this node before the process started.
+    is_confirmed: bool,
+    /// Whether it is known that no other disk has had rights of the current windows.
+    is_first_disk: bool,
+    /// Whether the node leaves the weights.
+    departs: bool,
+    /// Whether the node gives up its shares in all windows that may be open, for an heir.
+    pub(super) gives_up: bool,
+    /// The id of the file `leases` that this process writes.
+    pub(super) lease_id: Option<u64>,
+    /// Set when the process stops: its rights, the windows in which it has lost its shares, and whether both are on the
+    /// disk.
+    stop: Option<(Parcel, LostWindows, bool)>,
+    /// The latest weights of which a peer reports that all their nodes have promised them.
+    settled_by_report: Option<Promise>,
+    /// Whether weights were read from the database after the start, and whether they did not list this node.
+    pub(super) has_read_database: bool,
+    was_unlisted: bool,
+    /// The seat that the departure of this process has freed, and that of its predecessor if it has come back.
+    pub(super) freed_seat: Option<Seat>,
+    pub(super) returned_seat: Option<Seat>,
+    /// The windows in which the schedule no longer gives rights, and the latest reclaim; also before they are written.
+    pub(super) lost: LostWindows,
+    pub(super) reclaimed_s: u64,
+}
+
+impl ShareProtocol {
+    /// Creates the state at the start of the process from `PersistedShares::at_start`.
+    pub fn new(me: &str, incarnation: u64, state: PersistedShares, has_file: bool, now_s: u64) -> ShareProtocol {
+        ShareProtocol {
+            me: me.to_owned(),
+            incarnation,
+            started_s: now_s,
+            is_config_loaded: false,
+            initial_epoch: state.history.initial_epoch,
+            has_file,
+            has_old_rights: state.saved.is_some(),
+            is_confirmed: state.standalone || !state.history.is_automatic,
+            reclaimed_s: state.history.reclaimed_s.unwrap_or(0),
+            persisted: PersistedShares { saved: None, ..state },
+            pending: None,
+            assignment: None,
+            promises: BTreeMap::new(),
+            longest_s: 0,
+            unrecorded: BTreeSet::new(),
+            skewed: false,
+            is_first_disk: false,
+            departs: false,
+            gives_up: false,
+            lease_id: None,
+            stop: None,
+            settled_by_report: None,
+            has_read_database: false,
+            was_unlisted: false,
+            freed_seat: None,
+            returned_seat: None,
+            lost: LostWindows::default(),
+        }
+    }
+
+    /// Applies the assignment of the current configuration, unless a greater version is known.
+    pub fn set_assignment(&mut self, assignment: Option<ShareAssignment>, now_s: u64) {
+        self.is_config_loaded = true;
+        let Some(assignment) = assignment else { return };
+        self.is_first_disk |= self.is_founder(&assignment);
+        if self.persisted.standalone {
+            return;
+        }
+        self.end_discovery(now_s);
+        self.initial_epoch.get_or_insert(assignment.version().epoch);
+        if self.assignment.as_ref().is_none_or(|current| current.version() < assignment.version()) {
+            self.assignment = Some(assignment);
+        }
+    }
+
+    /// Records a peer's promise, unless a later one is known.
+    pub fn receive_promise(&mut self, peer: &str, promise: Promise) {
+        let known = self.promises.get(peer);
+        if known.is_none() && self.promises.len() >= PROMISES_MAX {
+            return;
+        }
+        if known.is_none_or(|known| (known.version, known.from_s) < (promise.version, promise.from_s)) {
+            self.promises.insert(peer.to_owned(), promise);
+        }
+    }
+
+    /// Records weights of which other nodes report that all their nodes have promised them.
+    pub(super) fn receive_settled(&mut self, reported: impl IntoIterator<Item = Promise>) {
+        self.settled_by_report = reported.into_iter().chain(self.settled_by_report).max_by_key(|it| it.version);
+    }
+
+    /// Sets the length of the longest window of a strict limit. While it is 0, `until_s` is not renewed.
+    pub fn set_longest(&mut self, longest_s: u64) {
+        self.longest_s = longest_s;
+    }
+
+    /// Has a family written to the disk. Returns whether it is there already.
+    pub fn record_family(&mut self, family: CounterFamily, period: AnyPeriod) -> bool {
+        let is_recorded = self.persisted.history.families.contains(family, period);
+        if !is_recorded {
+            self.unrecorded.insert((family, period));
+        }
+        is_recorded
+    }
+
+    /// Sets whether this node's clock differs too much from those of its peers. While it does, `until_s` does not
+    /// advance, so that a wrong time far in the future is never written to the disk.
+    pub fn set_skewed(&mut self, skewed: bool) {
+        self.skewed = skewed;
+    }
+
+    /// Records that the last assignment was read from the database after the start of the process.
+    pub fn confirm(&mut self) {
+        self.is_confirmed = true;
+        self.has_read_database = true;
+        self.was_unlisted |= self.assignment.as_ref().is_some_and(|it| it.is_automatic() && !it.has_share(&self.me));
+    }
+
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
+    /// Whether the counters cannot open a window of a peer yet, because the limits or the next write are missing.
+    pub(super) fn is_too_early_for(&self, window: AnyWindow) -> bool {
+        let length_s = window.period.length_s();
+        let may_be_configured = self.longest_s == 0 || length_s <= self.longest_s;
+        window.start_s() >= self.persisted.until_s || may_be_configured && length_s > self.persisted.history.longest_s
+    }
+
+    /// Records that the limits were created together with this disk.
+    pub fn confirm_first_disk(&mut self) {
+        self.is_first_disk = true;
+    }
+
+    /// Ends the term of this node. Returns `false`, and changes nothing, unless it follows automatic weights.
+    pub fn depart(&mut self) -> bool {
+        let is_automatic = self.assignment.as_ref().is_some_and(ShareAssignment::is_automatic);
+        let may_depart = is_automatic && self.is_confirmed && !self.skewed && !self.has_old_rights;
+        self.departs |= may_depart;
+        may_depart
+    }
+
+    /// Returns the time before which the shares are given up, once that is on the disk.
+    pub fn given_up_s(&self) -> Option<u64> {
+        let PersistedShares { until_s, history, .. } = &self.persisted;
+        let is_lost = history.lost.length_s == u64::MAX && history.lost.until_s >= *until_s;
+        let is_written = self.pending.is_none() && self.departs == history.departure_s.is_some();
+        (self.gives_up && is_written && is_lost && history.leases.is_none()).then_some(*until_s)
+    }
+
+    /// Whether windows may be opened, or may have been.
+    pub fn is_in_use(&self) -> bool {
+        self.longest_s.max(self.persisted.history.longest_s) > 0
+    }
+
+    /// Returns the state of `new`, for changes that follow from the other files on the disk.
+    pub(super) fn before_first_write(&mut self) -> &mut PersistedShares {
+        &mut self.persisted
+    }
+
+    /// Writes the rights of the process, which has closed its counters, with the last content of the file.
+    pub fn save(&mut self, parcel: Parcel, lost: LostWindows) {
+        self.stop.get_or_insert((parcel, lost, false));
+    }
+
+    /// Whether the file has its last content.
+    pub fn is_saved(&self) -> bool {
+        self.stop.as_ref().is_some_and(|(.., is_written)| *is_written) && self.pending.is_none()
+    }
+
+    /// Returns the content of the file.
+    pub fn persisted(&self) -> &PersistedShares {
+        &self.persisted
+    }
+
+    /// Whether the saved rights of the previous process may not be used yet, because they are still on the disk.
+    pub fn has_old_rights(&self) -> bool {
+        self.has_old_rights
+    }
+
+    pub fn assignment(&self) -> Option<&ShareAssignment> {
+        self.assignment.as_ref()
+    }
+
+    pub fn has_peer_promise(&self) -> bool {
+        !self.promises.is_empty()
+    }
+
+    /// Returns the promise to send to all peers. It is on the disk. That of an earlier term is not sent, because it would
+    /// confirm a peer in weights that this node has left.
+    pub fn promise(&self) -> Option<Promise> {
+        let history = &self.persisted.history;
+        let has_left = history.is_automatic && history.terms.get(&self.me).is_some_and(|term| *term != history.term);
+        let has_its_seat = self.share(u64::MAX) != Share::EMPTY;
+        self.persisted.promised.filter(|_| !self.persisted.standalone && (!has_left || has_its_seat))
+    }
+
+    /// Returns the latest automatic weights that all their nodes are known to have promised.
+    pub(super) fn settled(&self) -> Option<Promise> {
+        let seen = self.assignment.as_ref().filter(|it| it.is_automatic()).and_then(|it| self.promised_by_all(it));
+        [seen, self.settled_by_report, self.persisted.history.settled].into_iter().flatten().max_by_key(|it| it.version)
+    }
+
+    /// Whether the file has `lost` and `reclaimed_s`.
+    pub(super) fn is_written(&self) -> bool {
+        let history = &self.persisted.history;
+        history.lost.union(self.lost) == history.lost && history.reclaimed_s.unwrap_or(0) == self.reclaimed_s
+    }
+
+    /// Whether all nodes follow the assignment, and the file has this node's whole share of it.
+    pub(super) fn is_at_rest(&self) -> bool {
+        let has_grown = self.assignment.as_ref().is_some_and(|it| it.share(&self.me) == self.share(u64::MAX));
+        has_grown && self.pending.is_none() && matches!(self.status(), StrictStatus::Active { .. })
+    }
+
+    /// Returns the content to write to the file next. The caller then calls `write_finished` or `write_failed`; until
+    /// then, this returns `None`.
+    pub fn poll(&mut self, now_s: u64) -> Option<PersistedShares> {
+        if self.pending.is_some() {
+            return None;
+        }
+        if self.stop.is_some() {
+            return self.last_content();
+        }
+        self.end_discovery(now_s);
+        self.is_confirmed = self.is_confirmed || self.is_confirmed_by_peers(now_s);
+        let mut next = self.persisted.clone();
+        next.history.lost = next.history.lost.union(self.lost);
+        next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
+        if let Some(seat) = self.returned_seat.as_ref().filter(|_| next.history.departure_s.is_none()) {
+            next.resume(seat);
+        }
+        match self.departs {
+            true if next.history.departure_s.is_some() => {}
+            true => self.freed_seat = Some(next.end_term(&self.me, now_s + LEAD_S)),
+            false if next.standalone => self.take_whole_limit(&mut next),
+            false => {
+                self.promise_assignment(&mut next, now_s);
+                self.grow_share(&mut next);
+            }
+        }
+        if self.renewal_s() < now_s {
+            next.until_s = next.until_s.max(now_s + AHEAD_S);
+        }
+        next.history.longest_s = next.history.longest_s.max(self.longest_s);
+        next.history.leases = self.lease_id.filter(|_| self.is_in_use() && !self.gives_up);
+        if self.gives_up {
+            next.history.lost = next.history.lost.union(LostWindows::before(next.until_s));
+        }
+        self.unrecorded.retain(|(family, period)| !self.persisted.history.families.contains(*family, *period));
+        self.unrecorded.iter().for_each(|(family, period)| next.history.families.insert(*family, *period));
+        if self.has_file || next != self.persisted {
+            next.history.initial_epoch = self.initial_epoch.filter(|_| next.history.new_since_s.is_some());
+        }
+        if next == self.persisted && !self.has_old_rights {
+            return None;
+        }
+        next.prune(now_s);
+        self.pending = Some(next.clone());
+        Some(next)
+    }
+
+    /// Applies the content that was written.
+    pub fn write_finished(&mut self) {
+        if let Some(next) = self.pending.take() {
+            self.persisted = next;
+            self.has_file = true;
+            self.has_old_rights = false;
+        }
+    }
+
+    pub fn write_failed(&mut self) {
+        self.pending = None;
+        self.stop.iter_mut().for_each(|(.., is_written)| *is_written = false);
+    }
+
+    /// Returns the Unix time in seconds after which `until_s` has to be renewed.
+    pub fn renewal_s(&self) -> u64 {
+        let is_stopping = self.gives_up || self.stop.is_some();
+        let is_ready = self.is_confirmed && !self.skewed && !is_stopping && self.pending.is_none();
+        if self.longest_s > 0 && is_ready { self.persisted.until_s.saturating_sub(RENEWAL_S) } else { u64::MAX }
+    }
+
+    pub fn status(&self) -> StrictStatus {
+        if self.skewed {
+            return StrictStatus::Skewed;
+        }
+        let Some(assignment) = &self.assignment else {
+            return if self.persisted.standalone { StrictStatus::Standalone } else { StrictStatus::NoWeights };
+        };
+        let version = assignment.version();
+        let epoch = version.epoch;
+        if self.persisted.promised.is_none_or(|promised| promised.version < version) {
+            if self.may_predate_disk(assignment) {
+                return StrictStatus::NewDisk { epoch };
+            }
+            if let Err(node) = self.omitted_from_s(assignment) {
+                return StrictStatus::MissingNode { epoch, node: node.clone() };
+            }
+        }
+        let is_reported = self.settled_by_report.is_some_and(|settled| settled.version == version);
+        let has_promised = |node: &&String| {
+            self.promised_from(node, version).is_some()
+                || assignment.is_frozen(node)
+                || is_reported && **node != self.me
+        };
+        let nodes: Vec<String> = assignment.nodes().filter(|node| !has_promised(node)).cloned().collect();
+        if nodes.is_empty() { StrictStatus::Active { epoch } } else { StrictStatus::Waiting { epoch, nodes } }
+    }
+
+    /// Returns this node's share in windows that start at `start_s`.
+    pub fn share(&self, start_s: u64) -> Share {
+        self.persisted.schedule().share(start_s)
+    }
+
+    /// Returns the content with the rights of the stopped process, once. Without a file, no window was opened, and with
+    /// the rights of the previous process in it, the file is right as it is.
+    fn last_content(&mut self) -> Option<PersistedShares> {
+        let (parcel, lost, is_written) = self.stop.as_mut()?;
+        if std::mem::replace(is_written, true) || !self.has_file || self.has_old_rights {
+            return None;
+        }
+        let mut next = self.persisted.clone();
+        next.history.lost = next.history.lost.union(*lost);
+        next.history.leases = None;
+        next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
+        self.pending = Some(next.clone());
+        let Parcel { key_id, rights, seats, found, .. } = parcel.clone();
+        Some(PersistedShares { saved: Some(Estate { key_id, rights }), seats, found, ..next })
+    }
+
+    /// Records that there was no assignment within `DISCOVERY_S` after the start, so that any later one is new.
+    fn end_discovery(&mut self, now_s: u64) {
+        if self.is_config_loaded && self.assignment.is_none() && now_s >= self.started_s + DISCOVERY_S {
+            self.initial_epoch.get_or_insert(0);
+        }
+    }
+
+    /// Whether this node has no share in further windows, or most nodes of its weights have promised no later ones.
+    fn is_confirmed_by_peers(&self, now_s: u64) -> bool {
+        if !self.persisted.has_future_share() {
+            return true;
+        }
+        let Some(promised) = self.persisted.promised else { return true };
+        let nodes = &self.persisted.nodes;
+        let agreeing = nodes.iter().filter(|node| self.promised_from(node, promised.version).is_some()).count();
+        let is_latest = self.assignment.as_ref().is_some_and(|assignment| assignment.version() <= promised.version);
+        is_latest && agreeing * 2 > nodes.len() && (agreeing > 1 || now_s >= self.started_s + DISCOVERY_S)
+    }
+
+    /// Gives a node without peers the whole limit in the windows that began before its disk, if they are unused.
+    fn take_whole_limit(&self, next: &mut PersistedShares) {
+        if self.is_first_disk && self.longest_s > 0 && std::mem::take(&mut next.history.is_unused) {
+            next.history.floor_s = 0;
+            next.change_share(0, |_| Share::WHOLE);
+        }
+    }
+}

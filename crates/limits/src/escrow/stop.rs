@@ -1,0 +1,153 @@
+//! What becomes of the rights of a process that stops regularly.
+//!
+//! The caller takes these steps in order, and polls between them:
+//!
+//! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
+//!    without the node. If it cannot, whoever gets the rights does that (`seats`).
+//! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
+//!    then returns all rights for the first heir that takes them, or else for the database. So they remain if the node
+//!    never returns. Otherwise `hand_over` gives the unspent rights of the open counters to peers. A node without
+//!    a cluster keeps its rights, and leaves `copy_for_new_disk` in the database.
+//! 3. `save` writes the remaining rights to the disk for the next process.
+
+use crate::counter::strict::InheritedShare;
+use crate::counter::{AnyPeriod, Window};
+use crate::escrow::Rights;
+use crate::escrow::events::Now;
+use crate::escrow::handoff::{Estate, Parcel};
+use crate::escrow::inheritance::INHERITED_MAX;
+use crate::escrow::persisted::{SHARES_MAX, is_needed};
+use crate::escrow::transfer::key_id;
+
+impl Rights {
+    /// Ends the term of this node, so that it has no share in windows that start after `LEAD_S`; with `has_heir`, also
+    /// calls `give_up`. Returns `false`, and changes nothing, unless the node follows automatic weights.
+    pub fn depart(&mut self, has_heir: bool) -> bool {
+        !self.is_closed && self.shares.depart() && (!has_heir || self.give_up())
+    }
+
+    /// Closes the counters, and gives up the shares in all windows that may be open. Returns `false`, and changes
+    /// nothing, if they are closed, or the rights are still those on the disk.
+    pub fn give_up(&mut self) -> bool {
+        let has_rights = !self.is_closed && !self.shares.has_old_rights();
+        if has_rights {
+            (self.shares.gives_up, self.lost_at_close) = (true, Some(self.lost_windows()));
+            self.close();
+        }
+        has_rights
+    }
+
+    /// Returns the Unix time in seconds from which on this node has no share, once that is on the disk.
+    pub fn departure_s(&self) -> Option<u64> {
+        self.shares.persisted().history.departure_s
+    }
+
+    /// Takes all rights for an heir, once the disk has recorded `give_up`. If it is known that no heir has taken them,
+    /// they may be passed to `keep`.
+    pub fn bequest(&mut self, now: Now) -> Option<Estate> {
+        let until_s = self.shares.given_up_s()?;
+        let lost = self.lost_at_close.take()?;
+        let mut estate = self.estate.take()?;
+        estate.rights.inherited.extend(self.shares.persisted().to_inherited(until_s, lost));
+        self.drop_unneeded(&mut estate.rights.inherited, now);
+        Some(estate)
+    }
+
+    /// Takes a bequest back, so that `save` writes it.
+    pub fn keep(&mut self, estate: Estate) {
+        self.estate = Some(estate);
+    }
+
+    /// Like `bequest`, with the seat of this node and all that it keeps for others.
+    pub fn last_parcel(&mut self, now: Now) -> Option<Parcel> {
+        let estate = self.bequest(now)?;
+        let persisted = self.shares.persisted();
+        let unused_from_s = persisted.standalone.then_some(persisted.until_s);
+        Some(Parcel { unused_from_s, settled: self.shares.settled(), ..self.with_custody(estate) })
+    }
+
+    /// Closes the counters of a node without peers, and returns a copy of all that `save` will write. `None` if the rights
+    /// are still those on the disk, or the disk fails.
+    pub fn copy_for_new_disk(&mut self, now: Now) -> Option<Parcel> {
+        let has_rights = !self.is_closed && !self.shares.has_old_rights() && self.held_shares(now).is_some();
+        if !has_rights || !self.shares.persisted().standalone {
+            return None;
+        }
+
+        let lost = self.lost_windows();
+        self.close();
+        let persisted = self.shares.persisted();
+        let mut rights = self.estate.as_ref()?.rights.clone();
+        rights.inherited.extend(persisted.to_inherited(persisted.until_s, lost));
+        self.drop_unneeded(&mut rights.inherited, now);
+        Some(Parcel {
+            unused_from_s: Some(persisted.until_s),
+            settled: self.shares.settled(),
+            ..self.parcel_of(rights)
+        })
+    }
+
+    /// Takes the `last_parcel` back, so that `save` writes it.
+    pub fn keep_parcel(&mut self, parcel: Parcel) {
+        self.seats = parcel.seats;
+        self.custody.found = parcel.found;
+        self.keep(Estate { key_id: parcel.key_id, rights: parcel.rights });
+    }
+
+    /// Gives the unspent rights of open counters to peers, except to those that are `stopping`.
+    pub fn hand_over(&mut self, stopping: &[String], now: Now) {
+        stopping.iter().for_each(|peer| self.transfers.set_stopping(peer));
+        let grants = self.transfers.leave(now);
+        let grants = self.hold_unrecorded(grants);
+        self.unsent.extend(grants);
+    }
+
+    /// Closes the counters and has their rights written to the disk.
+    pub fn save(&mut self, now: Now) {
+        self.close();
+        let mut estate = self.bequest(now).or_else(|| self.estate.take()).unwrap_or_default();
+        self.drop_unneeded(&mut estate.rights.inherited, now);
+        let parcel = self.with_custody(estate);
+        self.shares.save(parcel, self.counters.strict().lost());
+    }
+
+    /// Whether the write that `save` began is complete.
+    pub fn is_saved(&self) -> bool {
+        self.shares.is_saved()
+    }
+
+    /// Drops the inherited shares in which no current window of a usual or a configured length starts. Shifted windows
+    /// may start at any quarter of an hour; their shares are kept while there is room.
+    pub(super) fn drop_unneeded(&self, shares: &mut Vec<InheritedShare>, now: Now) {
+        let history = &self.transfers.history;
+        let now_s = now.cluster_ms / 1000;
+        let keeps_all = history.limits.is_none() && shares.len() <= SHARES_MAX;
+        let shifted = shares.iter().filter(|share| history.may_start_shifted(share.from_s..share.until_s, now_s));
+        let keeps_shifted = shifted.count() <= INHERITED_MAX / 2;
+        shares.retain(|InheritedShare { from_s, until_s, .. }| {
+            let starts = |period: &AnyPeriod| (*from_s..*until_s).contains(&Window::at(*period, now_s).start_s());
+            keeps_all
+                || (keeps_shifted && history.may_start_shifted(*from_s..*until_s, now_s))
+                || is_needed(*from_s, *until_s, now_s)
+                || history.families.keys().any(starts)
+        });
+    }
+
+    /// Returns a parcel with this estate, and takes the seats and the found rights out for it.
+    fn with_custody(&mut self, estate: Estate) -> Parcel {
+        let has_departed = self.departure_s().is_some();
+        let mut seats = std::mem::take(&mut self.seats);
+        seats.extend(self.shares.freed_seat.take_if(|_| has_departed));
+        let found = std::mem::take(&mut self.custody.found);
+        Parcel { key_id: estate.key_id, seats, found, ..self.parcel_of(estate.rights) }
+    }
+
+    /// Moves the rights from the counters to `estate`, unless that still has those of the previous process.
+    fn close(&mut self) {
+        if !std::mem::replace(&mut self.is_closed, true) {
+            self.take_gift_back();
+            let rights = self.counters.strict().close();
+            self.estate.get_or_insert(Estate { key_id: key_id(&self.counters), rights });
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The fields that all frames of a transfer have.
+
+use tidegate_proto::frame::{Extensions, Frame, RightsGrant, extension};
+
+use crate::counter::AnyWindow;
+use crate::escrow::events::RightsOutput;
+use crate::escrow::transfer::{AccountId, RightsTransfers, key_id, limit_field, period_field};
+
+/// Extension numbers in both frames, each of 8 bytes little-endian: the sender's `key_id`, and in long windows the latest
+/// reclaim that it has applied.
+pub(super) const KEY_ID: u16 = 3;
+const RECLAIMED: u16 = 7;
+
+impl RightsTransfers {
+    /// Returns a grant frame that reports `spare` rights under this `limit`.
+    pub(super) fn grant(
+        &self,
+        id: AccountId,
+        peer: &str,
+        incarnation: u64,
+        total: u64,
+        spare: u64,
+        limit: u64,
+    ) -> RightsOutput {
+        let mut grant = RightsGrant { total, spare, ..self.empty_grant(id, incarnation) };
+        grant.extensions.insert(0, limit_field::to_extension(limit));
+        RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
+    }
+
+    /// Returns a grant of no rights to the process with this incarnation.
+    pub(super) fn empty_grant(&self, (key, window): AccountId, incarnation: u64) -> RightsGrant {
+        RightsGrant {
+            key,
+            period: period_field::number(window.period),
+            window: window.number,
+            total: 0,
+            incarnation,
+            donor_incarnation: self.incarnation,
+            spare: 0,
+            extensions: self.extensions(window),
+        }
+    }
+
+    /// Returns the extensions of every frame about a window.
+    pub(super) fn extensions(&self, window: AnyWindow) -> Extensions {
+        let key_id = (KEY_ID, key_id(&self.counters).to_le_bytes().to_vec());
+        let reclaimed = window.period.is_lasting().then(|| (RECLAIMED, self.reclaimed_s.to_le_bytes().to_vec()));
+        period_field::to_extension(window.period).into_iter().chain([key_id]).chain(reclaimed).collect()
+    }
+
+    /// Whether the sender of a frame hashes subjects like this node, and has applied the same reclaim. Otherwise one
+    /// subject would have two counters with base rights, or cancelled rights would be spent.
+    pub(super) fn is_compatible(&self, extensions: &Extensions) -> bool {
+        let agrees = |number, own: u64| extension(extensions, number).is_none_or(|bytes| bytes == own.to_le_bytes());
+        agrees(KEY_ID, key_id(&self.counters)) && agrees(RECLAIMED, self.reclaimed_s)
+    }
+}

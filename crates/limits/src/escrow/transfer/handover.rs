@@ -1,0 +1,108 @@
+//! A process that shuts down gives its unspent rights to peers. A right permits one request in one window of a strict
+//! limit.
+//!
+//! The rights of a counter go to a peer whose request for more was denied, else to one that has received some before,
+//! else to any; among several, to the nearest. It is a normal transfer, but the receiver may not have the counter yet.
+//! Without a handover, nobody could use these rights until the node is back.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use tidegate_proto::frame::RightsGrant;
+
+use crate::counter::AnyWindow;
+use crate::counter::strict::STRICT_LIMIT_MAX;
+use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::transfer::limit_field::limit_in;
+use crate::escrow::transfer::{AccountId, PARTNERS_MAX, Peer, RightsTransfers};
+
+/// Maximum number of counters whose rights are given away at shutdown.
+const HANDOVERS_MAX: usize = 4_096;
+/// Maximum number of counters whose rights one peer receives at shutdown. A grant takes about 60 bytes, so this many
+/// fit into the receiver's queue.
+const HANDOVERS_PER_PEER_MAX: usize = 400;
+/// Windows that end within this time in ms are skipped, because the receiver could hardly use the rights.
+const REMAINING_MIN_MS: u64 = 1_000;
+
+impl RightsTransfers {
+    /// Records that a peer shuts down as well.
+    pub fn set_stopping(&mut self, peer: &str) {
+        self.peers.get_mut(peer).into_iter().for_each(|peer| peer.is_stopping = true);
+    }
+
+    /// Gives the unspent rights of all current windows to peers, beginning with the windows that end last. Rights
+    /// beyond the maximum numbers stay here.
+    pub fn leave(&mut self, now: Now) -> Vec<RightsOutput> {
+        self.idle = true;
+        self.leaving = true;
+        let mut unspent: Vec<(u64, u64, AnyWindow)> = Vec::new();
+        let end_min_s = (now.cluster_ms + REMAINING_MIN_MS).div_ceil(1000);
+        self.counters.strict().for_each_any(|reading| {
+            let windows = reading.windows.iter();
+            let useful = windows.filter(|rights| rights.spare() > 0 && rights.window.end_s() > end_min_s);
+            unspent.extend(useful.map(|rights| (rights.spare(), reading.key, rights.window)));
+            if unspent.len() >= HANDOVERS_MAX * 2 {
+                keep_longest(&mut unspent, HANDOVERS_MAX);
+            }
+            true
+        });
+        keep_longest(&mut unspent, HANDOVERS_MAX);
+        let mut receivers = BTreeMap::new();
+        let grants = unspent.into_iter();
+        grants.filter_map(|(_, key, window)| self.hand_over((key, window), None, &mut receivers)).collect()
+    }
+
+    /// Gives all unspent rights of an account to one peer. `from`: the peer that sent them, which does not get them
+    /// back. `receivers`: number of accounts that each peer has received in this shutdown.
+    pub fn hand_over(
+        &mut self,
+        id: AccountId,
+        from: Option<&str>,
+        receivers: &mut BTreeMap<String, usize>,
+    ) -> Option<RightsOutput> {
+        let limit = self.counters.strict().rights(id.0, id.1)?.limit;
+        self.account_mut(id)?;
+        let account = self.accounts.get(&id)?;
+        let is_candidate = |(peer, state): &(&String, &Peer)| {
+            !state.is_stopping
+                && Some(peer.as_str()) != from
+                && receivers.get(*peer).is_none_or(|count| *count < HANDOVERS_PER_PEER_MAX)
+        };
+        let has_received = |peer: &String| account.given.keys().any(|(receiver, _)| receiver == peer);
+        let rank = |peer: &String| (!account.denied.contains_key(peer), !has_received(peer));
+        let order = |(a, a_peer): &(&String, &Peer), (b, b_peer): &(&String, &Peer)| {
+            rank(a).cmp(&rank(b)).then(a_peer.rtt_ms.total_cmp(&b_peer.rtt_ms))
+        };
+        let best = self.peers.iter().filter(is_candidate).min_by(order);
+        let (receiver, incarnation) = best.map(|(name, peer)| (name.clone(), peer.incarnation))?;
+        let process = (receiver.clone(), incarnation);
+        if account.given.len() >= PARTNERS_MAX && !account.given.contains_key(&process) {
+            return None;
+        }
+        let given = self.counters.strict().give(id.0, id.1, limit, STRICT_LIMIT_MAX, 0)?.given;
+        let account = self.accounts.get_mut(&id)?;
+        let total = account.given.entry(process).or_default();
+        *total += given;
+        let total = *total;
+        self.stats.given += given;
+        *receivers.entry(receiver.clone()).or_default() += 1;
+        Some(self.grant(id, &receiver, incarnation, total, 0, limit))
+    }
+
+    /// Opens the window of a grant that contains the limit, if this node does not have the counter yet.
+    pub fn open_for_grant(&mut self, peer: &str, grant: &RightsGrant, id: AccountId) {
+        if let Some(limit) = limit_in(grant)
+            && grant.incarnation == self.incarnation
+            && self.peers.contains_key(peer)
+            && self.account_mut(id).is_some()
+        {
+            self.counters.strict().open(id.0, id.1, limit);
+        }
+    }
+}
+
+/// Sorts by the end of the window, latest first, then by the number of rights, and keeps the first `max`.
+fn keep_longest(unspent: &mut Vec<(u64, u64, AnyWindow)>, max: usize) {
+    unspent.sort_unstable_by_key(|(spare, key, window)| (Reverse(window.end_s()), Reverse(*spare), *key));
+    unspent.truncate(max);
+}

@@ -1,0 +1,480 @@
+//! Transfers of rights between this process and its peers. A right permits one request in one window of a strict limit.
+//!
+//! 1. A node requests rights before it runs out: when its unspent rights last for less than `LOW_ROUND_TRIPS` round
+//!    trips, it requests enough for `REQUEST_ROUND_TRIPS`. The request goes to the peer that reported most spare
+//!    rights, else to the nearest peer that has not reported any number.
+//! 2. The peer answers with a grant: the rights that it gives, and the number of spare rights that it has left.
+//! 3. A peer without spare rights grants none, and remembers the node. Once it has spare rights, it sends a grant that
+//!    offers them. So a used-up limit costs one request per pair of nodes and window, and rights do not stay with a
+//!    node that has no traffic.
+//! 4. For hits that wait, several peers are asked at once (`waiting`).
+//! 5. Both frames contain the limit, so a raised limit also adds rights on nodes without traffic (`limit_change`).
+//!    `settlement` handles lowered limits.
+//! 6. A reservation is a hit that needs many rights on one node (`waiting`). The frames are the same.
+//!
+//! `RightsRequest::wanted_total` and `RightsGrant::total` are totals between two processes in one window. A repeated
+//! request therefore gets the same rights again, and a repeated grant adds nothing.
+
+mod demand;
+pub(super) mod family_field;
+mod frames;
+mod handover;
+mod inquiry;
+mod limit_change;
+mod limit_field;
+pub(super) mod period_field;
+mod request;
+mod settlement;
+mod waiting;
+mod watch;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidegate_proto::frame::{RightsGrant, RightsRequest, extension};
+use uuid::Uuid;
+
+use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::{AnyPeriod, AnyWindow, Counters, Window};
+use crate::escrow::configured::LimitHistory;
+use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::transfer::demand::{Demand, available};
+use crate::escrow::transfer::inquiry::{Inquiries, answer_in, inquiry_in};
+
+/// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
+/// has only its base rights.
+const ACCOUNTS_MAX: usize = 65_536;
+/// Maximum number of changed counters read in one `poll`.
+const CHANGES_MAX: usize = 4_096;
+/// Maximum number of processes per account that receive rights from this one, and of those that give rights to it.
+const PARTNERS_MAX: usize = 2_000;
+/// Time in ms, in addition to two round trips, after which a request without an answer has failed.
+const REQUEST_TIMEOUT_MS: u64 = 200;
+/// Time in ms for which a peer gets no request after it did not answer one.
+const SKIP_MS: u64 = 1_000;
+/// A request asks for at least the limit divided by this, so that rights do not move one by one.
+const REQUEST_MIN_DIVISOR: u64 = 256;
+/// Unit, in ms, of the intervals at which watched accounts are checked (a quarter of it) and at which spare rights are
+/// offered again to peers whose request was denied (five times as long).
+const OFFER_MS: u64 = 200;
+/// Round trip in ms that is assumed until one was measured.
+const RTT_MS: f64 = 50.0;
+/// Time in seconds for which an account is kept after the end of its window. Later grants are ignored.
+const GRACE_S: u64 = 10;
+/// Extension number in `RightsRequest::extensions`, without bytes: hits wait for the answer.
+const WAITING: u16 = 2;
+/// Extension number in `RightsRequest::extensions`, without bytes: the rights are for a debt.
+const DEBT: u16 = 5;
+
+/// Key of a counter, and one of its windows.
+type AccountId = (u64, AnyWindow);
+
+/// All transfers of this process.
+pub struct RightsTransfers {
+    /// Node id of this process, and its incarnation, which is greater after each restart.
+    me: String,
+    pub(super) incarnation: u64,
+    /// The latest reclaim that this node has applied.
+    pub(super) reclaimed_s: u64,
+    /// Until this time a gift of this node may be on its way, so a counter without rights is not used up.
+    pub(super) in_transit_until_ms: u64,
+    counters: Arc<Counters>,
+    pub(super) history: LimitHistory,
+    peers: BTreeMap<String, Peer>,
+    accounts: BTreeMap<AccountId, Account>,
+    /// By class of periods: end in Unix seconds of the latest window whose accounts were removed.
+    expired_until_s: [u64; 6],
+    /// Accounts that need regular checks: with unanswered requests, or with peers to offer rights to.
+    watched: BTreeSet<AccountId>,
+    next_check_ms: u64,
+    next_expiry_ms: u64,
+    /// Whether this node admits no hits now. It then requests no rights, and gives all it has.
+    idle: bool,
+    /// Whether the process shuts down.
+    leaving: bool,
+    pub stats: TransferStats,
+}
+
+/// Totals since the start of the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TransferStats {
+    /// Rights given to peers.
+    pub given: u64,
+    /// Rights received from peers.
+    pub received: u64,
+    pub requests_sent: u64,
+    /// Grants sent only to report spare rights to peers whose request was denied.
+    pub offers_sent: u64,
+    /// Number of accounts that were not opened because `ACCOUNTS_MAX` accounts existed.
+    pub accounts_refused: u64,
+}
+
+struct Peer {
+    incarnation: u64,
+    rtt_ms: f64,
+    /// Whether the peer shuts down, so that it gets no handover.
+    is_stopping: bool,
+}
+
+/// Transfers of one counter in one window.
+#[derive(Default)]
+struct Account {
+    demand: Demand,
+    /// Rights given since the start of the window, by process: (node id, incarnation).
+    given: BTreeMap<(String, u64), u64>,
+    /// Rights received since the start of the window, by process.
+    received: BTreeMap<(String, u64), u64>,
+    /// Unanswered requests: (peer, time of the request).
+    requests: Vec<(String, u64)>,
+    /// Spare rights that peers reported last.
+    spare: BTreeMap<String, u64>,
+    /// Peers that did not answer, and the time until which they get no request.
+    skipped: BTreeMap<String, u64>,
+    /// Peers that were last asked for the sake of waiting hits, so that their spare rights include the last one.
+    urged: BTreeSet<String>,
+    /// Peers to which this node has reported that it has no rights to spare, and the limit of the window at that time.
+    denied: BTreeMap<String, u64>,
+    /// The next offer to the `denied` peers is due `OFFER_MS` after this time; 0 before the first offer.
+    offer_after_ms: u64,
+    /// Number of offers since the last denial.
+    offers: u8,
+    /// The limit of the window when it was last looked at.
+    limit: u64,
+    inquiries: Inquiries,
+    /// The highest limit that the window may get, and the time until which that holds.
+    ceiling: Option<(u64, u64)>,
+}
+
+impl Peer {
+    /// Returns the time in ms after which a request without an answer has failed.
+    fn timeout_ms(&self) -> u64 {
+        (self.rtt_ms * 2.0) as u64 + REQUEST_TIMEOUT_MS
+    }
+}
+
+impl Account {
+    /// Whether a request is unanswered, or will be repeated.
+    fn expects_answers(&self) -> bool {
+        !self.requests.is_empty() || !self.skipped.is_empty()
+    }
+
+    /// Whether this node may have rights for a peer whose request it has denied.
+    fn may_offer(&self, rights: &WindowRights<AnyPeriod>) -> bool {
+        self.denied.values().any(|limit| rights.spare() > 0 || rights.limit < *limit)
+    }
+
+    /// Whether a peer has no unanswered request, and has not missed one recently.
+    fn may_ask(&self, peer: &str, now: Now) -> bool {
+        !self.requests.iter().any(|(other, _)| other == peer)
+            && self.skipped.get(peer).is_none_or(|until_ms| *until_ms <= now.mono_ms)
+    }
+}
+
+impl RightsTransfers {
+    pub fn new(me: &str, incarnation: u64, counters: Arc<Counters>) -> RightsTransfers {
+        RightsTransfers {
+            me: me.to_owned(),
+            incarnation,
+            reclaimed_s: 0,
+            in_transit_until_ms: 0,
+            counters,
+            history: LimitHistory::default(),
+            peers: BTreeMap::new(),
+            accounts: BTreeMap::new(),
+            expired_until_s: [0; 6],
+            watched: BTreeSet::new(),
+            next_check_ms: 0,
+            next_expiry_ms: 0,
+            idle: false,
+            leaving: false,
+            stats: TransferStats::default(),
+        }
+    }
+
+    /// Sets whether this node admits no hits for now.
+    pub fn set_idle(&mut self, idle: bool) {
+        self.idle = idle || self.leaving;
+    }
+
+    pub fn connected(&mut self, peer: &str, incarnation: u64) {
+        if peer == self.me {
+            return;
+        }
+        self.peers.insert(peer.to_owned(), Peer { incarnation, rtt_ms: RTT_MS, is_stopping: false });
+        self.reset_peer(peer);
+    }
+
+    pub fn disconnected(&mut self, peer: &str) {
+        self.peers.remove(peer);
+        self.reset_peer(peer);
+    }
+
+    pub fn has_peers(&self) -> bool {
+        !self.peers.is_empty()
+    }
+
+    /// Records that this node's shares have changed, and probably those of its peers.
+    pub fn rights_changed(&mut self) {
+        for (id, account) in &mut self.accounts {
+            account.urged.clear();
+            self.counters.strict().set_exhausted(id.0, id.1, false);
+            if !account.denied.is_empty() {
+                self.watched.insert(*id);
+            }
+        }
+    }
+
+    /// Replaces the configured limits.
+    pub fn set_limits(&mut self, limits: BTreeSet<ConfiguredLimit>, now: Now) {
+        if self.history.replace(limits, now.cluster_ms) {
+            self.counters.strict().set_lowerings(&self.history.lowerings);
+            self.lift_ceilings(u64::MAX);
+        }
+    }
+
+    pub fn set_rtt(&mut self, peer: &str, rtt_ms: f64) {
+        if let Some(peer) = self.peers.get_mut(peer).filter(|_| rtt_ms.is_finite() && rtt_ms >= 0.0) {
+            peer.rtt_ms = rtt_ms;
+        }
+    }
+
+    /// Answers a peer's request with a grant. Ignores requests to or from another incarnation.
+    pub fn receive_request(&mut self, peer: &str, request: &RightsRequest, now: Now) -> Vec<RightsOutput> {
+        let is_current = self.peers.get(peer).is_some_and(|peer| peer.incarnation == request.incarnation);
+        let Some(window) =
+            self.open_window(period_field::window_in(request.period, request.window, &request.extensions), now)
+        else {
+            return Vec::new();
+        };
+        let is_valid =
+            request.limit > 0 && request.wanted_total <= STRICT_LIMIT_MAX && self.is_compatible(&request.extensions);
+        if !is_current || request.donor_incarnation != self.incarnation || !is_valid {
+            return Vec::new();
+        }
+        let id = (request.key, window);
+        if let Some(lowering) = inquiry_in(request, window.period) {
+            return self.answer_inquiry(id, (peer, request), lowering, now);
+        }
+        // Without an answer, the peer repeats the request later.
+        let Some(limit) = self.apply_limit(id, request) else { return Vec::new() };
+        // A hit that waits at the peer goes before one that is only expected here.
+        let is_urgent = extension(&request.extensions, WAITING).is_some();
+        let has_last = self.counters.strict().rights(id.0, window).is_none_or(|rights| rights.spare() <= 1);
+        let need = self.own_need(id, now);
+        let need =
+            if is_urgent && has_last { 0 } else { need }.max(self.counters.strict().waiting(id.0, window.period));
+        // No hit here gets a right before all debts are paid.
+        let is_debt = extension(&request.extensions, DEBT).is_some();
+        let (need, surplus) = match self.surplus_of_reservations(id, is_urgent && peer < self.me.as_str()) {
+            _ if is_debt => (0, u64::MAX),
+            Some(surplus) if is_urgent => (0, surplus),
+            surplus => (need, surplus.unwrap_or(u64::MAX)),
+        };
+        let Some(account) = self.account_mut(id) else { return Vec::new() };
+        let process = (peer.to_owned(), request.incarnation);
+        if account.given.len() >= PARTNERS_MAX && !account.given.contains_key(&process) {
+            return Vec::new();
+        }
+        let given_before = account.given.get(&process).copied().unwrap_or(0);
+        let wanted = request.wanted_total.saturating_sub(given_before).min(surplus);
+        let Some(donation) = self.counters.strict().give(request.key, window, limit, wanted, need) else {
+            return Vec::new();
+        };
+        let total = given_before + donation.given;
+        let Some(account) = self.accounts.get_mut(&id) else { return Vec::new() };
+        account.given.insert(process, total);
+        let spare = if is_urgent && donation.given > 0 { donation.spare } else { available(donation.spare, need) };
+        let spare = spare.min(surplus - donation.given);
+        if spare == 0 {
+            account.denied.insert(peer.to_owned(), limit);
+            account.offers = 0;
+            self.watched.insert(id);
+        } else {
+            account.denied.remove(peer);
+        }
+        self.stats.given += donation.given;
+        if spare == 0 && now.mono_ms < self.in_transit_until_ms && window.period.is_lasting() {
+            // The peer asks again, or gets an offer from the receiver of the gift.
+            return Vec::from_iter(
+                (donation.given > 0).then(|| self.grant(id, peer, request.incarnation, total, 1, limit)),
+            );
+        }
+        vec![self.grant(id, peer, request.incarnation, total, spare, limit)]
+    }
+
+    /// Adds the rights of a grant that this process has not received yet, and records the peer's spare rights.
+    pub fn receive_grant(&mut self, peer: &str, grant: &RightsGrant, now: Now) -> Vec<RightsOutput> {
+        let Some(window) =
+            self.open_window(period_field::window_in(grant.period, grant.window, &grant.extensions), now)
+        else {
+            return Vec::new();
+        };
+        let id = (grant.key, window);
+        if !self.is_compatible(&grant.extensions) {
+            return Vec::new();
+        }
+        self.receive_answer(id, peer, grant, now);
+        if answer_in(grant).is_some() {
+            return self.requests(id, now);
+        }
+        self.open_for_grant(peer, grant, id);
+        self.notice_raise(id);
+        let Some(account) = self.accounts.get_mut(&id).filter(|_| grant.incarnation == self.incarnation) else {
+            return Vec::new();
+        };
+        let process = (peer.to_owned(), grant.donor_incarnation);
+        let received_before = account.received.get(&process).copied().unwrap_or(0);
+        let is_new = grant.total > received_before && grant.total <= STRICT_LIMIT_MAX;
+        let is_partner = account.received.contains_key(&process) || account.received.len() < PARTNERS_MAX;
+        if is_new && is_partner {
+            let more = grant.total - received_before;
+            if self.counters.strict().receive(grant.key, window, more) {
+                account.received.insert(process, grant.total);
+                self.stats.received += more;
+                self.watched.insert(id);
+            }
+        }
+        if self.peers.get(peer).is_some_and(|peer| peer.incarnation == grant.donor_incarnation) {
+            account.requests.retain(|(other, _)| other != peer);
+            account.skipped.remove(peer);
+            if !account.is_outdated(grant) {
+                account.spare.insert(peer.to_owned(), grant.spare);
+            }
+        }
+        if grant.spare > 0 {
+            self.counters.strict().set_exhausted(grant.key, window, false);
+        }
+        if self.leaving {
+            // The grant answers an earlier request, or comes from another node that shuts down.
+            return self.hand_over(id, Some(peer), &mut BTreeMap::new()).into_iter().collect();
+        }
+        self.requests(id, now)
+    }
+
+    /// Sends the requests and offers that are due, and removes expired accounts.
+    pub fn poll(&mut self, now: Now) -> Vec<RightsOutput> {
+        let mut outputs = Vec::new();
+        let mut changed = Vec::new();
+        let all_read = self.counters.strict().drain_changed_any(&mut changed, CHANGES_MAX);
+        for (key, period) in changed {
+            self.counter_hit(key, period, now, &mut outputs);
+        }
+        if now.mono_ms >= self.next_check_ms {
+            self.next_check_ms = now.mono_ms + OFFER_MS / 4;
+            for id in self.watched.clone() {
+                self.check_watched(id, now, &mut outputs);
+            }
+        }
+        if now.mono_ms >= self.next_expiry_ms {
+            self.next_expiry_ms = now.mono_ms + 1_000;
+            self.expire(now);
+        }
+        if !all_read {
+            self.next_check_ms = now.mono_ms;
+        }
+        outputs
+    }
+
+    /// Returns the time of the next `poll` if no counter is hit before.
+    pub fn wake_ms(&self) -> u64 {
+        if self.watched.is_empty() { self.next_expiry_ms } else { self.next_check_ms.min(self.next_expiry_ms) }
+    }
+
+    /// Returns the number of processes that this one exchanged rights with in a window, plus one for itself.
+    pub fn partners(&self, key: u64, window: AnyWindow) -> usize {
+        self.accounts.get(&(key, window)).map_or(1, |account| {
+            let received = account.received.keys();
+            1 + received.chain(account.given.keys()).collect::<BTreeSet<_>>().len()
+        })
+    }
+
+    /// Returns the rights of an account that were given to these processes or to other peers that still run, less those
+    /// that were received from these processes.
+    pub fn lent(&self, id: AccountId, processes: &BTreeMap<String, u64>) -> i64 {
+        let Some(account) = self.accounts.get(&id) else { return 0 };
+        let is_named = |(node, incarnation): &(String, u64)| processes.get(node) == Some(incarnation);
+        let runs =
+            |(node, incarnation): &(String, u64)| self.peers.get(node).is_some_and(|it| it.incarnation == *incarnation);
+        let given: u64 = account.given.iter().filter(|(to, _)| is_named(to) || runs(to)).map(|(_, total)| total).sum();
+        let received: u64 = account.received.iter().filter(|(from, _)| is_named(from)).map(|(_, total)| total).sum();
+        given.cast_signed() - received.cast_signed()
+    }
+
+    /// Returns the window if it is the current one or adjacent to it, as seen by a slightly different clock, and has
+    /// not expired.
+    fn open_window(&self, window: Option<AnyWindow>, now: Now) -> Option<AnyWindow> {
+        window.filter(|window| {
+            let current = Window::at(window.period, now.cluster_ms / 1000);
+            current.number.abs_diff(window.number) <= 1 && window.end_s() > self.expired_until_s[window.period.class()]
+        })
+    }
+
+    /// Returns the number of rights that this node will use itself until the window ends; 0 if it admits no hits, or
+    /// waits for peers to pay their debts. They may need its last right for that.
+    fn own_need(&mut self, id: AccountId, now: Now) -> u64 {
+        let may_spend = !self.idle && self.counters.strict().unsettled(id.0, id.1).is_none();
+        let Some(rights) = self.counters.strict().rights(id.0, id.1).filter(|_| may_spend) else { return 0 };
+        let Some(account) = self.account_mut(id) else { return u64::MAX };
+        let demand = account.demand.update(&rights, now);
+        let left_ms = (id.1.end_s() * 1000).saturating_sub(now.cluster_ms);
+        (demand * left_ms as f64) as u64
+    }
+
+    /// Returns an account, and creates it if necessary, with the demand of the previous window. `None`: the window has
+    /// expired, or there are too many accounts.
+    fn account_mut(&mut self, id: AccountId) -> Option<&mut Account> {
+        let (key, window) = id;
+        if window.end_s() <= self.expired_until_s[window.period.class()] {
+            return None;
+        }
+        if !self.accounts.contains_key(&id) {
+            if self.accounts.len() >= ACCOUNTS_MAX {
+                self.stats.accounts_refused += 1;
+                return None;
+            }
+            let previous = self.accounts.get(&(key, window.previous()));
+            let per_ms = previous.map_or(0.0, |account| account.demand.per_ms());
+            let limit = self.counters.strict().rights(key, window).map_or(0, |rights| rights.limit);
+            let account = Account { demand: Demand::starting_at(per_ms), limit, ..Account::default() };
+            self.accounts.insert(id, account);
+        }
+        self.accounts.get_mut(&id)
+    }
+
+    /// Removes expired accounts. The counters expire first: otherwise, a grant could be added twice to a window whose
+    /// account, and with it the received total, is gone.
+    fn expire(&mut self, now: Now) {
+        self.counters.strict().expire(now.cluster_ms);
+        self.lift_ceilings(now.mono_ms);
+        let expired_until_s = &mut self.expired_until_s;
+        self.accounts.retain(|(_, window), _| {
+            let is_expired = window.end_s().saturating_add(GRACE_S) <= now.cluster_ms / 1000;
+            if is_expired {
+                let latest = &mut expired_until_s[window.period.class()];
+                *latest = (*latest).max(window.end_s());
+            }
+            !is_expired
+        });
+        let accounts = &self.accounts;
+        self.watched.retain(|id| accounts.contains_key(id));
+    }
+
+    /// Removes the pending requests and the reported spare rights of a peer, because a new process of the node may have
+    /// other rights. The totals of given and received rights remain.
+    fn reset_peer(&mut self, peer: &str) {
+        for (id, account) in &mut self.accounts {
+            self.counters.strict().set_exhausted(id.0, id.1, false);
+            account.requests.retain(|(other, _)| other != peer);
+            account.urged.remove(peer);
+            account.spare.remove(peer);
+            account.skipped.remove(peer);
+            account.denied.remove(peer);
+            account.inquiries.due_ms.remove(peer);
+        }
+    }
+}
+
+/// Returns a fingerprint of the key with which the subjects of counters are hashed.
+pub fn key_id(counters: &Counters) -> u64 {
+    counters.subject(Uuid::max(), Uuid::max(), b"")
+}

@@ -1,0 +1,141 @@
+//! Requests rights from a peer before those of this node run out.
+
+use tidegate_proto::frame::{Frame, RightsRequest};
+
+use crate::counter::AnyPeriod;
+use crate::counter::strict::STRICT_LIMIT_MAX;
+use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::transfer::{
+    Account, AccountId, DEBT, REQUEST_MIN_DIVISOR, RightsTransfers, WAITING, family_field, period_field,
+};
+
+/// Maximum number of unanswered requests per account.
+const REQUESTS_MAX: usize = 4;
+/// Rights are requested when the unspent ones last for fewer round trips than this.
+const LOW_ROUND_TRIPS: f64 = 1.5;
+/// Number of round trips for which a request asks for rights.
+const REQUEST_ROUND_TRIPS: f64 = 3.0;
+
+impl RightsTransfers {
+    /// Requests rights for the windows of a counter that was hit, if they are low.
+    pub(super) fn counter_hit(&mut self, key: u64, period: AnyPeriod, now: Now, outputs: &mut Vec<RightsOutput>) {
+        let Some(reading) = self.counters.strict().read(key, period) else { return };
+        for rights in reading.windows {
+            let id = (key, rights.window);
+            // A request may have returned rights, which are then offered.
+            if self.accounts.get(&id).is_some_and(|account| account.may_offer(&rights)) {
+                self.watched.insert(id);
+            }
+            let is_low = rights.refused > 0 || rights.spare() * 2 < rights.base + rights.received;
+            let needs_account = || is_low && self.open_window(Some(rights.window), now).is_some();
+            let is_unsettled = || self.counters.strict().unsettled(key, rights.window).is_some();
+            if self.accounts.contains_key(&id) || needs_account() || is_unsettled() {
+                outputs.extend(self.requests(id, now));
+            } else {
+                outputs.extend(self.request_for_waiting(id, now));
+            }
+        }
+    }
+
+    /// Returns the inquiries after a lowering, and the requests for a debt, for hits that wait, and for expected ones.
+    pub(super) fn requests(&mut self, id: AccountId, now: Now) -> Vec<RightsOutput> {
+        self.notice_raise(id);
+        if let Some(mut inquiries) = self.inquire(id, now) {
+            if self.has_debt(id) {
+                inquiries.extend(self.request_for_waiting(id, now));
+            }
+            return inquiries;
+        }
+        let mut outputs = self.request_for_waiting(id, now);
+        outputs.extend(self.request_if_low(id, now));
+        outputs
+    }
+
+    /// Returns a request for rights if the unspent ones will soon be used up.
+    fn request_if_low(&mut self, id: AccountId, now: Now) -> Option<RightsOutput> {
+        if self.idle || self.peers.is_empty() || self.has_debt(id) {
+            return None;
+        }
+        let (key, window) = id;
+        let rights = self.counters.strict().rights(key, window)?;
+        // The few rights of a small limit stay where they are until a hit needs them.
+        if rights.refused == 0 && rights.limit <= 2 * self.peers.len() as u64 {
+            return None;
+        }
+        let demand = self.account_mut(id)?.demand.update(&rights, now);
+        let account = self.accounts.get(&id)?;
+        let left_ms = (window.end_s() * 1000).saturating_sub(now.cluster_ms);
+        let donor = self.choose_donor(account, now)?;
+        let rtt_ms = self.peers.get(&donor)?.rtt_ms.max(1.0);
+        let low = (demand * rtt_ms * LOW_ROUND_TRIPS).ceil() as u64;
+        // Each unanswered request is expected to bring half of what it asks for.
+        let expected = account.requests.len() as u64 * (demand * rtt_ms * REQUEST_ROUND_TRIPS / 2.0) as u64;
+        let is_enough = rights.spare() + expected >= low.max(1);
+        if left_ms == 0 || demand == 0.0 || is_enough || account.requests.len() >= REQUESTS_MAX {
+            return None;
+        }
+        let until_end = (demand * left_ms as f64).ceil() as u64;
+        let wanted = (demand * rtt_ms * REQUEST_ROUND_TRIPS).ceil() as u64;
+        let wanted = wanted.max(rights.limit / REQUEST_MIN_DIVISOR).min(until_end);
+        let more = wanted.saturating_sub(rights.spare()).max(1);
+        self.request(id, donor, (rights.limit, more), false, now)
+    }
+
+    /// Returns a request for `more` rights of a window with this `limit`. `is_urgent`: whether hits wait for them.
+    pub(super) fn request(
+        &mut self,
+        id: AccountId,
+        donor: String,
+        (limit, more): (u64, u64),
+        is_urgent: bool,
+        now: Now,
+    ) -> Option<RightsOutput> {
+        let donor_incarnation = self.peers.get(&donor)?.incarnation;
+        let mut request = self.empty_request(id, limit, donor_incarnation);
+        request.extensions.extend(self.has_debt(id).then(|| (DEBT, Vec::new())));
+        let account = self.accounts.get_mut(&id)?;
+        if is_urgent {
+            account.urged.insert(donor.clone());
+            request.extensions.push((WAITING, Vec::new()));
+        } else {
+            account.urged.remove(&donor);
+        }
+        let received = account.received.get(&(donor.clone(), donor_incarnation)).copied().unwrap_or(0);
+        account.requests.push((donor.clone(), now.mono_ms));
+        self.watched.insert(id);
+        self.stats.requests_sent += 1;
+        request.wanted_total = (received + more).min(STRICT_LIMIT_MAX);
+        Some(RightsOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
+    }
+
+    /// Returns a request for no rights to the process with this incarnation.
+    pub(super) fn empty_request(&self, (key, window): AccountId, limit: u64, donor_incarnation: u64) -> RightsRequest {
+        let mut extensions = self.extensions(window);
+        extensions.push(family_field::to_extension(self.counters.strict().family(key, window.period)));
+        RightsRequest {
+            key,
+            period: period_field::number(window.period),
+            window: window.number,
+            limit,
+            wanted_total: 0,
+            incarnation: self.incarnation,
+            donor_incarnation,
+            extensions,
+        }
+    }
+
+    fn has_debt(&self, id: AccountId) -> bool {
+        self.counters.strict().rights(id.0, id.1).is_some_and(|rights| rights.debt() > 0)
+    }
+
+    /// Returns the peer that reported most spare rights, else the nearest one that has not reported any number.
+    fn choose_donor(&self, account: &Account, now: Now) -> Option<String> {
+        let candidates = || self.peers.iter().filter(|(name, _)| account.may_ask(name, now));
+        let spare = |name: &String| account.spare.get(name).copied();
+        let with_spare = candidates().filter(|(name, _)| spare(name).is_some_and(|spare| spare > 0));
+        let richest = with_spare.max_by_key(|(name, _)| spare(name));
+        let unknown = candidates().filter(|(name, _)| spare(name).is_none());
+        let nearest = || unknown.min_by(|(_, a), (_, b)| a.rtt_ms.total_cmp(&b.rtt_ms));
+        richest.or_else(nearest).map(|(name, _)| name.clone())
+    }
+}

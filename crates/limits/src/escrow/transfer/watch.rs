@@ -1,0 +1,61 @@
+//! The regular check of accounts that have unanswered requests, or peers to offer rights to.
+
+use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::transfer::demand::available;
+use crate::escrow::transfer::{AccountId, OFFER_MS, Peer, RightsTransfers, SKIP_MS};
+
+/// Number of times that spare rights are offered to a peer that does not request them.
+const OFFERS_MAX: u8 = 5;
+
+impl RightsTransfers {
+    /// Handles requests that have timed out, and offers spare rights to peers that lack some.
+    pub(super) fn check_watched(&mut self, id: AccountId, now: Now, outputs: &mut Vec<RightsOutput>) {
+        let need = self.own_need(id, now);
+        // A reservation that waits at a peer gets even the last right.
+        let last = self.surplus_of_reservations(id, false).unwrap_or(0).min(1);
+        let rights = self.counters.strict().rights(id.0, id.1);
+        let (Some(account), Some(rights)) = (self.accounts.get_mut(&id), rights) else {
+            self.watched.remove(&id);
+            return;
+        };
+        let peers = &self.peers;
+        let timeout_ms = |peer: &str| peers.get(peer).map_or(0, Peer::timeout_ms);
+        let (pending, failed): (Vec<_>, Vec<_>) = std::mem::take(&mut account.requests)
+            .into_iter()
+            .partition(|(peer, sent_ms)| sent_ms + timeout_ms(peer) > now.mono_ms);
+        account.requests = pending;
+        if account.skipped.values().any(|until_ms| *until_ms <= now.mono_ms) {
+            account.skipped.retain(|_, until_ms| *until_ms > now.mono_ms);
+            self.counters.strict().set_exhausted(id.0, id.1, false);
+        }
+        for (peer, _) in failed {
+            account.urged.remove(&peer);
+            account.skipped.insert(peer, now.mono_ms + SKIP_MS);
+        }
+        let spare = available(rights.spare(), need).max(last);
+        let is_due = now.mono_ms >= account.offer_after_ms + OFFER_MS;
+        let gets_offer = |denied_under: u64| is_due && (spare > 0 || rights.limit < denied_under);
+        let receivers: Vec<String> =
+            account.denied.iter().filter(|(_, limit)| gets_offer(**limit)).map(|(peer, _)| peer.clone()).collect();
+        if !receivers.is_empty() {
+            // An offer may be lost, so it is repeated every second.
+            account.offer_after_ms = now.mono_ms + OFFER_MS * 4;
+            account.offers = (account.offers + 1) % OFFERS_MAX;
+            if account.offers == 0 {
+                account.denied.retain(|_, limit| !gets_offer(*limit));
+            }
+        }
+        if !account.expects_answers() && !account.may_offer(&rights) {
+            self.watched.remove(&id);
+        }
+        for peer in receivers {
+            let Some(incarnation) = self.peers.get(&peer).map(|peer| peer.incarnation) else { continue };
+            let given = self.accounts.get(&id).and_then(|account| account.given.get(&(peer.clone(), incarnation)));
+            let total = given.copied().unwrap_or(0);
+            outputs.push(self.grant(id, &peer, incarnation, total, spare.max(1), rights.limit));
+            self.stats.offers_sent += 1;
+        }
+        // After a failed request, another peer may be asked.
+        outputs.extend(self.requests(id, now));
+    }
+}

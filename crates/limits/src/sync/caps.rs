@@ -1,0 +1,111 @@
+//! Upper bounds of this node's own count, for the times when the forecast alone cannot protect the limit.
+
+use std::collections::VecDeque;
+
+use crate::counter::AnyWindow;
+use crate::sync::conditions::Conditions;
+use crate::sync::own_counts::OwnCounts;
+
+/// While at least this many quota rounds are left in a window, each round gives out only half of the remaining hits.
+const ROUNDS_FOR_HALVES: u64 = 10;
+/// Least demand of a node with a quota, in hits per ms. A request that waits may be too old for the measured rate.
+const DEMAND_MIN_PER_MS: f64 = 5e-4;
+
+/// Bounds a sudden burst in windows of a second, which could use up the limit before any peer learns of it.
+///
+/// Within `Conditions::delay_ms` the node admits at most one burst. Then it pauses, until the reports of its peers have
+/// arrived.
+#[derive(Debug, Default)]
+pub struct BurstCap {
+    /// (Time, own count) of each update within the last `delay_ms`, and of the last update before that.
+    history: VecDeque<(u64, u64)>,
+    /// End of the pause; 0 without one.
+    paused_until_ms: u64,
+    /// Own count at the end of the last pause.
+    resumed_at: u64,
+}
+
+/// Own count up to which the node may admit after its first refusal in a window.
+///
+/// Hits that nobody has used, as the reports of the peers show, are divided among the nodes in rounds, in proportion to
+/// their demand.
+#[derive(Debug, Default)]
+pub struct Quota {
+    /// Start of the current round; 0 before the first one.
+    round_ms: u64,
+    /// Own count up to which the node may admit in the current round.
+    admitted_max: u64,
+}
+
+impl BurstCap {
+    /// Returns the own count that the node must not exceed now. `burst_max`: hits allowed within `delay_ms`.
+    pub fn update(&mut self, own: &OwnCounts, burst_max: u64, conditions: &Conditions) -> u64 {
+        let now_ms = conditions.now_ms;
+        let delay_ms = conditions.delay_ms.max(1);
+        while self.history.len() > 1 && self.history[1].0 + delay_ms <= now_ms {
+            self.history.pop_front();
+        }
+        if self.history.back().is_none_or(|(at_ms, _)| *at_ms < now_ms) {
+            self.history.push_back((now_ms, own.admitted));
+        }
+        if now_ms < self.paused_until_ms {
+            return own.admitted;
+        }
+        if self.paused_until_ms > 0 {
+            self.paused_until_ms = 0;
+            self.resumed_at = own.admitted;
+        }
+        let before = self.history.front().filter(|(at_ms, _)| at_ms + delay_ms <= now_ms).map_or(0, |(_, own)| *own);
+        let cap = before.max(self.resumed_at) + burst_max;
+        if own.admitted < cap {
+            return cap;
+        }
+        // All nodes tend to pause at the same time. The random part keeps them from resuming together.
+        self.paused_until_ms = now_ms + delay_ms + (conditions.random * delay_ms as f64 / 2.0) as u64;
+        own.admitted
+    }
+
+    pub fn reset(&mut self) {
+        self.history.clear();
+        self.paused_until_ms = 0;
+        self.resumed_at = 0;
+    }
+}
+
+impl Quota {
+    /// Returns the own count up to which the node may admit now. `left`: hits that nobody has used, as far as known.
+    /// `peer_demand`: hits per ms that the peers receive.
+    pub fn update(
+        &mut self,
+        own: &OwnCounts,
+        left: f64,
+        peer_demand: f64,
+        window: AnyWindow,
+        conditions: &Conditions,
+    ) -> u64 {
+        let now_ms = conditions.now_ms;
+        if self.round_ms == 0 {
+            // The first round admits nothing: reports that are under way have to arrive first.
+            *self = Self { round_ms: now_ms, admitted_max: own.admitted };
+        }
+        if now_ms < self.round_ms + conditions.round_interval_ms() {
+            return self.admitted_max;
+        }
+        *self = Self { round_ms: now_ms, admitted_max: own.admitted };
+        let own_demand = own.rate.per_ms().max(DEMAND_MIN_PER_MS);
+        // The forecast of an idle peer never quite reaches 0, and must not hold back the last hit.
+        if left.round() >= 1.0 {
+            // Each node may round its part up, so all nodes together could admit more than is left. While there is time
+            // for further rounds, each round therefore gives out only half.
+            let portion =
+                if peer_demand > 0.0 && conditions.rounds_left(window) >= ROUNDS_FOR_HALVES { 0.5 } else { 1.0 };
+            let part = portion * left * own_demand / (own_demand + peer_demand);
+            self.admitted_max += part as u64 + u64::from(part.fract() > conditions.random);
+        }
+        self.admitted_max
+    }
+
+    pub fn reset(&mut self) {
+        *self = Self::default();
+    }
+}

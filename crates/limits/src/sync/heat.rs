@@ -1,0 +1,66 @@
+//! Decides how much attention a counter needs.
+//!
+//! | the counter is | while | the tally reads it | its count is sent |
+//! |---|---|---|---|
+//! | cold | its hits stay within the allowance (`counter::cold`) | once a round, if it was hit | in that round |
+//! | hot | a node's hits exceed the allowance, and `COOLING_MS` longer | also after each allowance | also at once if it has grown much |
+//! | pressed | requests are refused, or nodes compete for the rest of the limit | after each hit | also in frequent batches |
+//!
+//! A counter that several nodes count stays cold while it is far below its limit: the allowances of all nodes together
+//! cannot use up its room.
+
+use tidegate_proto::demand;
+use tidegate_proto::frame::Slot;
+
+use crate::counter::AnyPeriod;
+use crate::sync::conditions::Conditions;
+use crate::sync::forecast::OVERLOAD_MS;
+use crate::sync::shared_counter::SharedCounter;
+
+/// Time in ms after the last reason to be hot at which a counter cools.
+const COOLING_MS: u64 = 10_000;
+/// Time in ms after its last hit or report for which a counter may be pressed.
+const PRESSED_MS: u64 = 3_000;
+/// Time in ms, and number of network delays, within which nodes that compete could use up the limit.
+const CONTEST_MS: u64 = 3_000;
+const CONTEST_DELAYS: u64 = 8;
+/// Factor by which a demand may grow before the tally notices.
+const DEMAND_MARGIN: f64 = 2.0;
+
+impl SharedCounter {
+    /// Whether each hit has to be read and reported without delay.
+    pub fn is_pressed(&self, conditions: &Conditions) -> bool {
+        let now_ms = conditions.now_ms;
+        let is_refusing = self.own.stopped || self.forecast.is_awaited || now_ms <= self.full_ms + OVERLOAD_MS;
+        let is_in_use = now_ms <= self.touched_ms + PRESSED_MS;
+        self.forecast.is_reserving || is_in_use && (is_refusing || self.is_contested(conditions))
+    }
+
+    /// Whether the counter needs no state beside its entry in the table.
+    pub fn may_cool(&self, now_ms: u64) -> bool {
+        let period = self.window.period;
+        // The slots of a brief window exist only here.
+        let cooling_ms = if period.is_brief() { COOLING_MS.max(2_000 * period.length_s()) } else { COOLING_MS };
+        now_ms > self.heat.needed_ms + cooling_ms && now_ms >= self.share_due_ms
+    }
+
+    /// Whether peers have a demand, and the demand of all nodes may soon use up the limit.
+    fn is_contested(&self, conditions: &Conditions) -> bool {
+        let peers_per_ms = self.forecast.next_rate_per_ms;
+        let per_ms = DEMAND_MARGIN * (self.own.rate.per_ms() + peers_per_ms);
+        let (time_ms, room) = match self.window.period {
+            period if period.is_brief() => (period.length_s() * 1_000, self.limit as f64),
+            _ => (CONTEST_MS + CONTEST_DELAYS * conditions.delay_ms, self.left()),
+        };
+        peers_per_ms > 0.0 && per_ms * time_ms as f64 >= room
+    }
+}
+
+/// Whether the slot of a peer is a reason for its counter to be hot here: the peer refuses hits, or those of a second
+/// come near its allowance. `divisor` is the `room` of the limit divided by the allowance.
+pub fn is_heavy(slot: &Slot, period: AnyPeriod, room: u64, divisor: u64) -> bool {
+    // No round has the count of a brief window, so all of it is news.
+    let count = if period.is_brief() { slot.count } else { 0 };
+    let hits = count as f64 + DEMAND_MARGIN * demand::decode(slot.demand);
+    slot.stopped || hits * divisor as f64 >= room as f64
+}

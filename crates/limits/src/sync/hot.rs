@@ -1,0 +1,202 @@
+//! Reads the hot counters, updates their forecasts, and moves counters between cold and hot (`heat`).
+
+use crate::counter::{AdmissionMode, AnyWindow, ColdReading, Consistency, CounterHandle, PeerCounts, Window};
+use crate::sync::batch::Lane;
+use crate::sync::flush::withheld_max;
+use crate::sync::rate::Rate;
+use crate::sync::shared_counter::SharedCounter;
+use crate::sync::{FullScan, Tally};
+
+/// Time in ms after its last hit for which a pressed counter is active, that is, updated with every scan.
+const ACTIVE_MS: u64 = 200;
+/// Maximum number of changed counters read in one scan.
+const DRAIN_MAX: usize = 65_536;
+
+impl Tally {
+    /// Reads the watched counters that were hit since the last scan, and updates all active ones.
+    pub(super) fn scan(&mut self, now_ms: u64) {
+        self.last_scan_ms = now_ms;
+        let mut changed = std::mem::take(&mut self.changed);
+        if self.counters.drain(&mut changed, DRAIN_MAX).overflowed {
+            match &mut self.full_scan {
+                Some(scan) => scan.repeat = true,
+                None => self.full_scan = Some(FullScan::default()),
+            }
+        }
+        if let Some(scan) = &mut self.full_scan {
+            let changed_len = changed.len();
+            changed.extend(self.counters.scan(&mut scan.cursor, DRAIN_MAX));
+            if changed.len() == changed_len {
+                self.full_scan = scan.repeat.then(FullScan::default);
+            }
+        }
+
+        for handle in changed.drain(..) {
+            self.on_hit(handle, now_ms);
+        }
+        self.changed = changed;
+
+        let mut keys = std::mem::take(&mut self.outdated);
+        keys.extend(&self.active);
+        self.update_counters(keys, now_ms);
+    }
+
+    /// Makes the counter hot about which a peer has reported. `None`: there are too many hot ones, or the table is full.
+    pub(super) fn heat_for_peer(&mut self, key: u64, window: AnyWindow, limit: u64, now_ms: u64) -> Option<()> {
+        if !self.shared.contains_key(&key) {
+            self.has_room_to_heat().then_some(())?;
+            let handle = self.counters.find(key).or_else(|| self.counters.open(key, window.period, limit, now_ms))?;
+            let reading = self.counters.read_cold(handle, now_ms)?;
+            self.heat(handle, &reading, (window, limit), now_ms);
+        }
+        Some(())
+    }
+
+    /// Reads the own counts of `keys`, updates their forecasts, and publishes the result to the request path.
+    pub(super) fn update_counters(&mut self, keys: impl IntoIterator<Item = u64>, now_ms: u64) {
+        for key in keys {
+            if self.update_counter(key, now_ms).is_none() {
+                self.remove_counter(key);
+            }
+        }
+    }
+
+    /// Makes a counter cold. Its entry in the table keeps the counts of the peers, without a forecast.
+    pub(super) fn cool(&mut self, key: u64, now_ms: u64) {
+        let Some(counter) = self.shared.get(&key) else { return };
+        let counts = PeerCounts {
+            window: counter.window,
+            admitted: counter.forecast.reported,
+            rate_per_ms: 0.0,
+            forecast_from_ms: now_ms,
+            next_rate_per_ms: 0.0,
+            mode: AdmissionMode::Forecast,
+            next_cap: 0,
+        };
+        self.counters.publish(counter.handle, &counts, now_ms);
+        self.remove_counter(key);
+    }
+
+    pub(super) fn remove_counter(&mut self, key: u64) {
+        self.active.remove(&key);
+        self.pressed.remove(&key);
+        let Some(counter) = self.shared.remove(&key) else { return };
+        for slot in counter.slots {
+            if let Some(source) = self.sources.source_mut(slot.source) {
+                source.slots = source.slots.saturating_sub(1);
+            }
+        }
+    }
+
+    fn on_hit(&mut self, handle: CounterHandle, now_ms: u64) {
+        let reading = self.counters.read_cold(handle, now_ms);
+        let Some(reading) = reading.filter(|it| it.is_watched && it.counts.consistency == Consistency::Cluster) else {
+            return;
+        };
+        let key = reading.counts.key;
+        if !self.shared.contains_key(&key) {
+            if !self.has_room_to_heat() {
+                return self.counters.unwatch(handle);
+            }
+            self.heat(handle, &reading, (reading.counts.window, reading.counts.limit), now_ms);
+        }
+
+        let Some(counter) = self.shared.get_mut(&key) else { return };
+        counter.handle = handle;
+        counter.touched_ms = now_ms;
+        counter.hit_ms = now_ms;
+        counter.heat.needed_ms = now_ms;
+        counter.heat.is_watched = true;
+        self.active.insert(key);
+    }
+
+    fn has_room_to_heat(&mut self) -> bool {
+        let has_room = self.shared.len() < self.shared_max();
+        self.stats.withheld += u64::from(!has_room);
+        has_room
+    }
+
+    /// Makes a cold counter hot. Its first rate of requests is estimated from the hits that the tally has not read yet.
+    fn heat(&mut self, handle: CounterHandle, reading: &ColdReading, (window, limit): (AnyWindow, u64), now_ms: u64) {
+        let ColdReading { counts, noted, is_watched, .. } = *reading;
+        let mut counter = SharedCounter::new(handle, window, limit, now_ms);
+        counter.own.skip_refused(counts.refused);
+        counter.own.rate = Rate::after_cold();
+
+        if counts.window == window && counts.consistency == Consistency::Cluster && counts.own > 0 {
+            counter.own.raise_admitted(counts.own);
+            counter.hit_ms = now_ms;
+            if noted as f64 >= withheld_max(window.period, limit, self.node_count()) {
+                counter.sent.latest.count = noted;
+            }
+
+            let unread = counts.own - noted;
+            if is_watched {
+                // The hits may have come just now. One alone shows no rate, and many more than the allowance were
+                // counted under another policy.
+                let burst = unread.saturating_sub(1).min(2 * limit / self.allowance_divisor().max(1) + 1);
+                counter.own.rate.observe(burst, 1, window.period);
+            } else {
+                let read_ms = if window.period.is_brief() { 0 } else { self.rounds.last_ms };
+                let elapsed_ms = now_ms.saturating_sub(read_ms.max(window.start_s() * 1_000));
+                counter.own.rate.observe_spread(unread, elapsed_ms.max(1), window.period);
+            }
+            self.active.insert(counts.key);
+        }
+
+        self.shared.insert(counts.key, counter);
+        self.restore_slots(counts.key, now_ms);
+    }
+
+    /// `None`: the counter is not hot, or its entry was evicted.
+    fn update_counter(&mut self, key: u64, now_ms: u64) -> Option<()> {
+        let conditions = self.conditions(now_ms);
+        let counter = self.shared.get(&key)?;
+        let current = Window::at(counter.window.period, now_ms / 1_000);
+        if counter.restored_window != current.number {
+            // A peer whose time was ahead may have counted in the window before it began here.
+            self.restore_slots(key, now_ms);
+        }
+
+        let counter = self.shared.get_mut(&key)?;
+        let reading = self.counters.read_any(counter.handle, now_ms)?;
+        if reading.consistency == Consistency::Cluster {
+            counter.add_reading(&reading, now_ms);
+        }
+        counter.advance_to(current);
+        counter.update_forecast(&self.sources, &conditions);
+        counter.updated_ms = now_ms;
+        let usage = counter.peer_counts(&conditions);
+        self.counters.publish(counter.handle, &usage, now_ms);
+        self.counters.publish_previous(counter.handle, counter.window, counter.peers_previous);
+
+        let is_pressed = counter.is_pressed(&conditions);
+        if std::mem::replace(&mut counter.heat.is_pressed, is_pressed) != is_pressed {
+            if is_pressed {
+                self.pressed.insert(key)
+            } else {
+                self.pressed.remove(&key)
+            };
+        }
+        if std::mem::replace(&mut counter.heat.is_watched, is_pressed) != is_pressed {
+            if is_pressed { self.counters.watch(counter.handle) } else { self.counters.unwatch(counter.handle) }
+        }
+        if is_pressed {
+            counter.heat.needed_ms = now_ms;
+        }
+
+        let lane = Lane::of(counter.window.period);
+        if counter.hit_ms == now_ms {
+            self.pending[lane as usize].own.insert(key);
+            self.rounds.on_hit(lane, is_pressed, now_ms);
+        }
+
+        let is_idle = now_ms > counter.touched_ms + ACTIVE_MS;
+        if is_idle || !(is_pressed || counter.is_urgent(conditions.nodes, conditions.delay_ms)) {
+            self.active.remove(&key);
+        } else if counter.owes_report() {
+            self.active.insert(key);
+        }
+        Some(())
+    }
+}

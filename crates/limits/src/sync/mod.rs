@@ -1,0 +1,380 @@
+//! Cluster-wide rate limits: sends the hits that this node counted to its peers, and merges the hits that the peers
+//! counted into this node's decisions.
+//!
+//! A state machine without IO: frames and the time are inputs, frames are outputs. The request path decides in
+//! `crate::counter`, to which this module only publishes new parameters.
+//!
+//! 1. Every process has one slot per counter and window: the number of hits it admitted there. Slots are absolute
+//!    counts that merge by maximum, so lost, repeated and reordered frames do no harm, and nothing is acknowledged.
+//! 2. Most counters are cold: they have no state here, and a round sends their changed slots (`heat`, `round`).
+//! 3. The slot of a hot counter is sent at once when the limit is near, and else with the next batch or round (`flush`).
+//! 4. Between two reports of a peer, its count is extrapolated from its demand (`forecast`).
+//! 5. The room that a sliding window gains over time is divided among the nodes that refuse hits (`pace`).
+//!
+//! Nodes send totals, because each increment would have to arrive exactly once. A counter has no owner node, because
+//! then either every request waits for a round trip, or counts are out of date by two network delays instead of one.
+//!
+//! The hot counters and the received totals have bounds that follow from the size of the table. A counter that finds no
+//! room among the hot ones stays cold.
+
+mod backlog;
+mod batch;
+mod budget;
+mod caps;
+mod clock;
+mod conditions;
+mod events;
+mod flush;
+mod forecast;
+mod forwarding;
+mod heat;
+mod hot;
+mod own_counts;
+mod pace;
+mod pacing;
+mod peer_slot;
+mod rate;
+mod receive;
+mod recovery;
+mod report;
+mod resync;
+mod round;
+mod shared_counter;
+mod sources;
+mod stored;
+mod sweep;
+
+#[cfg(test)]
+mod tests;
+
+pub use crate::sync::events::{TallyInput, TallyOutput};
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use tidegate_proto::frame::Counts;
+
+use crate::checkpoint::{CountBook, CountingProcess, ProcessId, ProcessTable};
+use crate::counter::{CounterHandle, Counters, ScanCursor};
+use crate::report::LimitStats;
+use crate::sync::backlog::Backlog;
+use crate::sync::batch::PendingKeys;
+use crate::sync::budget::SendBudget;
+use crate::sync::conditions::Conditions;
+use crate::sync::forwarding::Forwarding;
+use crate::sync::pacing::RoundPacer;
+use crate::sync::recovery::{SlotReplies, SlotRequests};
+use crate::sync::shared_counter::SharedCounter;
+use crate::sync::sources::CountSources;
+
+/// Maximum number of hot counters, however large the table is.
+pub const SHARED_COUNTERS_MAX: usize = 65_536;
+/// One in this many counters of the table may be hot. A hot one takes about a kilobyte.
+const COUNTERS_PER_HOT: usize = 16;
+/// Number of received totals that have room, per counter of the table.
+const RECEIVED_PER_COUNTER: usize = 2;
+/// Number of hot counters, and of received totals, that have room however small the table is.
+const ROOM_MIN: usize = 1_024;
+/// The allowances of all nodes together are the room of a limit divided by this number.
+const ALLOWANCES_DIVISOR: u64 = 2;
+/// The same in a cluster in which hot counters do not go to all peers, so that a cold one may not learn of them.
+const SPARSE_ALLOWANCES_DIVISOR: u64 = 50;
+/// Largest cluster, in nodes, in which every hot counter is sent to all peers.
+const ALL_PEERS_MAX: u64 = 64;
+/// Smallest change of cluster time against monotonic time, in ms, that counts as a step.
+pub const CLOCK_STEP_MIN_MS: u64 = 100;
+/// Minimum time in ms between two urgent datagrams, and between two scans of active counters.
+const URGENT_INTERVAL_MS: u64 = 5;
+/// Time in ms between two updates of pressed counters that are not active.
+const SWEEP_INTERVAL_MS: u64 = 100;
+/// Number of peer slots of a counter above which a received frame updates its forecast only if the last update was
+/// `URGENT_INTERVAL_MS` ago. Otherwise the next scan updates it. The cost of an update grows with the number of slots,
+/// and so does the number of frames.
+const SLOTS_UPDATED_AT_ONCE: usize = 64;
+/// Time in ms after the start in which a process admits only a share of the limit in windows that began before the
+/// start: it does not know yet what was admitted in them. Complete counts of a peer end this time early.
+const GUARD_MS: u64 = 1_000;
+/// Maximum age in ms of received counts, in addition to a round trip. If the timestamp of a frame is older, the counts
+/// are treated as if they had this age, because the sender's clock may be wrong.
+const AGE_MAX_MS: u64 = 1_000;
+
+/// Identity of this process.
+#[derive(Clone, Debug)]
+pub struct TallyIdentity {
+    pub node_id: String,
+    /// Number of the process: greater after each restart of the node.
+    pub incarnation: u64,
+}
+
+/// What happens with the part of a limit that peers used before their connection was lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartitionPolicy {
+    /// The connected nodes gradually use it themselves, within one to two minutes after the peers are considered dead.
+    Redistribute,
+    /// It stays reserved for the disconnected peers.
+    Reserve,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct TallyOptions {
+    /// Bytes per second that this node sends to all peers together. Urgent datagrams count towards it, but are never
+    /// delayed.
+    pub budget_per_s: u64,
+    pub partition: PartitionPolicy,
+}
+
+/// Position of a scan over all counters of the node.
+#[derive(Debug, Default)]
+struct FullScan {
+    cursor: ScanCursor,
+    /// Whether changes were lost since the scan started, so that another scan has to follow.
+    repeat: bool,
+}
+
+/// Exchange of counts between this process and its peers. All times are cluster time in Unix ms; `clock` moves them
+/// when it makes a step.
+pub struct Tally {
+    me: TallyIdentity,
+    /// The id of this process in count books.
+    id: ProcessId,
+    counters: Arc<Counters>,
+    options: TallyOptions,
+    sources: CountSources,
+    /// The hot counters by key.
+    shared: HashMap<u64, SharedCounter, FixedState>,
+    /// Keys of the hot counters that are pressed.
+    pressed: BTreeSet<u64>,
+    /// Keys of those that are updated with every scan, because they were just hit.
+    active: BTreeSet<u64>,
+    /// Keys of the hot counters whose forecast lacks received slots.
+    outdated: BTreeSet<u64>,
+    /// By `Lane`: hot counters with something to send.
+    pending: [PendingKeys; 2],
+    rounds: RoundPacer,
+    last_urgent_ms: u64,
+    last_scan_ms: u64,
+    last_sweep_ms: u64,
+    expired_ms: u64,
+    /// The peers that have to receive all slots of this process.
+    resync: Backlog,
+    /// Requests of this process for the slots of processes that no longer run.
+    slot_requests: SlotRequests,
+    /// Such requests received from peers.
+    slot_replies: SlotReplies,
+    forwarding: Forwarding,
+    /// The stored counts of long windows, and whether this process has local ones there.
+    book: Option<Arc<CountBook>>,
+    has_local_counts: bool,
+    /// The processes of the slots that `take_received` will return.
+    received_from: ProcessTable,
+    /// Whether this node is shutting down.
+    is_draining: bool,
+    /// Whether the next round has to begin at once, and send all that peers lack.
+    is_last_round_due: bool,
+    /// Until this time, the process admits only a share of the limit in windows that began before its start.
+    guard_until_ms: u64,
+    /// Time of the start of this process.
+    started_ms: u64,
+    /// Cluster time minus monotonic time at the last `set_clock`.
+    origin_ms: Option<u64>,
+    /// The latest frames with counts of other windows, each with its sender.
+    set_aside: VecDeque<(String, Counts)>,
+    budget: SendBudget,
+    /// Position of the search for expired counters.
+    expiry_cursor: ScanCursor,
+    /// Scan of all counters, after the queue of changed counters has overflowed.
+    full_scan: Option<FullScan>,
+    /// State of the random number generator.
+    random: u64,
+    /// Buffer for changed counters, kept to reuse its memory.
+    changed: Vec<CounterHandle>,
+    stats: LimitStats,
+}
+
+impl Tally {
+    pub fn new(me: TallyIdentity, counters: Arc<Counters>, options: TallyOptions, now_ms: u64) -> Self {
+        let random = me.node_id.bytes().fold(me.incarnation, |seed, byte| seed.rotate_left(9) ^ u64::from(byte)) | 1;
+        let tally = Self {
+            id: CountingProcess::id_of(&me.node_id, me.incarnation),
+            sources: CountSources::default(),
+            shared: HashMap::with_hasher(FixedState::default()),
+            pressed: BTreeSet::new(),
+            active: BTreeSet::new(),
+            outdated: BTreeSet::new(),
+            pending: Default::default(),
+            rounds: RoundPacer::new(now_ms),
+            last_urgent_ms: 0,
+            last_scan_ms: now_ms,
+            last_sweep_ms: now_ms,
+            expired_ms: now_ms,
+            resync: Backlog::default(),
+            slot_requests: SlotRequests::new(now_ms),
+            slot_replies: SlotReplies::default(),
+            forwarding: Forwarding::default(),
+            book: None,
+            has_local_counts: false,
+            received_from: ProcessTable::default(),
+            is_draining: false,
+            is_last_round_due: false,
+            guard_until_ms: now_ms + GUARD_MS,
+            started_ms: now_ms,
+            origin_ms: None,
+            set_aside: VecDeque::new(),
+            budget: SendBudget::new(options.budget_per_s, now_ms),
+            expiry_cursor: ScanCursor::default(),
+            full_scan: None,
+            random,
+            changed: Vec::new(),
+            stats: LimitStats::default(),
+            me,
+            counters,
+            options,
+        };
+        tally.update_parameters();
+        tally
+    }
+
+    /// Applies an event. Frames that result from it are returned by the next `poll`.
+    pub fn on(&mut self, input: TallyInput, now_ms: u64) {
+        match input {
+            TallyInput::Connected { peer, incarnation } => self.connected(peer, incarnation, now_ms),
+            TallyInput::Disconnected { peer } => {
+                self.slot_replies.reset(&peer);
+                self.forwarding.set_wanted(&peer, Vec::new());
+                self.sources.disconnect(&peer);
+            }
+            TallyInput::Departed { peer } => self.sources.depart(&peer, false, now_ms),
+            TallyInput::Rtt { peer, rtt_ms } => self.sources.set_one_way(&peer, rtt_ms.div_ceil(2)),
+            TallyInput::Counts { peer, counts } => self.receive_counts(&peer, &counts, now_ms),
+            TallyInput::CountsPull { peer } => self.slot_replies.request(peer),
+            TallyInput::Congested { peer } => {
+                self.resync.add(peer);
+                self.resync.due_ms = self.resync.due_ms.max(now_ms + SWEEP_INTERVAL_MS);
+            }
+            TallyInput::Unheard { peer, nodes } => self.forwarding.set_wanted(&peer, nodes),
+            TallyInput::Drain => {
+                self.is_draining = true;
+                self.is_last_round_due = true;
+            }
+        }
+        self.update_parameters();
+    }
+
+    /// Like `TallyInput::Departed`, for a peer that has stopped regularly: no part of a limit stays reserved for it.
+    pub fn on_left(&mut self, peer: &str, now_ms: u64) {
+        self.sources.depart(peer, true, now_ms);
+        self.update_parameters();
+    }
+
+    /// Does everything that is due, and returns the frames to send. Has to be called at `wake_ms`, and after the
+    /// wake-up call of the counters (`Counters::on_wakeup`).
+    pub fn poll(&mut self, now_ms: u64) -> Vec<TallyOutput> {
+        self.scan(now_ms);
+        if now_ms >= self.last_sweep_ms + SWEEP_INTERVAL_MS {
+            self.sweep(now_ms);
+        }
+        self.expire(now_ms);
+        let mut outputs = self.flush(now_ms);
+        outputs.extend(self.resync(now_ms));
+        self.forward(now_ms, &mut outputs);
+        outputs
+    }
+
+    /// Returns the time in ms between two scans of active counters. Longer without peers, because there is nothing to
+    /// send and nothing to forecast.
+    pub fn scan_interval_ms(&self) -> u64 {
+        if self.sources.member_count() == 0 { SWEEP_INTERVAL_MS } else { URGENT_INTERVAL_MS }
+    }
+
+    /// Returns the time at which `poll` has to be called at the latest; `u64::MAX` if only an event can cause work. The
+    /// first hit on a cold counter causes no wake-up call, so this function has to be called about once per second.
+    pub fn wake_ms(&self) -> u64 {
+        let mut wake_ms = self.round_due_ms().max(self.last_scan_ms);
+        if !self.active.is_empty() || !self.outdated.is_empty() || self.full_scan.is_some() {
+            wake_ms = wake_ms.min(self.last_scan_ms + self.scan_interval_ms());
+        }
+        if self.sources.connected_count() > 0 {
+            wake_ms = wake_ms.min(self.rounds.batch_due_ms().max(self.last_scan_ms));
+        }
+        if !self.resync.is_empty() {
+            wake_ms = wake_ms.min(self.resync.due_ms.max(self.last_scan_ms + URGENT_INTERVAL_MS));
+        }
+        if self.slot_replies.is_due() {
+            wake_ms = wake_ms.min(self.last_scan_ms + URGENT_INTERVAL_MS);
+        }
+        wake_ms = wake_ms.min(self.forwarding.wake_ms().max(self.last_scan_ms + URGENT_INTERVAL_MS));
+        wake_ms = wake_ms.min(self.slot_requests.wake_ms());
+        if !self.pressed.is_empty() {
+            wake_ms = wake_ms.min(self.last_sweep_ms + SWEEP_INTERVAL_MS);
+        }
+        // `arm_wakeup` fails if a counter was hit since the last scan.
+        if self.counters.arm_wakeup() { wake_ms } else { wake_ms.min(self.last_scan_ms + self.scan_interval_ms()) }
+    }
+
+    fn connected(&mut self, peer: String, incarnation: u64, now_ms: u64) {
+        self.slot_replies.reset(&peer);
+        self.set_aside.retain(|(sender, _)| *sender != peer);
+        if self.sources.connect(&peer, incarnation, now_ms).is_some() {
+            self.slot_requests.peer_connected();
+            self.resync.add(peer);
+        }
+    }
+
+    fn conditions(&mut self, now_ms: u64) -> Conditions {
+        Conditions {
+            now_ms,
+            nodes: self.node_count(),
+            delay_ms: self.delay_ms(),
+            releases_reserve: self.options.partition == PartitionPolicy::Redistribute,
+            random: self.random(),
+        }
+    }
+
+    /// Number of nodes that share the limits, including this one.
+    fn node_count(&self) -> u64 {
+        self.sources.member_count() as u64 + 1
+    }
+
+    /// Returns the room of a limit divided by the allowance of this node; 0 if it has no peers.
+    fn allowance_divisor(&self) -> u64 {
+        match self.node_count() {
+            1 => 0,
+            nodes @ ..=ALL_PEERS_MAX => nodes * ALLOWANCES_DIVISOR,
+            nodes => nodes * SPARSE_ALLOWANCES_DIVISOR,
+        }
+    }
+
+    /// Time in ms until every peer knows a hit: the longest network delay, the interval of urgent datagrams, and as
+    /// much again for processing. To a peer without a connection, counts travel through another peer.
+    fn delay_ms(&self) -> u64 {
+        let connections = if self.sources.disconnected_count() > 0 { 2 } else { 1 };
+        connections * (self.sources.one_way_max_ms() + URGENT_INTERVAL_MS) + URGENT_INTERVAL_MS
+    }
+
+    /// Returns a random number in 0..1 (xorshift64).
+    fn random(&mut self) -> f64 {
+        self.random ^= self.random << 13;
+        self.random ^= self.random >> 7;
+        self.random ^= self.random << 17;
+        (self.random >> 11) as f64 / (1u64 << 53) as f64
+    }
+
+    /// Passes the number of nodes, the guard time and the allowance to the request path.
+    fn update_parameters(&self) {
+        let nodes = u32::try_from(self.node_count()).unwrap_or(u32::MAX);
+        self.counters.set_peers(nodes, self.guard_until_ms, self.started_ms);
+        self.counters.set_allowance_divisor(self.allowance_divisor());
+    }
+
+    /// Returns the maximum number of hot counters.
+    fn shared_max(&self) -> usize {
+        (self.counters.room() / COUNTERS_PER_HOT).clamp(ROOM_MIN, SHARED_COUNTERS_MAX)
+    }
+
+    /// Returns the maximum number of received totals.
+    fn received_max(&self) -> usize {
+        self.counters.room().saturating_mul(RECEIVED_PER_COUNTER).max(ROOM_MIN)
+    }
+}

@@ -1,0 +1,91 @@
+//! Decides when the tally sends its rounds, and the batches between them. Times are cluster time in ms.
+
+use crate::sync::batch::{Lane, batch_interval_ms};
+
+/// Shortest and longest time in ms between two rounds. With the longest, a count still reaches the peers within 5 s.
+const INTERVAL_MIN_MS: u64 = 1_000;
+const INTERVAL_MAX_MS: u64 = 3_000;
+/// Number of frames per second that rounds send, as far as the longest interval permits. A frame costs each side about
+/// as much CPU time as one request.
+const FRAMES_PER_S: u64 = 4;
+/// Time in ms after the full second at which rounds begin. All nodes send together, so that a receiver wakes less often.
+/// Not at the full second, when windows of a second have no count yet.
+const PHASE_MS: u64 = 500;
+/// Time in ms after the last hit of a hot counter for which rounds are sent even if they are empty. They show the peers
+/// that its demand has ended.
+const TRAILING_MS: u64 = 4_000;
+/// The same for batches, after the last hit of a pressed counter.
+const BATCHES_TRAILING_MS: u64 = 1_060;
+
+#[derive(Debug, Default)]
+pub struct RoundPacer {
+    /// Time of the last round.
+    pub last_ms: u64,
+    /// Whether it found a changed counter, so that the next one is planned without a look at the table.
+    pub had_changes: bool,
+    /// Until these times, rounds are sent even if they are empty, and at the shortest interval.
+    trailing_until_ms: u64,
+    hurried_until_ms: u64,
+    /// Earliest time of the next batch, and the time until which batches are sent.
+    batch_due_ms: u64,
+    batches_until_ms: u64,
+    /// Time of the last batch to all peers.
+    pub last_batch_ms: u64,
+}
+
+impl RoundPacer {
+    pub fn new(now_ms: u64) -> Self {
+        Self { last_ms: now_ms, ..Self::default() }
+    }
+
+    /// Records that a hot counter was hit.
+    pub fn on_hit(&mut self, lane: Lane, is_pressed: bool, now_ms: u64) {
+        self.trailing_until_ms = now_ms + TRAILING_MS;
+        match lane {
+            _ if !is_pressed => {}
+            Lane::Brief => self.continue_batches(now_ms),
+            Lane::Long => self.hurry(now_ms),
+        }
+    }
+
+    /// Gives the next rounds the shortest interval.
+    pub fn hurry(&mut self, now_ms: u64) {
+        self.hurried_until_ms = now_ms + INTERVAL_MAX_MS;
+    }
+
+    pub fn continue_batches(&mut self, now_ms: u64) {
+        self.batches_until_ms = now_ms + BATCHES_TRAILING_MS;
+    }
+
+    pub fn is_trailing(&self, now_ms: u64) -> bool {
+        now_ms < self.trailing_until_ms
+    }
+
+    pub fn round_due_ms(&self, peers: usize) -> u64 {
+        let interval_ms = match self.last_ms < self.hurried_until_ms {
+            true => INTERVAL_MIN_MS,
+            false => ((peers as u64).div_ceil(FRAMES_PER_S) * 1_000).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS),
+        };
+        (self.last_ms.saturating_sub(PHASE_MS) + 1).next_multiple_of(interval_ms) + PHASE_MS
+    }
+
+    /// Returns the time of the next batch; `u64::MAX` if none is needed.
+    pub fn batch_due_ms(&self) -> u64 {
+        if self.batch_due_ms < self.batches_until_ms { self.batch_due_ms } else { u64::MAX }
+    }
+
+    pub fn on_batch(&mut self, now_ms: u64) {
+        self.batch_due_ms = now_ms + batch_interval_ms(0);
+    }
+
+    pub fn times_mut(&mut self) -> [&mut u64; 6] {
+        [
+            &mut self.last_ms,
+            &mut self.trailing_until_ms,
+            &mut self.hurried_until_ms,
+            &mut self.batch_due_ms,
+            &mut self.batches_until_ms,
+            &mut self.last_batch_ms,
+        ]
+    }
+}

@@ -1,0 +1,393 @@
+//! A hot counter: the own count, the counts of the peers, and the resulting
+//! decision parameters for the request path.
+
+use crate::counter::{
+    AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, WindowCounts, unread_max,
+};
+use crate::sync::batch::batch_interval_ms;
+use crate::sync::caps::{BurstCap, Quota};
+use crate::sync::conditions::Conditions;
+use crate::sync::forecast::Forecast;
+use crate::sync::own_counts::OwnCounts;
+use crate::sync::pace::{PACED_MS, Pace, WindowRoom};
+use crate::sync::peer_slot::{PeerSlot, SlotChange, SlotReport};
+use crate::sync::sources::{CountSources, SourceIndex};
+
+/// Relative change of demand above which a node that refuses hits sends its slot again.
+const DEMAND_CHANGE: f64 = 0.1;
+/// Hits per ms below which a reported demand is too small to be withdrawn.
+const DEMAND_MIN_PER_MS: f64 = 1e-3;
+/// Age in ms of the zero point of a forecast that does not grow. `PeerCounts` describes every forecast as a linear
+/// function of time, so a constant one is encoded as a very flat line.
+const CONSTANT_MS: f64 = 1e8;
+/// Smallest burst, in hits, that a node admits in a window of a second if the limit allows it: a few clicks, or the
+/// requests of one page. With less, bursts of a single user would be refused although no other node has traffic.
+const BURST_MIN: u64 = 10;
+/// Number of network delays within which a limit is used up in a rush.
+const RUSH_DELAYS: u64 = 8;
+/// Increase of the demand since the last report that makes a new report urgent in a rush.
+const RUSH_INCREASE: f64 = 1.5;
+/// Maximum number of peer processes per counter; slots of further ones are ignored.
+const SLOTS_MAX: usize = 2_048;
+
+/// A counter of one subject and period, with everything known about its current window.
+#[derive(Debug)]
+pub struct SharedCounter {
+    /// Place of the counter in the table that the request path uses.
+    pub handle: CounterHandle,
+    pub window: AnyWindow,
+    /// Hits that the limit admits per window; 0: unknown.
+    pub limit: u64,
+    pub own: OwnCounts,
+    /// Counts of the peers, one per process, sorted by `PeerSlot::source`.
+    pub slots: Vec<PeerSlot>,
+    pub forecast: Forecast,
+    /// For a sliding window: the count of the peers in the previous window, and the part of the limit that the count of
+    /// all nodes in that window still uses. Both are updated with `forecast`.
+    pub peers_previous: u64,
+    pub carried: u64,
+    /// Time of the last update of `forecast`.
+    pub updated_ms: u64,
+    pub sent: SentSlots,
+    pub heat: Heat,
+    burst_cap: BurstCap,
+    quota: Quota,
+    pace: Pace,
+    /// Time of the last hit or received slot.
+    pub touched_ms: u64,
+    /// Time of the last hit, also of a request that waits.
+    pub hit_ms: u64,
+    /// The last time at which the counts were at the limit; 0 if they never were.
+    pub full_ms: u64,
+    /// Whether a peer reported a new count that this node may have to relay.
+    pub needs_relay: bool,
+    /// Number of the last window that was checked for an overshoot.
+    pub checked_window: Option<u32>,
+    /// Number of the window whose totals were last read from the book.
+    pub restored_window: u32,
+    /// Earliest time at which a peer's report makes a local count a shared one.
+    pub share_due_ms: u64,
+}
+
+/// The attention that a hot counter gets; see `heat`.
+#[derive(Debug)]
+pub struct Heat {
+    pub is_pressed: bool,
+    /// Whether each hit wakes the tally. An alert sets that in the table without the tally.
+    pub is_watched: bool,
+    /// The last time at which the counter had a reason to be hot.
+    pub needed_ms: u64,
+}
+
+/// This process's slot (its count for this counter) as it was last sent to peers.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SentSlots {
+    /// Last slot sent in a batch, over a reliable stream.
+    pub batch: SentSlot,
+    /// Last slot sent at all, also by datagram, which may be lost.
+    pub latest: SentSlot,
+    /// Number and final count of the previous window, while no batch has contained that count.
+    pub ended_window: Option<(u32, u64)>,
+    /// The demand that was last sent in an earlier window.
+    earlier_per_ms: f64,
+}
+
+impl SentSlots {
+    /// Returns the demand on which the peers base their forecasts.
+    fn told_per_ms(&self) -> f64 {
+        if self.latest.at_ms > 0 { self.latest.demand_per_ms } else { self.earlier_per_ms }
+    }
+}
+
+/// Values of this process's slot at the time it was sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct SentSlot {
+    pub count: u64,
+    /// Whether the process had refused a hit in the window.
+    pub stopped: bool,
+    pub demand_per_ms: f64,
+    /// See `OwnCounts::refused_ms`.
+    pub refused_ms: u64,
+    /// Time at which these values were read.
+    pub at_ms: u64,
+}
+
+impl SharedCounter {
+    pub fn new(handle: CounterHandle, window: AnyWindow, limit: u64, now_ms: u64) -> Self {
+        Self {
+            handle,
+            window,
+            limit,
+            own: OwnCounts::new(now_ms),
+            slots: Vec::new(),
+            forecast: Forecast::default(),
+            peers_previous: 0,
+            carried: 0,
+            updated_ms: 0,
+            sent: SentSlots::default(),
+            heat: Heat { is_pressed: false, is_watched: false, needed_ms: now_ms },
+            burst_cap: BurstCap::default(),
+            quota: Quota::default(),
+            pace: Pace::default(),
+            touched_ms: now_ms,
+            hit_ms: 0,
+            full_ms: 0,
+            needs_relay: false,
+            checked_window: None,
+            restored_window: window.number,
+            share_due_ms: 0,
+        }
+    }
+
+    /// Adds what this node has counted since the last reading.
+    pub fn add_reading(&mut self, reading: &AnyReading, now_ms: u64) {
+        let mut hits = self.own.take_refused(reading.refused);
+        if hits > 0 {
+            self.own.refused_ms = now_ms;
+        }
+        if reading.limit > 0 {
+            self.limit = reading.limit;
+        }
+        if reading.window.number > self.window.number {
+            if let Some((window, count)) = reading.previous
+                && window == self.window
+            {
+                hits += self.own.raise_admitted(count);
+            }
+            self.advance_to(reading.window);
+        }
+        if reading.window == self.window {
+            hits += self.own.raise_admitted(reading.own);
+            self.own.stopped = reading.has_refusals;
+        }
+        if self.window.period.is_sliding() {
+            self.own.stopped = now_ms < self.own.refused_ms + PACED_MS;
+            self.raise_previous(reading);
+        }
+        if hits > 0 {
+            self.touched_ms = now_ms;
+            self.hit_ms = now_ms;
+        }
+        self.own.measure(hits, self.heat.is_pressed, self.window.period, now_ms);
+    }
+
+    /// Adopts the own count of the previous window from a reading, which may be later than the end of that window.
+    fn raise_previous(&mut self, reading: &AnyReading) {
+        let previous = self.window.previous();
+        let mut counts = reading.previous.into_iter().chain([(reading.window, reading.own)]);
+        if let Some((_, count)) = counts.find(|(window, count)| *window == previous && *count > self.own_previous()) {
+            self.own.previous = Some((previous.number, count));
+            self.sent.ended_window = self.own.previous;
+        }
+    }
+
+    /// Returns the own count of the previous window; 0 unless the period is sliding.
+    pub fn own_previous(&self) -> u64 {
+        let counts =
+            |(number, _): &(u32, u64)| self.window.period.is_sliding() && *number == self.window.previous().number;
+        self.own.previous.filter(counts).map_or(0, |(_, count)| count)
+    }
+
+    /// Returns the peer processes with their counts of the previous window; none unless the period is sliding.
+    pub fn previous_slots(&self) -> impl Iterator<Item = (SourceIndex, u64)> {
+        let slots = if self.window.period.is_sliding() { &self.slots[..] } else { &[] };
+        let number = self.window.previous().number;
+        slots.iter().map(move |slot| (slot.source, slot.count_in(number))).filter(|(_, count)| *count > 0)
+    }
+
+    /// Starts a later window; does nothing for the current or an earlier one.
+    pub fn advance_to(&mut self, window: AnyWindow) {
+        if window.number <= self.window.number {
+            return;
+        }
+        let ended = (self.window.number, self.own.admitted);
+        let ended_window = (self.own.admitted > self.sent.batch.count).then_some(ended);
+        self.sent = SentSlots { ended_window, earlier_per_ms: self.sent.told_per_ms(), ..SentSlots::default() };
+        let is_paced = self.own.stopped && window.period.is_sliding();
+        self.pace.end_window(self.own.admitted);
+        self.own.end_window(self.window.number);
+        self.own.stopped = is_paced;
+        self.window = window;
+        self.burst_cap.reset();
+        self.quota.reset();
+    }
+
+    /// Returns the hits that a peer process has reported for the window with this number.
+    pub fn count_of(&self, source: SourceIndex, window: u32) -> u64 {
+        let at = self.slots.binary_search_by_key(&source, |slot| slot.source);
+        at.map_or(0, |at| self.slots[at].count_in(window))
+    }
+
+    pub fn slot_mut(&mut self, source: SourceIndex) -> Option<&mut PeerSlot> {
+        let at = self.slots.binary_search_by_key(&source, |slot| slot.source).ok()?;
+        self.slots.get_mut(at)
+    }
+
+    /// Merges a slot that a peer process reported, directly or through another peer.
+    pub fn merge_slot(&mut self, source: SourceIndex, window: u32, report: SlotReport, now_ms: u64) -> SlotChange {
+        self.touched_ms = self.touched_ms.max(now_ms);
+        // If every process has a slot, the index of a process is also the position of its slot.
+        let guess =
+            Some(usize::from(source)).filter(|at| self.slots.get(*at).is_some_and(|slot| slot.source == source));
+        match guess.map_or_else(|| self.slots.binary_search_by_key(&source, |slot| slot.source), Ok) {
+            Ok(at) => self.slots[at].merge(window, report),
+            Err(_) if self.slots.len() >= SLOTS_MAX => SlotChange::Unchanged,
+            Err(at) => {
+                self.slots.insert(at, PeerSlot::new(source, window, report));
+                SlotChange::New
+            }
+        }
+    }
+
+    pub fn update_forecast(&mut self, sources: &CountSources, conditions: &Conditions) {
+        self.peers_previous = self.previous_slots().map(|(_, count)| count).sum();
+        let previous = self.own_previous() + self.peers_previous;
+        self.carried = WindowCounts { window: self.window, current: 0, previous, at_ms: conditions.now_ms }.carried();
+        let limit = self.limit.saturating_sub(self.carried);
+        self.forecast = Forecast::new((self.window, limit, self.full_ms), &self.own, &self.slots, sources, conditions);
+        if self.limit > 0 && self.used_fraction() >= 1.0 {
+            self.full_ms = conditions.now_ms;
+        }
+    }
+
+    /// Returns the parameters by which the request path decides until the next update.
+    pub fn peer_counts(&mut self, conditions: &Conditions) -> PeerCounts<AnyPeriod> {
+        let Forecast { reported, unreported, rate_per_ms, next_rate_per_ms, rival_per_ms, .. } = self.forecast;
+        let rate_per_ms = if unreported > 0.0 { rate_per_ms.max(unreported / CONSTANT_MS) } else { rate_per_ms };
+        // The request path reads a clock in whole ms, which is half a ms late on average.
+        let age_ms = if rate_per_ms > 0.0 { (unreported / rate_per_ms + 0.5).round() as u64 } else { 0 };
+        let burst_max = if self.window.period.is_brief() { self.burst_max(conditions) } else { 0 };
+        let paced =
+            self.window.period.is_sliding().then(|| WindowRoom { now: self.left(), per_ms: self.freed_per_ms() });
+        let paced = paced.and_then(|room| self.pace.update(&self.own, room, rival_per_ms, conditions));
+        let mode = if let Some(admitted_max) = paced {
+            AdmissionMode::Quota(admitted_max)
+        } else if self.own.stopped && !self.window.period.is_sliding() {
+            let left = self.left();
+            let quota = &mut self.quota;
+            AdmissionMode::Quota(quota.update(&self.own, left, rival_per_ms, self.window, conditions))
+        } else if !self.window.period.is_brief() || conditions.nodes < 2 {
+            AdmissionMode::Forecast
+        } else {
+            AdmissionMode::Capped(self.burst_cap.update(&self.own, burst_max, conditions))
+        };
+        PeerCounts {
+            window: self.window,
+            admitted: reported,
+            rate_per_ms: rate_per_ms as f32,
+            forecast_from_ms: conditions.now_ms.saturating_sub(age_ms),
+            next_rate_per_ms: next_rate_per_ms as f32,
+            mode,
+            next_cap: burst_max,
+        }
+    }
+
+    /// Whether this process's slot has to be sent at once instead of with the next batch. `nodes` and `delay_ms` are
+    /// those of `Conditions`.
+    pub fn is_urgent(&self, nodes: u64, delay_ms: u64) -> bool {
+        if self.limit == 0 || self.is_exceeded_until_next_batch() {
+            return false;
+        }
+        let is_used = self.own.admitted + self.forecast.reported + self.carried > 0;
+        if self.own.stopped != self.sent.latest.stopped && is_used {
+            return true;
+        }
+        let unsent = self.own.admitted.saturating_sub(self.sent.latest.count);
+        // A node with waiting or refused hits keeps reporting while there is room, and its peers answer.
+        let is_wanting = self.own.stopped && self.hit_ms > self.sent.latest.at_ms && self.used_fraction() < 1.0;
+        if (is_wanting || self.owes_report()) && self.updated_ms >= self.sent.latest.at_ms + delay_ms {
+            return true;
+        }
+        let is_large = unsent as f64 >= self.forecast.urgent_step(self.left(), self.window, self.slots.len(), delay_ms);
+        let is_at_risk = !self.window.period.is_brief() && unsent >= unread_max(self.limit);
+        unsent > 0 && (is_large || is_at_risk || self.is_new_rush(nodes, delay_ms))
+    }
+
+    /// Whether a peer waits, and lacks counts of this node, or keeps room for a demand that has faded.
+    pub fn owes_report(&self) -> bool {
+        // Waiting peers ignore the demand in an old slot of this window without refusals. A new one would count again.
+        let is_lasting = self.sent.latest.at_ms == 0 || self.sent.latest.stopped;
+        self.forecast.is_awaited && (self.own.admitted > self.sent.latest.count || is_lasting && self.has_faded())
+    }
+
+    /// Whether the peers base their forecasts on more than twice the present demand.
+    fn has_faded(&self) -> bool {
+        self.sent.told_per_ms() > DEMAND_MIN_PER_MS.max(2.0 * self.own.rate.per_ms())
+    }
+
+    /// Whether the counts that peers already have keep a sliding window closed until the next batch arrives. So a flood
+    /// that the penalty counts causes batches only.
+    fn is_exceeded_until_next_batch(&self) -> bool {
+        let known = (self.sent.latest.count + self.forecast.reported + self.carried) as f64;
+        let freed = self.freed_per_ms() * batch_interval_ms(self.window.period.class()) as f64;
+        self.window.period.is_sliding() && known - freed >= self.limit as f64
+    }
+
+    /// Returns the rate at which a sliding window gains room, as the previous window fades out.
+    fn freed_per_ms(&self) -> f64 {
+        (self.own_previous() + self.peers_previous) as f64 / (self.window.period.length_s() * 1_000) as f64
+    }
+
+    /// Whether the forecasts of the peers have to change now: the demand is much higher than last reported, and if all
+    /// nodes are hit as fast as this one, the limit is used up within a few network delays.
+    fn is_new_rush(&self, nodes: u64, delay_ms: u64) -> bool {
+        let per_ms = self.own.rate.per_ms();
+        per_ms > RUSH_INCREASE * self.sent.latest.demand_per_ms
+            && per_ms * (RUSH_DELAYS * delay_ms * nodes) as f64 >= self.left()
+    }
+
+    /// Whether this process's slot has to be part of the next batch.
+    pub fn needs_batch(&self) -> bool {
+        let sent = &self.sent.batch;
+        // While the node refuses hits its count stands still, but peers need its demand to forecast the next window.
+        let demand_changed = self.own.stopped
+            && (self.own.rate.per_ms() - sent.demand_per_ms).abs() > DEMAND_CHANGE * sent.demand_per_ms;
+        self.own.admitted > sent.count
+            || self.own.admitted > 0 && (self.own.stopped != sent.stopped || demand_changed || self.has_faded())
+            || self.sent.ended_window.is_some()
+            || self.window.period.is_sliding() && self.own.refused_ms > sent.refused_ms
+    }
+
+    /// Returns this process's slot with its current values.
+    pub fn current_slot(&self) -> SentSlot {
+        let OwnCounts { admitted, stopped, rate, refused_ms, .. } = &self.own;
+        let demand_per_ms = rate.per_ms();
+        let at_ms = self.updated_ms;
+        SentSlot { count: *admitted, stopped: *stopped, demand_per_ms, refused_ms: *refused_ms, at_ms }
+    }
+
+    /// Returns the hits that all nodes admitted in the current or previous window, as far as reported.
+    pub fn total(&self, window: u32) -> u64 {
+        let own = [Some((self.window.number, self.own.admitted)), self.own.previous];
+        let own = own.into_iter().flatten().find(|(number, _)| *number == window).map_or(0, |(_, count)| count);
+        own + self.slots.iter().map(|slot| slot.count_in(window)).sum::<u64>()
+    }
+
+    /// Whether a fixed window has exceeded the limit, and the statistics do not have that yet.
+    pub fn has_unmeasured_overshoot(&self) -> bool {
+        let previous = self.own.previous.map(|(number, _)| number).filter(|it| self.checked_window != Some(*it));
+        let mut windows = previous.into_iter().chain([self.window.number]);
+        !self.window.period.is_sliding() && self.limit > 0 && windows.any(|number| self.total(number) > self.limit)
+    }
+
+    /// Returns the used part of the limit; above 1 after an overshoot.
+    pub fn used_fraction(&self) -> f64 {
+        (self.own.admitted + self.forecast.reported + self.carried) as f64 / self.limit.max(1) as f64
+    }
+
+    /// Returns how many hits the own count, the reported counts and the forecast leave of the limit; negative after an
+    /// overshoot.
+    pub fn left(&self) -> f64 {
+        self.limit as f64
+            - (self.own.admitted + self.carried) as f64
+            - self.forecast.reported as f64
+            - self.forecast.unreported
+    }
+
+    /// Returns how many hits this node may admit before reports of its peers can arrive: an even part of the limit, or
+    /// three times its usual demand if that is more.
+    fn burst_max(&self, conditions: &Conditions) -> u64 {
+        let even_part = self.limit.div_ceil(conditions.nodes.max(1)).max(self.limit.min(BURST_MIN));
+        even_part.max((3.0 * self.own.rate.baseline_per_ms() * conditions.delay_ms.max(1) as f64) as u64)
+    }
+}

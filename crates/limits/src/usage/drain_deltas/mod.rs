@@ -1,0 +1,63 @@
+//! Moves counts and usage from a process that has handed over to the process that has the node now.
+//!
+//! Requests that drain are counted after the last save of their process. The successor adds these increments to its own
+//! totals. Not to those of the old process: they are final, and may be folded or continued already. So a batch must be
+//! adopted at most once.
+//!
+//! A batch is `HEADER`, the record of a count book, and the record of a usage increment for each day.
+
+use crate::checkpoint::persister::increments::LateCounts;
+use crate::checkpoint::recall::current_counts;
+use crate::checkpoint::{CountBook, ProcessTable};
+use crate::counter::{Consistency, Counters};
+use crate::usage::head::{PartDetails, PartHead};
+use crate::usage::record::PartIncrement;
+
+const HEADER: &[u8] = b"tidegate late counts 1\n";
+
+impl LateCounts {
+    /// Returns what was counted since the last batch; `None` if that is nothing.
+    pub fn take_batch(&mut self, unix_ms: u64) -> Option<Vec<u8>> {
+        let now_ms = self.counters.cluster_ms(unix_ms);
+        let increments = self.take_increments(now_ms);
+        let days = self.counters.meter().take_all(now_ms / 1_000);
+        if increments.is_empty() && days.is_empty() {
+            return None;
+        }
+
+        let mut book = CountBook::new(None, ProcessTable::default(), increments);
+        book.processes.insert(self.me.clone());
+        let mut batch = [HEADER, &book.encode()].concat();
+        for (day, lines) in days {
+            // Only the day is read, but a head needs valid names.
+            let name = &self.me.node_id;
+            let head = PartHead { day, version: 1, node_id: name.clone(), region: name.clone(), ..PartHead::default() };
+            batch.extend(PartIncrement { after: 0, head, details: PartDetails::default(), lines }.encode());
+        }
+        Some(batch)
+    }
+}
+
+/// Adds a batch to the counts and the usage of this process. The error names the defect at which it has stopped.
+pub fn adopt(batch: &[u8], counters: &Counters, unix_ms: u64) -> Result<(), String> {
+    let now_ms = counters.cluster_ms(unix_ms);
+    let mut rest = batch.strip_prefix(HEADER).ok_or("the format is unknown")?;
+    for totals in CountBook::decode(&mut rest)?.keys() {
+        if let Some((last, window, counts)) = current_counts(totals.iter(), u64::saturating_add, now_ms) {
+            let consistency = if last.counter.is_local { Consistency::Local } else { Consistency::Cluster };
+            counters.restore(last.counter.key, window, consistency, last.limit, counts, now_ms);
+        }
+    }
+
+    while !rest.is_empty() {
+        let PartIncrement { head, lines, .. } = PartIncrement::decode(&mut rest).map_err(|error| error.to_string())?;
+        for line in &lines {
+            counters.meter().add_line(head.day, line);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

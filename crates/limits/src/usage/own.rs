@@ -1,0 +1,208 @@
+//! The parts of this process: turns what the meter has counted into increments.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::usage::head::{PartDetails, PartHead, PartId, PartRank};
+use crate::usage::index::ShelfIndex;
+use crate::usage::message::{PartVersion, UsagePiece};
+use crate::usage::periods::leave_closed;
+use crate::usage::record::PartIncrement;
+use crate::usage::segments::{EncodedIncrement, Shelf, follow};
+use tidegate_counters::usage::cuts::DayCuts;
+use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
+use tidegate_counters::usage::line::UsageLine;
+use tidegate_counters::usage::{UsageMeter, day_of, hour_of};
+
+/// Maximum number of lines in an increment.
+const INCREMENT_LINES: usize = 2_000;
+/// Number of bytes that wait for a failing disk, above which the counts stay in the meter.
+const UNWRITTEN_LEN_MAX: usize = 32 << 20;
+/// Number of the latest parts that offers name.
+const OFFERED_PARTS: usize = 3;
+/// Maximum number of removed nodes in a head.
+const REMOVED_MAX: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct OwnParts {
+    /// The template for the header of the next increment. `add` sets its day and version.
+    pub next: PartHead,
+    /// For each day since 1970 on which this process has a part, the header of its latest increment.
+    heads: BTreeMap<u32, (PartHead, PartDetails)>,
+    /// The notes for the next increments, by day.
+    notes: BTreeMap<u32, Vec<UsageLine>>,
+    /// The increments that are not on the disk yet, the oldest first.
+    unwritten: VecDeque<EncodedIncrement>,
+    /// The increments that `collect` has not returned yet.
+    fresh: Vec<UsagePiece>,
+    /// Unix time in seconds of the last collection that had usage.
+    counted_s: u64,
+    /// Whether a request was collected whose customer needs a note.
+    pub needs_review: bool,
+}
+
+impl OwnParts {
+    pub(super) fn new(me: PartHead) -> Self {
+        Self { next: me, ..Self::default() }
+    }
+
+    pub(super) fn has_notes(&self) -> bool {
+        !self.notes.is_empty()
+    }
+
+    /// Adds a note to the part of the day with this Unix time in seconds. `collect` has to follow.
+    pub(super) fn add_note(&mut self, note: UsageLine, at_s: u64) {
+        let day = day_of(at_s.max(self.next.closed_s));
+        let notes = self.notes.entry(day).or_default();
+        notes.push(note);
+        if notes.len() >= INCREMENT_LINES {
+            let notes = std::mem::take(notes);
+            self.add_increment(day, notes);
+        }
+    }
+
+    pub(super) fn has_parts(&self) -> bool {
+        !self.heads.is_empty()
+    }
+
+    pub(super) fn is_written(&self) -> bool {
+        self.unwritten.is_empty()
+    }
+
+    /// Returns the new increments. `is_announced`: whether the process has parts even without requests, so that other
+    /// nodes wait for it.
+    pub(super) fn collect(
+        &mut self,
+        meter: &UsageMeter,
+        index: &mut ShelfIndex,
+        is_announced: bool,
+        now_s: u64,
+    ) -> Vec<UsagePiece> {
+        let unwritten_len: usize = self.unwritten.iter().map(|increment| increment.bytes.len()).sum();
+        if unwritten_len > UNWRITTEN_LEN_MAX && !self.next.has_ended {
+            return Vec::new();
+        }
+        // Otherwise all usage would count in the future after a clock that was far ahead is corrected.
+        if self.next.closed_s > now_s + HOUR_S {
+            self.next.closed_s = hour_of(now_s);
+        }
+        let mut collected = meter.collect(self.next.closed_s, index.cuts, now_s);
+        let counted_s = if collected.days.is_empty() { self.counted_s } else { now_s };
+        for line in collected.days.values_mut().flatten() {
+            leave_closed(line, self.next.closed_s);
+            self.needs_review |= index.terms.add_unlisted(line);
+        }
+        self.next.closed_s = collected.closed_s;
+        index.terms.close(collected.closed_s);
+        index.cuts = collected.cuts;
+
+        for (day, notes) in std::mem::take(&mut self.notes) {
+            collected.days.entry(day).or_default().extend(notes);
+        }
+        let open = self.heads.values().filter(|(head, _)| head.closed_s < head.end_s()).map(|(head, _)| head.day);
+        for day in open.chain((is_announced || self.has_parts()).then(|| day_of(collected.closed_s))) {
+            collected.days.entry(day).or_default();
+        }
+        for (day, lines) in collected.days {
+            self.add(day, lines, index);
+        }
+        self.counted_s = counted_s;
+        std::mem::take(&mut self.fresh)
+    }
+
+    /// Puts the increments on the shelf, until that fails.
+    pub(super) fn write(&mut self, shelf: &mut Shelf) {
+        while let Some(increment) = self.unwritten.front() {
+            if shelf.take(&increment.piece(), true).is_err() {
+                return;
+            }
+            if shelf.version(increment.id) < increment.version {
+                // The file is lost. Other copies of the part may have any version, so it cannot begin again.
+                self.next.incarnation += 1;
+                self.heads.clear();
+                return self.unwritten.clear();
+            }
+            self.unwritten.pop_front();
+        }
+    }
+
+    /// Returns what brings a copy of a part from the version `after` to the latest one that this node has.
+    pub(super) fn excerpt(&self, shelf: &mut Shelf, id: PartId, after: u64) -> Vec<UsagePiece> {
+        let mut pieces = shelf.excerpt(id, after);
+        pieces.extend(follow(&self.unwritten, id, after.max(shelf.version(id))).0);
+        pieces
+    }
+
+    /// Returns the whole part, and the increments that wait for the disk.
+    pub(super) fn whole(&self, shelf: &mut Shelf, id: PartId) -> Vec<UsagePiece> {
+        let mut pieces = Vec::from_iter(shelf.whole(id));
+        pieces.extend(follow(&self.unwritten, id, shelf.version(id)).0);
+        pieces
+    }
+
+    /// Returns the ranks of all parts from a day on that this node can send, in the order of their ids.
+    pub(super) fn ranks(&self, shelf: &Shelf, day: u32) -> BTreeMap<PartId, PartRank> {
+        let unwritten = self.unwritten.iter().filter(|it| it.id.day >= day);
+        let unwritten = unwritten.map(|it| (it.id, PartRank { version: it.version, has_details: true }));
+        shelf.ranks(day).chain(unwritten).collect()
+    }
+
+    pub(super) fn latest_versions(&self) -> Vec<PartVersion> {
+        let latest = self.heads.values().rev().take(OFFERED_PARTS);
+        latest.map(|(head, details)| PartVersion::of(head.id(), details.rank(head))).collect()
+    }
+
+    pub(super) fn record_removal(&mut self, node_id: &str, now_ms: u64) {
+        if self.next.removed.len() >= REMOVED_MAX {
+            self.next.removed.pop_first();
+        }
+        self.next.removed.insert(node_id.to_owned(), now_ms);
+    }
+
+    pub(super) fn expire(&mut self, first_day: u32) {
+        self.heads.retain(|day, (head, _)| *day >= first_day || head.closed_s < head.end_s());
+    }
+
+    /// Splits the new lines of a day into increments. Only the last one announces newly closed hours, so that a copy
+    /// which has only the first ones does not take these hours for complete.
+    fn add(&mut self, day: u32, mut lines: Vec<UsageLine>, index: &ShelfIndex) {
+        UsageLine::sort_and_merge(&mut lines);
+        while lines.len() > INCREMENT_LINES {
+            self.add_increment(day, lines.split_off(lines.len() - INCREMENT_LINES));
+        }
+
+        let (before, mut details) = self.head(day).clone();
+        let head = PartHead { day, version: before.version, ..self.next.clone() };
+        // Usage that was collected before a cut was known may lie on both sides of it.
+        let is_kept = |time_s: &u64| DayCuts::HOURS.has(*time_s) || u64::from(day) * DAY_S + time_s > self.counted_s;
+        details.add_cuts(index.cuts.times().filter(is_kept).collect());
+        details.first_day = index.first_day.filter(|first| *first < day);
+        details.erasures = index.erasures.applied();
+
+        let last = (head, details);
+        if !lines.is_empty() || *self.head(day) != last {
+            *self.head(day) = last;
+            self.add_increment(day, lines);
+        }
+    }
+
+    fn add_increment(&mut self, day: u32, lines: Vec<UsageLine>) {
+        self.head(day).0.version += 1;
+        let (head, details) = self.head(day).clone();
+        let id = head.id();
+        let version = head.version;
+        let after = version - 1;
+
+        let bytes = PartIncrement { after, head, details, lines }.encode();
+        let increment = EncodedIncrement { id, after, version, bytes };
+        self.fresh.push(increment.piece());
+        self.unwritten.push_back(increment);
+    }
+
+    fn head(&mut self, day: u32) -> &mut (PartHead, PartDetails) {
+        self.heads.entry(day).or_insert_with(|| {
+            let closed_s = self.next.closed_s.min(u64::from(day) * DAY_S);
+            let head = PartHead { day, closed_s, has_ended: false, ..self.next.clone() };
+            (head, PartDetails { are_complete: true, ..PartDetails::default() })
+        })
+    }
+}

@@ -1,0 +1,444 @@
+//! Decides which copy of the usage is asked what, and when.
+//!
+//! An *offer* pushes new usage to a peer, a *survey* asks which versions of the parts a copy has, and a *fetch* gets the
+//! newer ones. A node surveys each peer that connects, and from then on in rounds. The database cannot fetch, so the
+//! nearest node stores the parts of all processes there, and the other near nodes store what it has left out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidegate_proto::call::CallError;
+
+use crate::checkpoint::persister::{KeeperPeer, PeerPresence};
+use crate::database_poll::DatabasePoll;
+use crate::escrow::Now;
+use crate::pacing::Rounds;
+use crate::usage::copies::{PARTS_MAX, UsageCopy, by_span, digest, spans};
+use crate::usage::message::{
+    PartVersion, UsageAnswer, UsageFetch, UsageOffer, UsagePiece, UsageQuestion, UsageSurvey, len_of,
+};
+use crate::usage::part::PartId;
+use crate::usage::persister::database::StoredParts;
+use crate::usage::persister::stock::{Stock, today};
+
+/// Maximum number of bytes of the pieces in an offer to a peer. A `Query` frame has at most 256 KiB.
+const OFFER_LEN_MAX: usize = 200 << 10;
+/// Maximum number of fetches at a time.
+const FETCHES_MAX: usize = 8;
+/// Maximum number of parts that are evicted between two polls.
+const EVICTIONS_MAX: usize = 64;
+/// Number of eager rounds after a change of the members.
+const ROUNDS_AFTER_CHANGE: u32 = 6;
+/// Eager rounds need no interval of their own, because each begins with a tick.
+const EAGER_INTERVAL_MS: u64 = 0;
+/// Pause in ms between the offers of a stopping node to a peer that still fetches.
+const HANDOVER_PAUSE_MS: u64 = 100;
+
+/// A question for another copy. Its result goes to `UsageKeeper::on_answer`, with the errand.
+#[derive(Debug)]
+pub struct UsageCall {
+    pub errand: UsageErrand,
+    pub question: UsageQuestion,
+}
+
+/// Whom a call asks, and why.
+#[derive(Debug)]
+pub struct UsageErrand {
+    /// The id of the node; `None` for the database.
+    pub peer: Option<String>,
+    /// The id of this node.
+    pub sender: String,
+    incarnation: u64,
+    purpose: Purpose,
+}
+
+#[derive(Debug)]
+enum Purpose {
+    Offer {
+        collection: u64,
+        invites: bool,
+    },
+    /// An offer to the database.
+    Write,
+    Survey {
+        refresh: u64,
+        from_day: u32,
+    },
+    Fetch {
+        ids: Vec<PartId>,
+        are_stubs: bool,
+    },
+}
+
+/// Times are monotonic.
+#[derive(Default)]
+pub(super) struct CallPlanner {
+    pub members: Vec<KeeperPeer>,
+    /// Whether a report or a peer has asked for a call.
+    pub is_asked: bool,
+    /// The database under `None`, and the connected peers.
+    copies: BTreeMap<Option<String>, UsageCopy>,
+    stored: StoredParts,
+    /// Number of the last collection with increments.
+    collection: u64,
+    /// The increments of that collection, if they fit an offer.
+    collected: Vec<UsagePiece>,
+    /// Number of the last refresh for a report.
+    refresh: u64,
+    /// The parts that are being fetched, each with the copy that is asked.
+    fetching: BTreeMap<PartId, Option<String>>,
+    rounds: Rounds,
+    is_stopping: bool,
+}
+
+impl CallPlanner {
+    pub(super) fn new(has_database: bool) -> Self {
+        let mut planner = Self::default();
+        if has_database {
+            planner.copies.entry(None).or_default().request_survey(0);
+        }
+        planner
+    }
+
+    pub(super) fn database(&self) -> Option<&UsageCopy> {
+        self.copies.get(&None)
+    }
+
+    pub(super) fn copy_of(&self, peer: &KeeperPeer) -> Option<&UsageCopy> {
+        self.copies.get(&Some(peer.node_id.clone()))
+    }
+
+    pub(super) fn connected(&self) -> impl Iterator<Item = &UsageCopy> {
+        self.copies.values()
+    }
+
+    /// Whether a copy that answers may have earlier days that the shelf lacks.
+    pub(super) fn is_catching_up(&self, stock: &Stock, now: Now) -> bool {
+        self.connected().any(|copy| !copy.survey.has_failed() && !copy.is_fetched_before(&stock.shelf, today(now)))
+    }
+
+    pub(super) fn set_peers(&mut self, peers: Vec<KeeperPeer>) {
+        let connected = || peers.iter().filter(|peer| peer.presence == PeerPresence::Connected);
+        self.copies.retain(|id, copy| {
+            let Some(id) = id else { return true };
+            connected().any(|peer| peer.node_id == *id && peer.incarnation == copy.incarnation)
+        });
+        self.fetching.retain(|_, asked| self.copies.contains_key(asked));
+
+        for peer in connected() {
+            let incarnation = peer.incarnation;
+            let copy = UsageCopy { incarnation, survey_from: Some(0), is_invited: true, ..UsageCopy::default() };
+            self.copies.entry(Some(peer.node_id.clone())).or_insert(copy);
+        }
+        self.members = peers;
+        self.rounds.hurry(ROUNDS_AFTER_CHANGE);
+    }
+
+    pub(super) fn on_collected(&mut self, pieces: Vec<UsagePiece>) {
+        if !pieces.is_empty() {
+            self.collection += 1;
+            self.collected = if len_of(&pieces) <= OFFER_LEN_MAX { pieces } else { Vec::new() };
+        }
+    }
+
+    pub(super) fn on_polled(&mut self, poll: DatabasePoll, now: Now) {
+        self.stored.on_polled(poll, now);
+    }
+
+    pub(super) fn set_standby(&mut self, is_standby: bool) {
+        self.stored.is_standby = is_standby;
+    }
+
+    /// Evicts the next parts that do not fit, if the database has just shown that it has them.
+    pub(super) fn evict(&self, stock: &mut Stock, now: Now) {
+        if self.is_stopping || !self.stored.is_confirmed(now) {
+            return;
+        }
+        let mut surplus = stock.surplus(now);
+        surplus.retain(|id| self.stored.version(*id).rank() == stock.shelf.rank(*id));
+        for id in surplus.into_iter().take(EVICTIONS_MAX) {
+            // A failing disk is a problem of its own.
+            let _ = stock.shelf.evict(id);
+        }
+    }
+
+    /// Stores what a peer offers. Returns whether this node still needs the peer.
+    pub(super) fn on_offer(&mut self, peer: &str, offer: &UsageOffer, stock: &mut Stock, now: Now) -> bool {
+        self.is_asked = true;
+        for piece in &offer.pieces {
+            // A piece that is not stored is fetched later.
+            let _ = stock.shelf.take(piece, false);
+        }
+
+        // The offer can arrive before `set_peers` lists its sender. That call then plans to ask for the sender's versions.
+        let Some(copy) = self.copies.get_mut(&Some(peer.to_owned())) else { return true };
+        copy.learn(&offer.versions, &stock.shelf, stock.first_day(now));
+        if offer.invites {
+            copy.request_survey(0);
+        }
+
+        let can_fetch = !self.is_stopping && stock.shelf.failure.is_none();
+        can_fetch && (copy.is_surveying(now.mono_ms) || copy.has_more(&stock.shelf, &(0..=u32::MAX)))
+    }
+
+    /// Plans a survey of all copies, and returns its number.
+    pub(super) fn refresh(&mut self, from_day: u32) -> u64 {
+        for copy in self.copies.values_mut() {
+            copy.request_survey(from_day);
+        }
+        self.is_asked = true;
+        self.refresh += 1;
+        self.refresh
+    }
+
+    /// Plans the regular surveys, and the next write to the database.
+    pub(super) fn tick(&mut self, is_near: bool, stock: &Stock, now: Now) {
+        if self.members.iter().any(|peer| peer.presence == PeerPresence::Indirect) {
+            self.rounds.hurry(1);
+        }
+        if self.rounds.due_ms(EAGER_INTERVAL_MS) <= now.mono_ms {
+            let peers = self.copies.iter_mut().filter(|(id, _)| id.is_some());
+            let candidates = peers.map(|(_, copy)| (copy.surveyed_ms, copy)).collect();
+            for copy in self.rounds.begin(candidates, now.mono_ms) {
+                copy.request_survey(0);
+            }
+        }
+
+        let has_deputy =
+            self.copies.iter().any(|(id, copy)| id.is_some() && !copy.is_older && !copy.offer.has_failed());
+        let Some(database) = self.copies.get_mut(&None) else { return };
+        self.stored.is_write_due |= is_near && !self.stored.is_standby || !has_deputy || self.is_stopping;
+        if is_near
+            && stock.has_parts()
+            && let Some(from_day) = self.stored.due_survey(database.surveyed_ms, now)
+        {
+            database.request_survey(from_day);
+        }
+
+        let needs_confirmation = || !stock.shelf.lost.is_empty() || !stock.surplus(now).is_empty();
+        if !self.stored.is_confirmed(now) && !database.is_surveying(now.mono_ms) && needs_confirmation() {
+            database.request_survey(0);
+        }
+    }
+
+    /// Plans the handover of all parts.
+    pub(super) fn stop(&mut self) {
+        self.is_stopping = true;
+        self.stored.is_write_due = true;
+        for copy in self.copies.values_mut() {
+            copy.is_invited = true;
+            copy.offer.clear_failures();
+            copy.survey.clear_failures();
+        }
+
+        if let Some(database) = self.copies.get_mut(&None) {
+            database.request_survey(0);
+            database.offer.reset();
+            database.survey.reset();
+        }
+    }
+
+    pub(super) fn is_handed_over(&self) -> bool {
+        let is_served = |(id, copy): (&Option<String>, &UsageCopy)| match id {
+            Some(_) => copy.offer.has_failed() || !self.is_offer_due(copy),
+            None => copy.offer.has_failed() || copy.survey.has_failed() || !copy.is_invited,
+        };
+        !self.is_stopping || self.copies.iter().all(is_served)
+    }
+
+    /// Returns the time at which the next pause ends.
+    pub(super) fn wake_ms(&self, now_ms: u64) -> u64 {
+        let lanes = self.connected().flat_map(|copy| [&copy.offer, &copy.survey, &copy.fetch]);
+        lanes.map(|lane| lane.free_ms()).filter(|free_ms| *free_ms > now_ms).min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns the calls that are due.
+    pub(super) fn begin(&mut self, stock: &mut Stock, now: Now) -> Vec<UsageCall> {
+        let mut copies = std::mem::take(&mut self.copies);
+        let mut calls = Vec::new();
+        for (peer, copy) in copies.iter_mut().filter(|(_, copy)| !copy.is_older) {
+            let offer = if peer.is_some() { self.offer(copy, stock, now) } else { self.write(copy, stock, now) };
+            let survey = self.survey(copy, peer.is_some(), stock, now);
+            let fetch = self.fetch(copy, peer.as_deref(), stock, now);
+
+            for (purpose, question) in [offer, survey, fetch].into_iter().flatten() {
+                let sender = stock.own.next.node_id.clone();
+                let errand = UsageErrand { peer: peer.clone(), sender, incarnation: copy.incarnation, purpose };
+                calls.push(UsageCall { errand, question });
+            }
+        }
+        self.copies = copies;
+        calls
+    }
+
+    pub(super) fn on_answer(
+        &mut self,
+        UsageErrand { peer, incarnation, purpose, .. }: UsageErrand,
+        answer: Result<UsageAnswer, CallError>,
+        stock: &mut Stock,
+        now: Now,
+    ) {
+        let are_stubs = matches!(purpose, Purpose::Fetch { are_stubs: true, .. });
+        let mut is_stored = true;
+        for piece in answer.iter().flat_map(|answer| &answer.pieces) {
+            let taken = if are_stubs { stock.shelf.take_stub(&piece.bytes) } else { stock.shelf.take(piece, false) };
+            is_stored &= taken.is_ok();
+        }
+        if matches!(purpose, Purpose::Fetch { .. }) {
+            self.fetching.retain(|_, asked| *asked != peer);
+        }
+
+        let Some(copy) = self.copies.get_mut(&peer).filter(|copy| copy.incarnation == incarnation) else { return };
+        copy.is_older = matches!(answer, Err(CallError::Unknown));
+        let lane = match purpose {
+            Purpose::Offer { .. } | Purpose::Write => &mut copy.offer,
+            Purpose::Survey { .. } => &mut copy.survey,
+            Purpose::Fetch { .. } => &mut copy.fetch,
+        };
+        let Some(answer) = answer.ok().filter(|_| is_stored) else {
+            lane.fail(now.mono_ms);
+            copy.failed_refresh = self.refresh;
+            // A database that has failed may come back with other contents.
+            if peer.is_none() || matches!(purpose, Purpose::Survey { .. }) {
+                copy.request_survey(0);
+            }
+            if peer.is_none() {
+                self.stored.confirmed_ms = None;
+            }
+            return;
+        };
+        lane.reset();
+
+        if let (None, Purpose::Survey { from_day, .. }) = (&peer, &purpose) {
+            if *from_day == 0 {
+                self.stored.confirmed_ms = Some(copy.surveyed_ms);
+            }
+            self.stored.on_surveyed(*from_day, &answer.versions);
+            self.stored.is_write_due |= self.is_stopping || self.stored.is_standby;
+            if stock.shelf.check_stubs(stock.first_day(now), |id| self.stored.version(id)) {
+                self.rounds.hurry(ROUNDS_AFTER_CHANGE);
+            }
+        }
+
+        copy.learn(&answer.versions, &stock.shelf, stock.first_wanted_day(copy, now));
+        match purpose {
+            Purpose::Write => self.stored.on_written(&answer.versions),
+            Purpose::Offer { collection, invites } => {
+                copy.offered = collection;
+                copy.is_behind = answer.is_behind;
+                copy.is_invited &= !invites || collection != self.collection && self.is_stopping;
+                if answer.is_behind {
+                    copy.offer.reset_at(now.mono_ms + HANDOVER_PAUSE_MS);
+                }
+            }
+            Purpose::Survey { refresh, .. } => copy.on_surveyed(refresh, &answer),
+            Purpose::Fetch { mut ids, .. } => {
+                ids.truncate(answer.served.max(1) as usize);
+                copy.on_fetched(&ids, &stock.shelf, now.mono_ms);
+                if answer.pieces.iter().any(|piece| piece.is_whole) {
+                    self.rounds.hurry(1);
+                }
+            }
+        }
+    }
+
+    fn is_offer_due(&self, copy: &UsageCopy) -> bool {
+        !copy.is_older && (copy.offered < self.collection || copy.is_invited || copy.is_behind && self.is_stopping)
+    }
+
+    fn offer(&self, copy: &mut UsageCopy, stock: &Stock, now: Now) -> Option<(Purpose, UsageQuestion)> {
+        if !(stock.has_parts() && self.is_offer_due(copy) && copy.offer.is_free(now.mono_ms)) {
+            return None;
+        }
+        copy.offer.begin(now.mono_ms);
+
+        let invites = copy.is_invited;
+        let pieces = if copy.offered < self.collection { self.collected.clone() } else { Vec::new() };
+        let offer = UsageOffer { pieces, versions: stock.own.latest_versions(), invites };
+        Some((Purpose::Offer { collection: self.collection, invites }, UsageQuestion::Offer(offer)))
+    }
+
+    fn write(&mut self, database: &mut UsageCopy, stock: &mut Stock, now: Now) -> Option<(Purpose, UsageQuestion)> {
+        if !database.offer.is_free(now.mono_ms) || self.is_stopping && database.is_surveying(now.mono_ms) {
+            return None;
+        }
+        let pieces = self.stored.take_lacking(stock, now)?;
+        if pieces.is_empty() {
+            database.is_invited = false;
+            return None;
+        }
+
+        database.offer.begin(now.mono_ms);
+        Some((Purpose::Write, UsageQuestion::Offer(UsageOffer { pieces, ..UsageOffer::default() })))
+    }
+
+    fn survey(
+        &mut self,
+        copy: &mut UsageCopy,
+        is_peer: bool,
+        stock: &Stock,
+        now: Now,
+    ) -> Option<(Purpose, UsageQuestion)> {
+        let from_day = copy.survey_from.take_if(|_| copy.survey.is_free(now.mono_ms))?;
+        copy.survey.begin(now.mono_ms);
+        copy.surveyed_ms = now.mono_ms;
+
+        let first_day = stock.first_wanted_day(copy, now);
+        let is_for_report = copy.answered_refresh < self.refresh;
+        let mut survey = UsageSurvey { days: vec![from_day.max(first_day)], is_for_report, ..UsageSurvey::default() };
+        if is_peer {
+            let versions = stock.shelf.ranks(first_day).collect();
+            survey.days = spans(first_day, today(now));
+            survey.digests = by_span(&survey.days, &versions).map(digest).collect();
+        } else if from_day == 0 && copy.is_surveyed {
+            // The periods in parts that are not fetched yet may keep earlier days.
+            if copy.is_fetched_before(&stock.shelf, today(now)) {
+                survey.retention_days = stock.retention_days;
+            }
+            self.stored.begin_full_survey(now);
+        }
+        Some((Purpose::Survey { refresh: self.refresh, from_day }, UsageQuestion::Survey(survey)))
+    }
+
+    fn fetch(
+        &mut self,
+        copy: &mut UsageCopy,
+        peer: Option<&str>,
+        stock: &Stock,
+        now: Now,
+    ) -> Option<(Purpose, UsageQuestion)> {
+        if !copy.fetch.is_free(now.mono_ms) || self.is_stopping {
+            return None;
+        }
+        copy.wanted.retain(|id, rank| stock.shelf.wants(*id, *rank));
+
+        if copy.wanted.is_empty() || BTreeSet::from_iter(self.fetching.values()).len() >= FETCHES_MAX {
+            return None;
+        }
+
+        // A part of an evicted day would be evicted at once, so only its stub is fetched, from the database.
+        let evicted_day = stock.shelf.last_evicted_day();
+        let needs_stub = |id: &PartId| {
+            evicted_day.is_some_and(|day| id.day <= day) && self.stored.version(*id).rank() >= copy.wanted[id]
+        };
+        let is_due = |id: &PartId| !self.fetching.contains_key(id) && (peer.is_none() || !needs_stub(id));
+        let mut due = copy.wanted.keys().rev().copied().filter(is_due).peekable();
+        let are_stubs = needs_stub(due.peek()?);
+        let ids: Vec<PartId> = due.filter(|id| needs_stub(id) == are_stubs).take(PARTS_MAX).collect();
+
+        copy.fetch.begin(now.mono_ms);
+        self.fetching.extend(ids.iter().map(|id| (*id, peer.map(str::to_owned))));
+        let known = |id: &PartId| {
+            if are_stubs {
+                return PartVersion::for_stub(*id);
+            }
+            if stock.shelf.is_stub(*id) {
+                return PartVersion::new(*id, 0).with_details(true);
+            }
+            let own = stock.shelf.rank(*id);
+            let lacks_details = own.version > 0 && !own.has_details && copy.wanted[id].has_details;
+            PartVersion::new(*id, own.version).with_details(lacks_details)
+        };
+        let versions = ids.iter().map(known).collect();
+        Some((Purpose::Fetch { ids, are_stubs }, UsageQuestion::Fetch(UsageFetch { versions })))
+    }
+}

@@ -1,0 +1,464 @@
+//! Keeps the usage of all processes on this node's disk, and exchanges it with the peers and the database.
+//!
+//! A state machine: the results of calls and the time are inputs, and calls are outputs. Every 2 s it collects the meter
+//! and offers the increments. What an offer does not bring is found by a survey, and then fetched (`calls`). A node
+//! that has neither the plugin `metering` nor stored usage stays silent until a peer or a report asks it.
+
+mod calls;
+mod database;
+mod gaps;
+mod reviews;
+mod stock;
+
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+
+use tidegate_proto::call::CallError;
+use uuid::Uuid;
+
+use crate::checkpoint::persister::{KeeperPeer, PeerPresence};
+use crate::counter::Counters;
+use crate::database_poll::DatabasePoll;
+use crate::escrow::Now;
+use crate::node_name;
+use crate::usage::copies::UsageCopy;
+use crate::usage::erasures::Erasures;
+use crate::usage::eviction::UsageEviction;
+use crate::usage::files::UsageFiles;
+use crate::usage::finality::{Evidence, UsageStanding};
+use crate::usage::message::{PartVersion, UsageAnswer, UsageQuestion};
+use crate::usage::own::OwnParts;
+use crate::usage::part::{PartHead, PartId};
+use crate::usage::persister::calls::CallPlanner;
+pub use crate::usage::persister::calls::{UsageCall, UsageErrand};
+use crate::usage::persister::gaps::{damage_sentence, loss_sentence};
+use crate::usage::persister::reviews::{Reviews, TURNS_MAX};
+use crate::usage::persister::stock::{PERIOD_DAYS_MAX, Stock};
+use crate::usage::reading::{ListedPart, UsagePeriod};
+use crate::usage::segments::Shelf;
+use crate::usage::statements::StatementSheet;
+use crate::usage::terms::PlanSource;
+use tidegate_counters::usage::cuts::DayCuts;
+use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
+use tidegate_counters::usage::{day_of, hour_of};
+
+/// Interval in ms at which the meter is collected. A crash loses the requests of this time.
+const TICK_MS: u64 = 2_000;
+/// Interval in ms at which the oldest day expires. One at a time, so that a wrong clock does not remove them all.
+const EXPIRY_INTERVAL_MS: u64 = 600_000;
+
+pub struct UsageOptions {
+    pub node_id: String,
+    pub incarnation: u64,
+    pub region: String,
+    pub retention_days: u32,
+    pub has_database: bool,
+}
+
+/// The usage that one process keeps.
+pub struct UsageKeeper {
+    counters: Arc<Counters>,
+    stock: Stock,
+    calls: CallPlanner,
+    reviews: Reviews,
+    /// Whether an instance of `metering` was configured since the start.
+    is_metered: bool,
+    /// Monotonic times in ms of the next collection and the next expiry.
+    tick_ms: u64,
+    expiry_ms: u64,
+}
+
+/// A request for the news of a period.
+pub struct UsageRefresh {
+    number: u64,
+    range: Range<u64>,
+}
+
+impl UsageKeeper {
+    /// Reads the heads of all files. The keeper evicts nothing.
+    pub fn new(options: UsageOptions, counters: Arc<Counters>, files: Arc<dyn UsageFiles>, now: Now) -> Self {
+        Self::with_eviction(options, counters, files, None, now)
+    }
+
+    /// Like `new`, for a keeper that may leave old parts to the database.
+    pub fn with_eviction(
+        options: UsageOptions,
+        counters: Arc<Counters>,
+        files: Arc<dyn UsageFiles>,
+        eviction: Option<UsageEviction>,
+        now: Now,
+    ) -> Self {
+        let UsageOptions { node_id, incarnation, region, retention_days, has_database } = options;
+        let me =
+            PartHead { node_id, incarnation, region, closed_s: hour_of(now.cluster_ms / 1_000), ..PartHead::default() };
+        let mut shelf = Shelf::load(files, eviction.as_ref().map(|eviction| eviction.stubs.clone()), &me);
+        if !has_database {
+            shelf.check_stubs(0, |_| PartVersion::default());
+        }
+        Self {
+            counters,
+            stock: Stock { shelf, own: OwnParts::new(me), retention_days, eviction },
+            calls: CallPlanner::new(has_database),
+            reviews: Reviews::default(),
+            is_metered: false,
+            tick_ms: now.mono_ms,
+            expiry_ms: now.mono_ms + EXPIRY_INTERVAL_MS,
+        }
+    }
+
+    /// Reports that the configuration has an instance of `metering`.
+    pub fn start_metering(&mut self) {
+        self.is_metered = true;
+    }
+
+    /// Replaces the plans. Call it only once the counters have the credits and the key of the cluster. `poll` has to follow.
+    pub fn set_plans(&mut self, source: Arc<dyn PlanSource>, now: Now) {
+        self.reviews.observe(&mut self.stock, &self.counters, now);
+        self.reviews.set_source(source, &mut self.stock, now);
+    }
+
+    /// Replaces the members.
+    pub fn set_peers(&mut self, peers: Vec<KeeperPeer>) {
+        if peers != self.calls.members {
+            self.calls.set_peers(peers);
+        }
+    }
+
+    /// Sets whether a peer that is nearer to the database stores the usage there.
+    pub fn set_standby(&mut self, is_standby: bool) {
+        self.calls.set_standby(is_standby);
+    }
+
+    /// Applies the result of a call. `poll` has to follow.
+    pub fn on_answer(&mut self, errand: UsageErrand, answer: Result<UsageAnswer, CallError>, now: Now) {
+        self.calls.on_answer(errand, answer, &mut self.stock, now);
+    }
+
+    /// Reports the node's latest poll of the database. From the first call on, regular surveys only follow polls.
+    pub fn on_database_poll(&mut self, poll: DatabasePoll, now: Now) {
+        self.calls.on_polled(poll, now);
+    }
+
+    /// Does everything that is due, and returns the calls to begin. `is_near`: whether the node keeps connections to
+    /// the database.
+    pub fn poll(&mut self, is_near: bool, now: Now) -> Vec<UsageCall> {
+        if !self.is_active() {
+            return Vec::new();
+        }
+        self.reviews.observe(&mut self.stock, &self.counters, now);
+        if self.review_ms(now) <= now.mono_ms {
+            self.review(now);
+        }
+        if self.tick_ms <= now.mono_ms {
+            self.tick_ms = (now.mono_ms + 1).next_multiple_of(TICK_MS);
+            self.collect(now);
+            self.maintain(now);
+            self.calls.tick(is_near, &self.stock, now);
+        }
+        self.calls.evict(&mut self.stock, now);
+        self.calls.begin(&mut self.stock, now)
+    }
+
+    /// Returns the monotonic time at which `poll` has to be called at the latest.
+    pub fn wake_ms(&self, now: Now) -> u64 {
+        if !self.is_active() {
+            return u64::MAX;
+        }
+        self.tick_ms.min(self.calls.wake_ms(now.mono_ms)).min(self.review_ms(now))
+    }
+
+    /// Answers the question of a peer. `poll` has to follow.
+    pub fn answer(&mut self, peer: &str, question: UsageQuestion, now: Now) -> UsageAnswer {
+        match question {
+            UsageQuestion::Offer(offer) => {
+                let is_behind = self.calls.on_offer(peer, &offer, &mut self.stock, now);
+                UsageAnswer { is_behind, ..UsageAnswer::default() }
+            }
+            UsageQuestion::Survey(survey) => {
+                if survey.is_for_report {
+                    self.collect(now);
+                }
+                self.stock.answer_survey(&survey)
+            }
+            UsageQuestion::Fetch(fetch) => self.stock.answer_fetch(&fetch),
+        }
+    }
+
+    /// Has all copies asked for their news. An hour belongs to the period in which it begins. `poll` has to follow.
+    pub fn refresh(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
+        let UsageRefresh { range, .. } = self.unrefreshed(period, now);
+        self.refresh_exactly(range, now)
+    }
+
+    /// Like `refresh`. A bound is exact if the period of a quota begins at that time of day. Otherwise it is rounded down
+    /// to an hour, so that no hour is billed twice; only an end in an hour that has not ended is rounded up.
+    pub fn refresh_exactly(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
+        self.collect(now);
+        UsageRefresh { number: self.calls.refresh(day_of(period.start)), range: period }
+    }
+
+    /// Like `refresh`, for all periods that end after a Unix time in seconds.
+    pub fn refresh_statements(&mut self, at_s: u64, now: Now) -> UsageRefresh {
+        let longest_s = u64::from(PERIOD_DAYS_MAX) * DAY_S;
+        self.refresh_exactly(at_s.saturating_sub(longest_s)..at_s.saturating_add(longest_s), now)
+    }
+
+    /// Like `refresh`, for the parts that are on the shelf. No copy is asked, so the period is final only on a lone node.
+    pub fn unrefreshed(&self, period: Range<u64>, _now: Now) -> UsageRefresh {
+        let [start, end] = [period.start, period.end].map(|unix_s| hour_of(unix_s.saturating_add(HOUR_S - 1)));
+        UsageRefresh { number: u64::MAX, range: start..end }
+    }
+
+    /// Whether all copies that can be reached have answered or failed, and their news are on the shelf.
+    pub fn is_refreshed(&self, refresh: &UsageRefresh) -> bool {
+        self.calls.connected().all(|copy| {
+            copy.failed_refresh >= refresh.number || copy.is_older || self.closed_by(copy, refresh).is_some()
+        })
+    }
+
+    /// Returns the period with all that has arrived since `refresh`.
+    pub fn period(&self, refresh: &UsageRefresh, now: Now) -> UsagePeriod {
+        let shelf = &self.stock.shelf;
+        let first_day = self.stock.first_day(now);
+        let kept = refresh.of(self.readable(&refresh.range, now));
+        let days = kept.days();
+        let ids = shelf.ranks(*days.start()).map(|(id, _)| id).take_while(|id| days.contains(&id.day));
+
+        let had_usage = shelf.index.first_day.is_some_and(|day| day <= first_day);
+        UsagePeriod {
+            standing: self.standing(&kept, now),
+            has_expired: had_usage && day_of(refresh.range.start) < first_day,
+            parts: ids.filter_map(|id| ListedPart::of(shelf, id)).collect(),
+            range: kept.range,
+            files: shelf.files.clone(),
+            database: self.stock.eviction.as_ref().and_then(|eviction| eviction.database.clone()),
+            suspects: Arc::clone(&shelf.suspects),
+            erased: shelf.index.erasures.all.clone(),
+            month_sums: Arc::clone(&shelf.month_sums),
+            first_open_day: day_of((now.cluster_ms / 1_000).saturating_sub(HOUR_S)),
+        }
+    }
+
+    /// Returns the periods that contain any of these times, with all that has arrived since `refresh_statements`.
+    /// `poll` has to follow.
+    pub fn statements(&mut self, refresh: &UsageRefresh, times: RangeInclusive<u64>, now: Now) -> StatementSheet {
+        self.review(now);
+
+        let (first_s, last_s) = times.into_inner();
+        let mut all = hour_of(first_s)..hour_of(last_s).saturating_add(HOUR_S);
+        let mut periods = BTreeMap::new();
+        for period in
+            self.stock.shelf.index.periods.iter().filter(|period| period.start_s <= last_s && first_s < period.end_s)
+        {
+            all = all.start.min(period.start_s)..all.end.max(period.end_s);
+            periods.insert(period.clone(), self.standing(&refresh.of(period.start_s..period.end_s), now));
+        }
+        StatementSheet { periods, usage: self.period(&refresh.of(all), now) }
+    }
+
+    /// Returns the end, in Unix seconds, of the last period with statements that this process has closed.
+    pub fn last_closed_period(&self) -> Option<u64> {
+        let ends = self.stock.shelf.index.periods.iter().map(|period| period.end_s);
+        ends.filter(|end_s| *end_s <= self.stock.own.next.closed_s).max()
+    }
+
+    /// Erases the names of customers from all copies. Returns whether the disk has the erasure. `poll` has to follow.
+    pub fn erase(&mut self, customers: &[Uuid], now: Now) -> bool {
+        for customer in customers {
+            self.stock.own.add_note(Erasures::note(*customer), now.cluster_ms / 1_000);
+        }
+        self.collect(now);
+        let _ = self.stock.shelf.erase_some();
+        self.stock.own.is_written() && self.disk_problem().is_none()
+    }
+
+    /// Returns the customers whose names are erased.
+    pub fn erased(&self) -> Vec<Uuid> {
+        self.stock.shelf.index.erasures.all.ids()
+    }
+
+    pub fn has_node(&self, node_id: &str) -> bool {
+        self.stock.shelf.heads(0).any(|(_, head)| head.node_id == node_id)
+    }
+
+    /// Records that the processes of a node have ended. `poll` has to follow.
+    pub fn remove_node(&mut self, node_id: &str, now: Now) {
+        if !self.stock.shelf.is_empty() && node_name::is_valid(node_id) {
+            let known = self.stock.shelf.heads(0).filter(|(_, head)| head.node_id == node_id);
+            let last_ms = known.map(|(_, head)| head.incarnation).fold(now.cluster_ms, u64::max);
+            self.stock.own.record_removal(node_id, last_ms);
+            self.is_metered = true;
+            self.collect(now);
+        }
+    }
+
+    /// Makes the last increments. The connections to the peers must still be open. `poll` has to follow.
+    pub fn stop(&mut self, now: Now) {
+        self.collect(now);
+        self.review(now);
+        self.stock.own.next.has_ended = true;
+        self.collect(now);
+        for part in self.stock.own.latest_versions() {
+            self.stock.shelf.seal(part.id());
+        }
+        if self.stock.has_parts() {
+            self.calls.stop();
+        }
+    }
+
+    /// Whether the process may end: after `stop`, each other copy has all parts of this node, or has failed.
+    pub fn is_finished(&self) -> bool {
+        self.stock.own.next.has_ended && self.calls.is_handed_over()
+    }
+
+    /// Returns a sentence while the disk fails.
+    pub fn disk_problem(&self) -> Option<String> {
+        self.stock.shelf.failure.clone().or_else(|| self.stock.shelf.files.failure()).map(|error| {
+            format!(
+                "cannot write to the folder 'usage' under prefix: {error}: repair the disk, or reports are incomplete"
+            )
+        })
+    }
+
+    /// Returns a sentence while this node has no intact copy of a damaged file, or of a part that the database has lost.
+    pub fn damage_problem(&self) -> Option<String> {
+        let Shelf { damaged, lost, .. } = &self.stock.shelf;
+        let Some(last) = damaged.last() else { return loss_sentence(lost, &(0..=u32::MAX)) };
+        let sentence = damage_sentence(*last, &self.stock.own.next.node_id);
+        Some(if damaged.len() > 1 { format!("{sentence}; the log names further files") } else { sentence })
+    }
+
+    /// Whether usage waits for a database that fails.
+    pub fn is_blocked(&self) -> bool {
+        self.calls
+            .database()
+            .is_some_and(|copy| copy.offer.has_failed() && copy.survey.has_failed() || copy.offer.failures() > 2)
+    }
+
+    /// Rounds the bounds of a period, and leaves out the days that have expired.
+    fn readable(&self, period: &Range<u64>, now: Now) -> Range<u64> {
+        let cuts = self.stock.shelf.index.cuts | DayCuts::HOURS;
+        let rounded = |unix_s: u64| if cuts.has(unix_s) { unix_s } else { hour_of(unix_s) };
+        let is_running = period.end > hour_of(now.cluster_ms / 1_000) && !cuts.has(period.end);
+        let end_s = if is_running { DayCuts::HOURS.next(period.end) } else { rounded(period.end) };
+
+        let first_s = u64::from(self.stock.first_day(now)) * DAY_S;
+        rounded(period.start).max(first_s)..end_s.max(first_s)
+    }
+
+    fn standing(&self, refresh: &UsageRefresh, now: Now) -> UsageStanding {
+        let closed_s = |peer: &KeeperPeer| {
+            let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
+            if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
+        };
+        self.evidence(closed_s, now).standing(&refresh.range, self.pending_stores(refresh))
+    }
+
+    /// Returns a sentence for each disk, file or database that keeps a period from being final.
+    fn pending_stores(&self, refresh: &UsageRefresh) -> Vec<String> {
+        let Stock { shelf, own, .. } = &self.stock;
+        let mut pending = Vec::new();
+        if !own.is_written() || shelf.files.failure().is_some() {
+            pending.extend(self.disk_problem());
+        }
+        if let Some(error) = &shelf.list_failure {
+            pending.push(format!("cannot read the folder 'usage' under prefix: {error}: repair the disk"));
+        }
+
+        let is_lacking = |id: &&PartId| refresh.days().contains(&id.day) && shelf.head(**id).is_none();
+        pending.extend(shelf.damaged.iter().filter(is_lacking).map(|id| damage_sentence(*id, &own.next.node_id)));
+        pending.extend(loss_sentence(&shelf.lost, &refresh.days()));
+        for peer in &self.calls.members {
+            let first = self.calls.copy_of(peer).and_then(|copy| copy.damaged.iter().find(is_lacking));
+            pending.extend(first.map(|id| damage_sentence(*id, &peer.node_id)));
+        }
+
+        if self.calls.database().is_some_and(|copy| self.closed_by(copy, refresh).is_none()) {
+            pending.push("the database has not answered: ask again".to_owned());
+        }
+        pending
+    }
+
+    fn is_active(&self) -> bool {
+        self.is_metered || self.stock.has_parts() || self.calls.is_asked || self.stock.shelf.list_failure.is_some()
+    }
+
+    /// Returns the monotonic time in ms at which a review is due.
+    fn review_ms(&self, now: Now) -> u64 {
+        let me = &self.stock.own.next;
+        let is_older = |peer: &&KeeperPeer| {
+            peer.presence == PeerPresence::Connected
+                && (peer.incarnation, &peer.node_id) < (me.incarnation, &me.node_id)
+        };
+        self.reviews.due_ms(|| match self.calls.is_catching_up(&self.stock, now) {
+            true => TURNS_MAX,
+            false => self.calls.members.iter().filter(is_older).count(),
+        })
+    }
+
+    fn review(&mut self, now: Now) {
+        self.reviews.observe(&mut self.stock, &self.counters, now);
+        self.reviews.review(&mut self.stock, &self.counters, now.cluster_ms / 1_000, now);
+        if self.stock.own.has_notes() {
+            self.collect(now);
+        }
+    }
+
+    fn collect(&mut self, now: Now) {
+        self.reviews.observe(&mut self.stock, &self.counters, now);
+        let Stock { shelf, own, .. } = &mut self.stock;
+        let pieces = own.collect(self.counters.meter(), &mut shelf.index, self.is_metered, now.cluster_ms / 1_000);
+        if std::mem::take(&mut own.needs_review) {
+            self.reviews.request(now);
+        }
+        shelf.files.save();
+        own.write(shelf);
+        self.calls.on_collected(pieces);
+    }
+
+    fn maintain(&mut self, now: Now) {
+        if self.stock.shelf.list_failure.is_some() {
+            self.stock.shelf.scan();
+        }
+        self.stock.shelf.tidy(day_of(now.cluster_ms / 1_000));
+        // A step that fails is repeated, and a failing disk is a problem of its own.
+        let _ = self.stock.shelf.erase_some();
+        if self.expiry_ms <= now.mono_ms {
+            let first_day = self.stock.first_day(now);
+            self.expiry_ms = now.mono_ms + EXPIRY_INTERVAL_MS;
+            self.stock.shelf.expire(first_day);
+            self.stock.own.expire(first_day);
+            for (node_id, incarnation) in self.evidence(|_| None, now).silent() {
+                self.stock.own.record_removal(&node_id, incarnation);
+                self.is_metered = true;
+            }
+        }
+    }
+
+    fn evidence(&self, closed_s: impl Fn(&KeeperPeer) -> Option<u64>, now: Now) -> Evidence<'_> {
+        Evidence {
+            me: &self.stock.own.next,
+            heads: self.stock.shelf.heads(0).map(|(_, head)| head).collect(),
+            peers: self.calls.members.iter().map(|peer| (peer, closed_s(peer))).collect(),
+            now_s: now.cluster_ms / 1_000,
+        }
+    }
+
+    /// Returns the time up to which a copy has closed its hours, if the shelf has all that it had of the period then.
+    fn closed_by(&self, copy: &UsageCopy, refresh: &UsageRefresh) -> Option<u64> {
+        let is_merged = copy.answered_refresh >= refresh.number && !copy.has_more(&self.stock.shelf, &refresh.days());
+        is_merged.then_some(copy.closed_s)
+    }
+}
+
+impl UsageRefresh {
+    /// Returns the same request for a part of its period.
+    fn of(&self, range: Range<u64>) -> Self {
+        Self { number: self.number, range }
+    }
+
+    fn days(&self) -> RangeInclusive<u32> {
+        day_of(self.range.start)..=day_of(self.range.end.saturating_sub(1))
+    }
+}

@@ -1,0 +1,82 @@
+//! The usage that this node can send: the parts on its shelf, and the increments that wait for the disk.
+
+use crate::escrow::Now;
+use crate::usage::copies::{UsageCopy, by_span, digest};
+use crate::usage::eviction::UsageEviction;
+use crate::usage::head::PartId;
+use crate::usage::message::{DAMAGED_VERSION, PIECES_LEN, PartVersion, UsageAnswer, UsageFetch, UsageSurvey, len_of};
+use crate::usage::own::OwnParts;
+use crate::usage::segments::Shelf;
+use tidegate_counters::usage::day_of;
+
+/// Number of days that the longest period touches.
+pub(super) const PERIOD_DAYS_MAX: u32 = 367;
+/// Number of days before today that are never evicted, so that the nodes can complete a database that is restored from one
+/// of its last daily backups.
+const KEPT_DAYS: u32 = 3;
+/// Maximum number of versions in the answer to a survey.
+const VERSIONS_MAX: usize = 200_000;
+
+pub(super) struct Stock {
+    pub shelf: Shelf,
+    pub own: OwnParts,
+    pub retention_days: u32,
+    pub eviction: Option<UsageEviction>,
+}
+
+impl Stock {
+    pub(super) fn has_parts(&self) -> bool {
+        !self.shelf.is_empty() || self.own.has_parts()
+    }
+
+    /// Returns the first day that has not expired.
+    pub(super) fn first_day(&self, now: Now) -> u32 {
+        self.shelf.index.first_kept_day(today(now), self.retention_days)
+    }
+
+    /// Returns the parts to evict once the database has them, the oldest first.
+    pub(super) fn surplus(&self, now: Now) -> Vec<PartId> {
+        let Some(eviction) = &self.eviction else { return Vec::new() };
+        self.shelf.surplus(eviction.files_len_max, today(now).saturating_sub(KEPT_DAYS))
+    }
+
+    /// Returns the first day to fetch from a copy. Before its first survey, it may have periods that keep earlier days.
+    pub(super) fn first_wanted_day(&self, copy: &UsageCopy, now: Now) -> u32 {
+        let earliest = today(now).saturating_sub(self.retention_days.saturating_add(PERIOD_DAYS_MAX));
+        if copy.is_surveyed { self.first_day(now) } else { earliest }
+    }
+
+    /// A stub counts in the digests, so that equal copies list nothing. It is not listed, because a peer cannot fetch it.
+    pub(super) fn answer_survey(&self, survey: &UsageSurvey) -> UsageAnswer {
+        let Self { shelf, own, .. } = self;
+        let known = own.ranks(shelf, 0);
+        let differing = by_span(&survey.days, &known)
+            .enumerate()
+            .filter(|(at, span)| survey.digests.get(*at) != Some(&digest(span.clone())))
+            .flat_map(|(_, span)| span)
+            .filter(|version| !shelf.is_stub(version.id()));
+        let damaged = shelf.damaged.union(&shelf.lost).map(|id| PartVersion::new(*id, DAMAGED_VERSION));
+        let versions = damaged.chain(differing).take(VERSIONS_MAX).collect();
+        UsageAnswer { versions, closed_s: own.next.closed_s, ..UsageAnswer::default() }
+    }
+
+    pub(super) fn answer_fetch(&mut self, fetch: &UsageFetch) -> UsageAnswer {
+        let Self { shelf, own, .. } = self;
+        let mut answer = UsageAnswer::default();
+        for theirs in &fetch.versions {
+            answer.pieces.extend(match theirs.has_details() {
+                true => own.whole(shelf, theirs.id()),
+                false => own.excerpt(shelf, theirs.id(), theirs.version),
+            });
+            answer.served += 1;
+            if len_of(&answer.pieces) >= PIECES_LEN {
+                break;
+            }
+        }
+        answer
+    }
+}
+
+pub(super) fn today(now: Now) -> u32 {
+    day_of(now.cluster_ms / 1_000)
+}

@@ -1,0 +1,209 @@
+//! Statements: for each customer and each limit of a day and longer, what a period included and what was used of it.
+//!
+//! A row depends on the parts of its period alone, and not on their order. So it is the same on all nodes, and never changes
+//! once these are final. The view `usage_statements` in PostgreSQL follows the same rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use uuid::Uuid;
+
+use crate::usage::finality::UsageStanding;
+use crate::usage::reading::{ListedPart, OpenPage, UsagePeriod};
+use tidegate_counters::usage::context::{LimitPeriod, LimitTerms};
+use tidegate_counters::usage::entry::{HOUR_S, add_to};
+use tidegate_counters::usage::line::UsageLine;
+use tidegate_counters::usage::{day_of, hour_of};
+
+/// Length in seconds of the day on which the clocks go back.
+const LONGEST_DAY_S: u64 = 25 * HOUR_S;
+
+/// Some periods, and their parts.
+#[non_exhaustive]
+pub struct StatementSheet {
+    /// Only the periods that stay in this map get rows.
+    pub periods: BTreeMap<LimitPeriod, UsageStanding>,
+    pub usage: UsagePeriod,
+}
+
+/// Rows are sorted by their customer and their period.
+pub type StatementPlace = (Uuid, LimitPeriod);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Statement {
+    pub customer: Uuid,
+    pub period: LimitPeriod,
+    /// The latest names that the period has.
+    pub username: Option<String>,
+    pub custom_id: Option<String>,
+    pub plan: Option<String>,
+    pub included: u64,
+    pub credited: u64,
+    pub used: u64,
+}
+
+struct StatementPage<'a> {
+    sheet: &'a StatementSheet,
+    customers: Option<&'a BTreeSet<Uuid>>,
+    after: Option<(Uuid, &'a LimitPeriod)>,
+    size: usize,
+    rows: BTreeMap<(Uuid, &'a LimitPeriod), OpenStatement>,
+    /// The part whose lines without a context are being added. They belong to each row of their customer and time.
+    earlier_release: Option<&'a ListedPart>,
+}
+
+/// Each member begins with the time of its line, so the greater one is the later one.
+#[derive(Default)]
+struct OpenStatement {
+    names: (u64, Option<String>, Option<String>),
+    /// The terms of the last request, and of the last note by which the configuration had the limit.
+    requested: Option<DatedTerms>,
+    configured: Option<DatedTerms>,
+    /// Of the last note: the credits, and whether the configuration had the limit.
+    noted: (u64, u64, bool),
+    used: u64,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct DatedTerms {
+    as_of_ms: u64,
+    included: u64,
+    plan: Option<String>,
+    is_unlisted: bool,
+}
+
+impl StatementSheet {
+    /// Returns up to `size` rows after a place, and the place after which further rows may follow. Blocks.
+    pub fn page(
+        &self,
+        customers: Option<&BTreeSet<Uuid>>,
+        after: Option<&StatementPlace>,
+        size: usize,
+    ) -> Result<(Vec<Statement>, Option<StatementPlace>), String> {
+        let after = after.map(|(customer, period)| (*customer, period));
+        let rows = BTreeMap::new();
+        let mut page = StatementPage { sheet: self, customers, after, size, rows, earlier_release: None };
+        for part in self.parts() {
+            self.usage.fill(part, &mut page)?;
+        }
+        for part in self.parts().filter(|part| !part.details.are_complete) {
+            page.earlier_release = Some(part);
+            self.usage.fill(part, &mut page)?;
+        }
+
+        let last = page.last().map(|(customer, period)| (customer, period.clone()));
+        Ok((page.rows.into_iter().filter_map(|((customer, period), row)| row.finish(customer, period)).collect(), last))
+    }
+
+    /// Whether a release without statements has recorded some days of the periods.
+    pub fn has_earlier_release(&self) -> bool {
+        self.parts().any(|part| !part.details.are_complete)
+    }
+
+    /// Returns the start of the first process that has recorded usage, in Unix milliseconds, if the cluster has no usage
+    /// from before the periods, and one of them began earlier.
+    pub fn recorded_since_ms(&self) -> Option<u64> {
+        let first_day = self.parts().map(|part| part.id.day).min()?;
+        let has_older_usage = self.parts().any(|part| part.details.first_day.is_some_and(|day| day < first_day));
+        let since_ms = self.parts().map(|part| part.incarnation).min()?;
+        let began_earlier = self.periods.keys().any(|period| period.start_s < since_ms / 1_000);
+        (began_earlier && !has_older_usage).then_some(since_ms)
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &ListedPart> {
+        let first = self.periods.keys().map(|period| day_of(period.start_s)).min().unwrap_or(u32::MAX);
+        let last = self.periods.keys().map(|period| day_of(period.end_s - 1)).max().unwrap_or(0);
+        self.usage.parts.iter().filter(move |part| (first..=last).contains(&part.id.day))
+    }
+}
+
+impl Statement {
+    pub fn excess(&self) -> u64 {
+        self.used.saturating_sub(self.included).saturating_sub(self.credited)
+    }
+}
+
+impl OpenPage for StatementPage<'_> {
+    fn consumers(&self) -> (Option<&BTreeSet<Uuid>>, Uuid) {
+        (self.customers, self.after.map(|(customer, _)| customer).unwrap_or_default())
+    }
+
+    fn last_consumer(&self) -> Option<Uuid> {
+        self.last().map(|(last, _)| last)
+    }
+
+    fn add(&mut self, line: &UsageLine) {
+        match self.earlier_release {
+            Some(part) if line.context.is_none() => self.add_by_time(line, part),
+            None if !line.key.consumer.is_nil() => self.add_by_terms(line),
+            Some(_) | None => {}
+        }
+    }
+}
+
+impl<'a> StatementPage<'a> {
+    /// Returns the last place if the page is full.
+    fn last(&self) -> Option<(Uuid, &'a LimitPeriod)> {
+        self.rows.last_key_value().filter(|_| self.rows.len() >= self.size).map(|(place, _)| *place)
+    }
+
+    fn add_by_terms(&mut self, line: &UsageLine) {
+        for terms in line.limits() {
+            let Some((period, _)) = self.sheet.periods.get_key_value(&terms.period) else { continue };
+            let place = (line.key.consumer, period);
+            if self.after.is_some_and(|after| place <= after) || self.last().is_some_and(|last| place > last) {
+                continue;
+            }
+            self.rows.entry(place).or_default().add(line, terms);
+            if self.rows.len() > self.size {
+                self.rows.pop_last();
+            }
+        }
+    }
+
+    fn add_by_time(&mut self, line: &UsageLine, part: &ListedPart) {
+        let periods = self.sheet.periods.keys();
+        let Some((first, last)) = periods.clone().next().zip(periods.last()) else { return };
+        for ((_, period), row) in self.rows.range_mut((line.key.consumer, first)..=(line.key.consumer, last)) {
+            let hours = hour_of(period.start_s)..hour_of(period.end_s);
+            for (_, totals) in line.totals(part.id.start_s()).filter(|(start_s, _)| hours.contains(start_s)) {
+                add_to(&mut row.used, totals.counts.units);
+            }
+        }
+    }
+}
+
+impl OpenStatement {
+    fn add(&mut self, line: &UsageLine, terms: &LimitTerms) {
+        let UsageLine { as_of_ms, ref names, .. } = *line;
+        if as_of_ms >= self.names.0 && (names.username.is_some() || names.custom_id.is_some()) {
+            self.names = (as_of_ms, names.username.clone(), names.custom_id.clone());
+        }
+
+        let LimitTerms { included, credited, is_unlisted, .. } = *terms;
+        let dated = Some(DatedTerms { as_of_ms, included, plan: terms.plan.clone(), is_unlisted });
+        if line.is_note() {
+            self.noted = self.noted.max((as_of_ms, credited, !is_unlisted));
+            self.configured = self.configured.take().max(dated.filter(|_| !is_unlisted));
+        } else {
+            self.requested = self.requested.take().max(dated);
+        }
+
+        for (_, totals) in &line.hours {
+            add_to(&mut self.used, totals.counts.units);
+        }
+    }
+
+    /// `None` for a limit that the customer has lost without using it, and for a day without use.
+    fn finish(self, customer: Uuid, period: &LimitPeriod) -> Option<Statement> {
+        let Self { names: (_, username, custom_id), noted: (_, credited, is_listed), used, .. } = self;
+        let is_subscribed = is_listed && period.end_s - period.start_s > LONGEST_DAY_S;
+        if !is_subscribed && used == 0 && credited == 0 && self.requested.is_none() {
+            return None;
+        }
+
+        let is_from_token = self.requested.as_ref().is_some_and(|terms| terms.is_unlisted);
+        let DatedTerms { plan, included, .. } = self.configured.filter(|_| !is_from_token).or(self.requested)?;
+        Some(Statement { customer, period: period.clone(), username, custom_id, plan, included, credited, used })
+    }
+}

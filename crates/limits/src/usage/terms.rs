@@ -1,0 +1,350 @@
+//! Records the plan and the credits of each customer among the usage, so that statements outlast the configuration.
+//!
+//! A *review* compares the configuration and the credits with the latest notes of the running periods, and writes a note
+//! for each difference. A note has the time at which its node got that state, and the latest one counts. So a node that
+//! is behind overrules nobody, and any node may review. No process writes a note for a period that it has closed.
+//!
+//! A review visits only the *outdated* customers, whose configuration or notes have changed since the last one, and writes
+//! what a review of all would write. All are outdated when a period begins or ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::BuildHasher;
+use std::ops::Range;
+use std::sync::Arc;
+
+use foldhash::quality::FixedState;
+use tidegate_base::sorted_index::SortedIndex;
+use uuid::Uuid;
+
+use crate::counter::Counters;
+use crate::usage::erasures::ErasedCustomers;
+pub use tidegate_counters::usage::context::PlanCustomer;
+use tidegate_counters::usage::context::{LimitPeriod, LimitTerms, UsageContext};
+use tidegate_counters::usage::entry::{DAY_S, TOTAL_MAX, UsageKey, UsageNames};
+use tidegate_counters::usage::line::UsageLine;
+
+/// Maximum number of customers in one period, at 28 bytes each. Further ones have the terms of their requests.
+const CUSTOMERS_MAX: usize = 2_000_000;
+/// Maximum number of outdated customers that are kept by id. With more, all count as outdated.
+const OUTDATED_MAX: usize = 8_192;
+/// The digest of terms that have to be written again.
+const UNKNOWN: TermsDigest = [0; 5];
+
+/// The plans of one configuration.
+pub trait PlanSource: Send + Sync {
+    /// Equal for two sources that exist at the same time only if they have the same configuration.
+    fn identity(&self) -> usize;
+
+    /// Passes on the limits of a day and longer that each consumer has at a Unix time in seconds. Of several with the same
+    /// name and period, the first counts.
+    fn list(&self, counters: &Counters, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms));
+
+    /// As `list`, for some consumers.
+    fn list_some(
+        &self,
+        customers: &BTreeSet<Uuid>,
+        counters: &Counters,
+        unix_s: u64,
+        visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms),
+    ) {
+        self.list(counters, unix_s, &mut |customer, terms| {
+            if customers.contains(&customer.id) {
+                visit(customer, terms);
+            }
+        });
+    }
+
+    /// Returns the argument for `changed_since` of later sources; `None` if they cannot compare themselves with this one.
+    fn position(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns at least the consumers for which `list` differs from that of an earlier source. `None` stands for all.
+    fn changed_since(&self, _position: u64) -> Option<Vec<Uuid>> {
+        None
+    }
+
+    /// Returns the subject of a customer's counter for the limits with this name.
+    fn subject(&self, counters: &Counters, customer: Uuid, limit_name: &str) -> u64;
+}
+
+/// The latest note of each customer in each period that this process has not closed.
+#[derive(Default)]
+pub(super) struct NotedTerms {
+    periods: BTreeMap<LimitPeriod, PeriodNotes>,
+    closed_s: u64,
+    /// The customers whose terms may differ from their latest notes. `None` stands for all.
+    outdated: Option<BTreeSet<Uuid>>,
+    /// The Unix times in seconds from the last review until a period begins or ends.
+    reviewed_s: Range<u64>,
+}
+
+#[derive(Default)]
+struct PeriodNotes {
+    latest: NotesById,
+    credits: NotedCredits,
+}
+
+/// The first four bytes of a customer's id are the tag, and the others are beside the note.
+type NotesById = SortedIndex<([u8; 12], LatestNote)>;
+
+/// The credits in the latest notes. Not in `LatestNote`, because few customers have any.
+#[derive(Default)]
+struct NotedCredits(BTreeMap<Uuid, u64>);
+
+/// Five bytes, so that a `LatestNote` has 12.
+type TermsDigest = [u8; 5];
+
+#[derive(Clone, Default)]
+struct LatestNote {
+    /// The lower six bytes of the Unix time in ms, which last until the year 10889.
+    as_of_ms: [u8; 6],
+    digest: TermsDigest,
+    /// Whether the running review has found these terms in the configuration.
+    is_listed: bool,
+}
+
+/// The state that one review records. Times are cluster time.
+pub(super) struct TermsReview<'a> {
+    pub source: &'a dyn PlanSource,
+    pub counters: &'a Counters,
+    pub erased: &'a ErasedCustomers,
+    /// The periods that contain this Unix time in seconds are reviewed.
+    pub at_s: u64,
+    /// Since when the node has this state, in Unix ms.
+    pub as_of_ms: u64,
+    pub now_ms: u64,
+}
+
+impl NotedTerms {
+    pub(super) fn closed_s(&self) -> u64 {
+        self.closed_s
+    }
+
+    pub(super) fn close(&mut self, closed_s: u64) {
+        self.closed_s = closed_s;
+        self.periods.retain(|period, _| period.end_s > closed_s);
+    }
+
+    pub(super) fn periods(&self) -> impl Iterator<Item = &LimitPeriod> {
+        self.periods.keys()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.periods.values().map(|notes| notes.latest.len()).sum()
+    }
+
+    /// Has the next review visit these customers.
+    pub(super) fn outdate(&mut self, customers: impl IntoIterator<Item = Uuid>) {
+        let Some(outdated) = &mut self.outdated else { return };
+        outdated.extend(customers);
+        if outdated.len() > OUTDATED_MAX {
+            self.outdate_all();
+        }
+    }
+
+    pub(super) fn outdate_all(&mut self) {
+        self.outdated = None;
+    }
+
+    pub(super) fn add(&mut self, note: &UsageLine) {
+        let UsageNames { username, custom_id, .. } = &note.names;
+        let id = note.key.consumer;
+        let customer = PlanCustomer { id, username: username.as_deref(), custom_id: custom_id.as_deref() };
+        for terms in note.limits() {
+            let Some((latest, credits)) = self.latest(id, &terms.period) else { continue };
+            let digest = digest(customer, terms);
+            let digest_before = latest.digest;
+            if note.as_of_ms > latest.as_of_ms() {
+                *latest = LatestNote { digest, ..LatestNote::default() };
+                latest.set_as_of_ms(note.as_of_ms);
+                credits.set(id, terms.credited);
+            } else if note.as_of_ms == latest.as_of_ms() && digest != latest.digest {
+                latest.digest = UNKNOWN;
+            }
+            if latest.digest != digest_before {
+                self.outdate([id]);
+            }
+        }
+    }
+
+    /// Adds the customer of a request if no configuration lists it, so that reviews find its credits. Returns whether
+    /// it still needs a note.
+    pub(super) fn add_unlisted(&mut self, line: &UsageLine) -> bool {
+        let mut needs_note = false;
+        for terms in line.limits().iter().filter(|terms| terms.is_unlisted) {
+            needs_note |= self.latest(line.key.consumer, &terms.period).is_some_and(|(it, _)| it.digest == UNKNOWN);
+        }
+        self.outdate(needs_note.then_some(line.key.consumer));
+        needs_note
+    }
+
+    /// Passes on a note for each difference.
+    pub(super) fn review(&mut self, review: &TermsReview<'_>, mut write: impl FnMut(UsageLine)) {
+        let outdated = self.outdated.take().filter(|_| self.reviewed_s.contains(&review.at_s));
+        let mut overruled = BTreeSet::new();
+        let mut compare = |latest: &mut LatestNote, credits: &mut NotedCredits, customer: PlanCustomer<'_>, terms| {
+            if !review.compare(latest, credits, customer, terms, &mut write) && overruled.len() <= OUTDATED_MAX {
+                overruled.insert(customer.id);
+            }
+        };
+
+        let mut visit_listed = |customer: PlanCustomer<'_>, terms: LimitTerms| {
+            if let Some((latest, credits)) = self.latest(customer.id, &terms.period).filter(|(it, _)| !it.is_listed) {
+                latest.is_listed = true;
+                compare(latest, credits, customer, terms);
+            }
+        };
+        match &outdated {
+            Some(customers) => review.source.list_some(customers, review.counters, review.at_s, &mut visit_listed),
+            None => review.source.list(review.counters, review.at_s, &mut visit_listed),
+        }
+
+        for (period, PeriodNotes { latest: customers, credits }) in &mut self.periods {
+            visit_notes(customers, outdated.as_ref(), |id, latest| {
+                if !std::mem::take(&mut latest.is_listed) && period.contains(review.at_s) {
+                    let customer = PlanCustomer { id, ..PlanCustomer::default() };
+                    compare(latest, credits, customer, LimitTerms::new(period.clone(), None, 0).unlisted());
+                }
+            });
+        }
+
+        self.outdated = Some(BTreeSet::new());
+        self.outdate(overruled);
+        self.reviewed_s = review.at_s..self.next_boundary_s(review.at_s);
+    }
+
+    /// Returns the first Unix time in seconds after `at_s` at which a period may begin or end.
+    fn next_boundary_s(&self, at_s: u64) -> u64 {
+        // `periods` lacks the closed ones.
+        if at_s < self.closed_s {
+            return at_s + 1;
+        }
+        let boundaries = self.periods().flat_map(|period| [period.start_s, period.end_s]);
+        boundaries.filter(|boundary_s| *boundary_s > at_s).min().unwrap_or(u64::MAX)
+    }
+
+    /// `None` if the period has closed, or is full.
+    fn latest(&mut self, customer: Uuid, period: &LimitPeriod) -> Option<(&mut LatestNote, &mut NotedCredits)> {
+        if period.end_s > self.closed_s && !self.periods.contains_key(period) {
+            self.periods.insert(period.clone(), PeriodNotes::default());
+        }
+        let PeriodNotes { latest, credits } = self.periods.get_mut(period)?;
+        if latest.len() < CUSTOMERS_MAX && find_note(latest, customer).is_none() {
+            let (tag, rest) = split_id(customer);
+            latest.insert(tag, (rest, LatestNote::default()), |(other, _)| *other < rest);
+        }
+        Some((find_note(latest, customer)?, credits))
+    }
+}
+
+impl LatestNote {
+    fn as_of_ms(&self) -> u64 {
+        self.as_of_ms.iter().fold(0, |time, byte| time << 8 | u64::from(*byte))
+    }
+
+    fn set_as_of_ms(&mut self, time_ms: u64) {
+        let [_, _, lower @ ..] = time_ms.min(u64::MAX >> 16).to_be_bytes();
+        self.as_of_ms = lower;
+    }
+}
+
+impl NotedCredits {
+    fn of(&self, customer: Uuid) -> u64 {
+        self.0.get(&customer).copied().unwrap_or(0)
+    }
+
+    fn set(&mut self, customer: Uuid, credited: u64) {
+        if credited > 0 {
+            self.0.insert(customer, credited);
+        } else {
+            self.0.remove(&customer);
+        }
+    }
+}
+
+impl TermsReview<'_> {
+    /// Writes a note if the terms differ from the latest one. Returns false if that one overrules them.
+    fn compare(
+        &self,
+        latest: &mut LatestNote,
+        credits: &mut NotedCredits,
+        mut customer: PlanCustomer<'_>,
+        mut terms: LimitTerms,
+        write: &mut impl FnMut(UsageLine),
+    ) -> bool {
+        let Some(window) = terms.period.window_at(self.at_s) else { return true };
+        if self.counters.credits().exist() {
+            let key = Counters::key(self.source.subject(self.counters, customer.id, &terms.period.name), window.period);
+            terms.credited = self.counters.credits().in_window(key, window).on_node(None).min(TOTAL_MAX);
+        }
+        // A node that was suspended reviews a window whose credits may be gone.
+        if window.expires_s() <= self.now_ms / 1_000 {
+            terms.credited = terms.credited.max(credits.of(customer.id));
+        }
+        if self.erased.contains(customer.id) {
+            customer = PlanCustomer { id: customer.id, ..PlanCustomer::default() };
+        }
+
+        // A note from the future is that of a wrong clock, and would otherwise overrule all changes until then.
+        let is_overruled = (self.as_of_ms..=self.now_ms).contains(&latest.as_of_ms()) && latest.digest != UNKNOWN;
+        let digest = digest(customer, &terms);
+        if digest == latest.digest || is_overruled {
+            return digest == latest.digest;
+        }
+
+        // A note for each idle customer on each day would outgrow the usage, and requests have their terms with them.
+        let is_first = std::mem::replace(&mut latest.digest, digest) == UNKNOWN && latest.as_of_ms() == 0;
+        if is_first && window.period.length_s() == DAY_S && terms.credited == 0 && !terms.is_unlisted {
+            return true;
+        }
+
+        credits.set(customer.id, terms.credited);
+        latest.set_as_of_ms(self.as_of_ms.max(latest.as_of_ms() + 1));
+        let key = UsageKey { consumer: customer.id, ..UsageKey::default() };
+        let [username, custom_id] = [customer.username, customer.custom_id].map(|name| name.map(str::to_owned));
+        let context = Arc::new(UsageContext::new(None, None, vec![terms]));
+        write(UsageLine::new(key, Some(context), UsageNames { username, custom_id, service: None }, latest.as_of_ms()));
+        true
+    }
+}
+
+fn find_note(notes: &mut NotesById, customer: Uuid) -> Option<&mut LatestNote> {
+    let (tag, rest) = split_id(customer);
+    let (found, note) = notes.find_mut(tag, |(other, _)| *other < rest)?;
+    (*found == rest).then_some(note)
+}
+
+/// Visits the notes of some customers; with `None`, all notes.
+fn visit_notes(
+    notes: &mut NotesById,
+    customers: Option<&BTreeSet<Uuid>>,
+    mut visit: impl FnMut(Uuid, &mut LatestNote),
+) {
+    let Some(customers) = customers else {
+        for (tag, (rest, note)) in notes.entries_mut() {
+            visit(joined_id(tag, rest), note);
+        }
+        return;
+    };
+    for &customer in customers {
+        if let Some(note) = find_note(notes, customer) {
+            visit(customer, note);
+        }
+    }
+}
+
+fn split_id(id: Uuid) -> (u32, [u8; 12]) {
+    let [first, second, third, fourth, rest @ ..] = id.into_bytes();
+    (u32::from_be_bytes([first, second, third, fourth]), rest)
+}
+
+fn joined_id(tag: u32, rest: &[u8; 12]) -> Uuid {
+    Uuid::from_u128(rest.iter().fold(u128::from(tag), |id, byte| id << 8 | u128::from(*byte)))
+}
+
+fn digest(customer: PlanCustomer<'_>, terms: &LimitTerms) -> TermsDigest {
+    let terms = (&terms.plan, terms.included, terms.credited, terms.is_unlisted);
+    let [digest @ .., _, _, _] = (FixedState::default().hash_one((customer, terms)) | 1).to_le_bytes();
+    digest
+}

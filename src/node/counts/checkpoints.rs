@@ -1,0 +1,186 @@
+//! Connects the keeper of count books (`tidegate_limits::checkpoint::persister`) with its driver, its file and its calls.
+
+use std::sync::Arc;
+
+use tidegate_base::memory::MemoryShare;
+use tidegate_base::problem_codes::{COUNTERS_FULL, COUNTS_DATABASE};
+use tidegate_base::problems::ProblemBoard;
+use tidegate_cluster::core::calls::Handlers;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_limits::checkpoint::CountBook;
+use tidegate_limits::checkpoint::persister::{
+    BookQuestion, CountKeeper, DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StartWait,
+};
+use tidegate_limits::database_poll::DatabasePoll;
+use tidegate_limits::escrow::Now;
+use tidegate_proto::call::CallError;
+use tidegate_proto::call::messages::{BookQuery, BookReceipt};
+use tidegate_proto::call::topics::{COUNT_BOOK, COUNT_PARTS, STORE_COUNTS};
+use tidegate_store::StoreError;
+use tidegate_store::counts::CountFile;
+
+use crate::node::counts::database;
+use crate::node::counts::driver::{Keeper, KeeperDriver, NextCalls, Surroundings};
+use crate::settings::general::COUNTER_BYTES;
+
+pub(super) type CountDriver = KeeperDriver<CountKeeper>;
+
+#[derive(Default)]
+pub(super) struct CountRequests {
+    /// The argument for `CountKeeper::await_counts`, when the proxy is ready to open.
+    pub start: Option<Option<StartWait>>,
+    /// Whether an insertion has found that the rows should be merged.
+    is_merge_due: bool,
+}
+
+/// The file and the tally of the keeper. The file reports its own failures.
+pub(super) struct NodeHost {
+    pub file: CountFile,
+    pub cluster: Arc<dyn Cluster>,
+}
+
+pub(super) fn add_handlers(driver: &Arc<CountDriver>, handlers: &mut Handlers) {
+    handlers.on(STORE_COUNTS, driver, store_for_peer);
+    handlers.on(COUNT_PARTS, driver, |driver, digests| answer(driver, BookQuestion::Beyond(digests)));
+    handlers.on(COUNT_BOOK, driver, |driver, query| {
+        answer(driver, if query.whole { BookQuestion::Whole } else { BookQuestion::Own })
+    });
+}
+
+impl Keeper for CountKeeper {
+    type Call = KeeperTask;
+    type Outcome = KeeperInput;
+    type Requests = CountRequests;
+
+    const NAME: &'static str = "counts";
+    const TOTALS: &'static str = "the counts of rate limits";
+    const DATABASE_PROBLEM: &'static str = COUNTS_DATABASE;
+
+    fn update(&mut self, surroundings: Surroundings, requests: CountRequests, now: Now) {
+        self.on(KeeperInput::Peers(surroundings.peers), now);
+        self.on(KeeperInput::Policies(surroundings.limits.periods), now);
+        if requests.is_merge_due {
+            self.on(KeeperInput::MergeDue, now);
+        }
+        if let Some(wait) = requests.start {
+            self.await_counts(wait, now);
+        }
+    }
+
+    fn apply_poll(&mut self, poll: DatabasePoll, _: Now) {
+        self.on_database_poll(poll);
+    }
+
+    fn advance(&mut self, outcomes: Vec<KeeperInput>, reach: DatabaseReach, now: Now) -> NextCalls<KeeperTask> {
+        for outcome in outcomes {
+            self.on(outcome, now);
+        }
+        let calls = self.poll(reach, now);
+        NextCalls { calls, wake_ms: self.wake_ms(now) }
+    }
+
+    fn may_block(&self, now: Now) -> bool {
+        !self.is_idle(now)
+    }
+
+    async fn perform(driver: Arc<CountDriver>, task: KeeperTask) -> KeeperInput {
+        try_perform(&driver, task).await.unwrap_or_else(|error| {
+            driver.on_database_error(&error);
+            KeeperInput::Failed
+        })
+    }
+
+    fn waits_for_database(&self) -> bool {
+        self.status().is_blocked
+    }
+
+    fn report(&self, problems: &ProblemBoard) {
+        problems.update(COUNTERS_FULL, self.room_problem().map(|cause| format!("{cause}: {}", way_out(self.room()))));
+    }
+
+    fn begin_handover(&mut self, now: Now) {
+        self.stop(now);
+    }
+
+    fn is_handover_done(&self) -> bool {
+        self.status().is_finished
+    }
+}
+
+impl KeeperHost for NodeHost {
+    fn take_received(&mut self) -> CountBook {
+        self.cluster.take_received_counts()
+    }
+
+    fn use_book(&mut self, book: Arc<CountBook>, changed: &CountBook) {
+        self.cluster.use_count_book(book, changed);
+    }
+
+    fn has_peer_slots(&self) -> bool {
+        self.cluster.has_peer_slots()
+    }
+
+    fn is_file_full(&self) -> bool {
+        self.file.is_full()
+    }
+
+    fn append(&mut self, books: &[CountBook]) -> bool {
+        self.file.append(books).is_ok()
+    }
+
+    fn rewrite(&mut self, book: &CountBook) -> bool {
+        self.file.rewrite(book).is_ok()
+    }
+}
+
+/// Returns what helps when tables for `room` counters are full.
+fn way_out(room: usize) -> String {
+    let fitting = MemoryShare::Limits.current_bytes() / COUNTER_BYTES;
+    if fitting > room + room / 4 {
+        format!("increase limit_counters_max, for which the memory allows up to {fitting}")
+    } else {
+        "give the node more memory".to_owned()
+    }
+}
+
+async fn try_perform(driver: &CountDriver, task: KeeperTask) -> Result<KeeperInput, StoreError> {
+    let context = &driver.context;
+    match task {
+        KeeperTask::Ask { node_id, incarnation, question } => {
+            let cluster = &context.cluster;
+            let book = match question {
+                BookQuestion::Whole => cluster.call(COUNT_BOOK, &node_id, &BookQuery { whole: true }).await,
+                BookQuestion::Own => cluster.call(COUNT_BOOK, &node_id, &BookQuery { whole: false }).await,
+                BookQuestion::Beyond(digests) => cluster.call(COUNT_PARTS, &node_id, &digests).await,
+            };
+            Ok(KeeperInput::Answer { node_id, incarnation, book })
+        }
+        KeeperTask::Probe => database::table(context)?.last_id().await.map(KeeperInput::Probed),
+        KeeperTask::Read { rules, replaces } => database::read(context, rules, replaces).await.map(KeeperInput::Read),
+        KeeperTask::Store(book) => {
+            let is_merge_due = database::store(context, book).await?;
+            on_inserted(driver, is_merge_due);
+            Ok(KeeperInput::Stored)
+        }
+    }
+}
+
+async fn answer(driver: Arc<CountDriver>, question: BookQuestion) -> Result<Vec<u8>, CallError> {
+    driver.change(move |keeper, now| keeper.answer(&question, now)).await.ok_or(CallError::Lost)
+}
+
+/// Writes a book that a peer has sent to the database.
+async fn store_for_peer(driver: Arc<CountDriver>, book: Vec<u8>) -> Result<BookReceipt, CallError> {
+    CountBook::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
+
+    let table = database::table(&driver.context).map_err(|_| CallError::Lost)?;
+    let is_merge_due = table.append(&book).await.map_err(|_| CallError::Lost)?;
+    on_inserted(&driver, is_merge_due);
+    Ok(BookReceipt::Stored)
+}
+
+fn on_inserted(driver: &CountDriver, is_merge_due: bool) {
+    if is_merge_due {
+        driver.request(|requests| requests.is_merge_due = true);
+    }
+}

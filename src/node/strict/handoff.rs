@@ -1,0 +1,124 @@
+//! Sends parcels of rights to peers, and takes theirs.
+//!
+//! A parcel travels in a sequence of calls. No call is repeated, so each sending arrives at most once.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tidegate_base::lock::Lock;
+use tidegate_limits::escrow::{Parcel, Receipt};
+use tidegate_proto::call::CallError;
+use tidegate_proto::call::messages::BequestPart;
+use tidegate_proto::call::topics::STRICT_BEQUEST;
+use tokio::time::{Instant, timeout_at};
+use uuid::Uuid;
+
+use crate::node::strict::context::StrictContext;
+
+/// Bytes of a bequest in one call.
+const PART_LEN: usize = 192 << 10;
+/// Maximum number of incomplete bequests. The oldest is dropped for a new one.
+const INCOMPLETE_MAX: usize = 8;
+/// Time limits for all calls, and for the first one to each heir.
+const SEND_TIMEOUT: Duration = Duration::from_secs(6);
+const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Takes the bequests of peers.
+pub(super) struct Heir {
+    pub context: Arc<StrictContext>,
+    /// The bytes so far, by the id of the bequest, which begins with its time.
+    pub incomplete: Mutex<BTreeMap<Uuid, Vec<u8>>>,
+}
+
+/// A bequest after one of its parts.
+enum Received {
+    Complete(Vec<u8>),
+    Incomplete,
+    /// The part does not continue the bequest, which is dropped.
+    Invalid,
+}
+
+/// Offers a parcel to these peers in turn, until one may have taken it.
+pub(super) async fn send(context: &StrictContext, packed: &[u8], peers: &[String]) -> Receipt {
+    let deadline = Instant::now() + SEND_TIMEOUT;
+    for peer in peers {
+        if Instant::now() + SEND_TIMEOUT / 2 >= deadline {
+            break;
+        }
+        match send_to(context, peer, packed, deadline).await {
+            Receipt::Refused => {}
+            receipt @ (Receipt::Taken | Receipt::Unknown) => return receipt,
+        }
+    }
+    Receipt::Refused
+}
+
+/// The first part is empty, so that a peer that has just failed costs no rights.
+async fn send_to(context: &StrictContext, heir: &str, packed: &[u8], deadline: Instant) -> Receipt {
+    let id = Uuid::now_v7();
+    let mut offset = 0;
+    for bytes in std::iter::once(&[][..]).chain(packed.chunks(PART_LEN)) {
+        let part = BequestPart { id, offset: offset as u32, len: packed.len() as u32, bytes: bytes.to_vec() };
+        let deadline = if bytes.is_empty() { Instant::now() + FIRST_TIMEOUT } else { deadline };
+        let answer = timeout_at(deadline, context.cluster.call(STRICT_BEQUEST, heir, &part)).await;
+        offset += bytes.len();
+        match (answer.unwrap_or(Err(CallError::Lost)), offset == packed.len()) {
+            (Ok(true), false) => {}
+            (Ok(true), true) => tracing::info!(peer = heir, "gave the permits of strict limits to a peer"),
+            (Ok(false) | Err(CallError::Busy | CallError::TooLong), true) | (_, false) => return Receipt::Refused,
+            (Err(error @ (CallError::Unknown | CallError::Lost)), true) => {
+                tracing::warn!(peer = heir, %error, "the peer has not confirmed the permits of strict limits");
+                return Receipt::Unknown;
+            }
+        }
+    }
+    Receipt::Taken
+}
+
+impl Heir {
+    /// Returns whether the part was stored, or the rights were added.
+    pub async fn take(self: Arc<Self>, part: BequestPart) -> Result<bool, CallError> {
+        let packed = match self.add(part) {
+            Received::Complete(packed) => packed,
+            Received::Incomplete => return Ok(true),
+            Received::Invalid => return Ok(false),
+        };
+        let context = self.context.clone();
+        let accept = move || {
+            let parcel = Parcel::from_bytes(&packed)?;
+            context.rights.change(|rights, _| rights.accept(&parcel)).then(|| parcel.is_gift())
+        };
+        // After a panic the rights may have been added.
+        let Some(is_gift) = tokio::task::spawn_blocking(accept).await.map_err(|_| CallError::Lost)? else {
+            return Ok(false);
+        };
+        if is_gift {
+            self.context
+                .until(SEND_TIMEOUT, |rights, _| rights.is_durable().then_some(()))
+                .await
+                .ok_or(CallError::Lost)?;
+            tracing::info!("received a share of strict limits in the current windows");
+        }
+        Ok(true)
+    }
+
+    fn add(&self, part: BequestPart) -> Received {
+        let offset = part.offset as usize;
+        let len = part.len as usize;
+        let mut incomplete = self.incomplete.locked();
+        let mut bytes = incomplete.remove(&part.id).unwrap_or_default();
+        if offset != bytes.len() || offset + part.bytes.len() > len || len > Parcel::LEN_MAX {
+            return Received::Invalid;
+        }
+        bytes.extend(part.bytes);
+        if bytes.len() == len {
+            return Received::Complete(bytes);
+        }
+        if incomplete.len() >= INCOMPLETE_MAX {
+            incomplete.pop_first();
+        }
+        incomplete.insert(part.id, bytes);
+        Received::Incomplete
+    }
+}
