@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::replica_storage::ReplicaStorage;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_cluster::driver::escrow_handle::RightsHandle;
+use tidegate_cluster::driver::escrow_handle::EscrowHandle;
 use tidegate_cluster::driver::{DriverOptions, spawn};
 use tidegate_proto::frame::Span;
 use tidegate_snapshot::live::LiveSnapshot;
@@ -31,6 +31,6 @@ pub fn start_with_rights(
     storage: Arc<dyn ReplicaStorage>,
     spans: broadcast::Receiver<Arc<Span>>,
     supervisor: &Supervisor,
-) -> io::Result<(Arc<dyn Cluster>, RightsHandle)> {
+) -> io::Result<(Arc<dyn Cluster>, EscrowHandle)> {
     spawn(options, storage, spans, supervisor)
 }

@@ -20,8 +20,8 @@ use tidegate_cluster::core::replica_storage::{Adoption, ReplicaStorage};
 use tidegate_cluster::core::single_node::SingleNodeCluster;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use tidegate_cluster::driver;
-use tidegate_cluster::driver::escrow_handle::RightsHandle;
-use tidegate_cluster::driver::strict::{StandaloneRights, StrictOptions};
+use tidegate_cluster::driver::escrow_handle::EscrowHandle;
+use tidegate_cluster::driver::strict::{StandaloneEscrow, StrictOptions};
 use tidegate_cluster::transport;
 use tidegate_cluster::transport::Identity;
 use tidegate_cluster::transport::auth::secret::ClusterSecret;
@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 use crate::node::counts::CountWait;
 use crate::node::join;
 use crate::node::process::{build_id, identity};
-use crate::node::strict::NodeRights;
+use crate::node::strict::NodeEscrow;
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::database::Database;
@@ -71,7 +71,7 @@ pub async fn start(
     identity: Option<Identity>,
     node_id: &str,
     parts: &ClusterParts<'_>,
-) -> Result<(Arc<dyn Cluster>, NodeRights), String> {
+) -> Result<(Arc<dyn Cluster>, NodeEscrow), String> {
     let ClusterParts { ledger, counters, live, probe_sharing, calls, draining, supervisor } = *parts;
     let prefix = &settings.node.prefix;
     let failed = |name| move |error| format!("cannot write the file '{name}' in {}: {error}", prefix.display());
@@ -82,10 +82,10 @@ pub async fn start(
     let (Some(listen), Some(identity)) = (settings.cluster.listen, identity) else {
         // Nodes with a mesh remove expired counters when they exchange counts.
         supervisor.spawn("expired counters", counters.clone(), |counters| Box::pin(expire_counters(counters)));
-        let rights = StandaloneRights::new(node_id.to_owned(), incarnation, counters.clone(), &strict.file);
+        let rights = StandaloneEscrow::new(node_id.to_owned(), incarnation, counters.clone(), &strict.file);
         supervisor.spawn("rights", (rights.clone(), strict), |(rights, options)| Box::pin(rights.run(options)));
         let cluster = single_node(settings, node_id, incarnation, ledger, counters);
-        return Ok((Arc::new(cluster), NodeRights { handle: RightsHandle::standalone(rights), config }));
+        return Ok((Arc::new(cluster), NodeEscrow { handle: EscrowHandle::standalone(rights), config }));
     };
     let cluster_id = identity::cluster_id(prefix).map_err(failed("cluster_id"))?;
     let options = driver::DriverOptions {
@@ -105,17 +105,14 @@ pub async fn start(
         live: live.clone(),
         probe_sharing: probe_sharing.clone(),
         queries: Arc::new(calls.clone()),
-        limits: tally::TallyOptions {
-            budget_per_s: COUNT_BYTES_PER_S,
-            partition: tally::PartitionPolicy::Redistribute,
-        },
+        limits: sync::SyncOptions { budget_per_s: COUNT_BYTES_PER_S, partition: sync::PartitionPolicy::Redistribute },
     };
     let (storage, spans) = storage(settings, ledger);
     let started = driver::spawn(options, storage, spans, supervisor);
     let (cluster, handle) = started.map_err(|error| format!("cannot start the cluster on {listen}: {error}"))?;
     let state = (cluster.clone(), prefix.clone(), cluster_id);
     supervisor.spawn("cluster id", state, |(cluster, prefix, id)| Box::pin(keep_cluster_id(&**cluster, prefix, id)));
-    Ok((cluster, NodeRights { handle, config }))
+    Ok((cluster, NodeEscrow { handle, config }))
 }
 
 /// Returns a future that ends when a new node may serve requests. `None` if the node need not wait for peers: it is not

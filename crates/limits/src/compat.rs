@@ -7,16 +7,16 @@ pub mod lock {
 use std::collections::BTreeSet;
 
 use crate::checkpoint::recall::current_counts;
-use crate::checkpoint::{CountBook, ProcessId, Total};
+use crate::checkpoint::{Checkpoint, ProcessId, Total};
 use crate::counter::strict::share::Share;
 use crate::counter::{AnyPeriod, Counters};
 use crate::escrow::weights::StrictWeights;
-use crate::escrow::{Now, Rights, ShareAssignment, StrictFacts};
+use crate::escrow::{Escrow, Now, ShareAssignment, StrictFacts};
 use crate::report::{CounterSummary, of_calendar};
-use crate::sync::Tally;
+use crate::sync::CounterSync;
 
 #[doc(hidden)]
-impl CountBook {
+impl Checkpoint {
     pub fn totals(&self) -> &[Total] {
         self.unpacked.get_or_init(|| self.iter().collect())
     }
@@ -45,7 +45,7 @@ impl CountBook {
 }
 
 #[doc(hidden)]
-impl Tally {
+impl CounterSync {
     /// Returns those of `most_used_any` whose period is one of the calendar.
     pub fn most_used(&self, max: usize, now_ms: u64) -> Vec<CounterSummary> {
         of_calendar(self.most_used_any(max, now_ms))
@@ -53,7 +53,7 @@ impl Tally {
 }
 
 #[doc(hidden)]
-impl Rights {
+impl Escrow {
     /// Returns those of `most_used_any` whose period is one of the calendar.
     pub fn most_used(&self, max: usize, now: Now) -> Vec<CounterSummary> {
         of_calendar(self.most_used_any(max, now))

@@ -1,8 +1,8 @@
 //! All that decides about a limit or a count. Nothing here uses a socket or a file: frames and the time are arguments,
 //! and `tidegate-cluster` drives the state machines. Only a request that waits uses the timer of its runtime.
 //!
-//! `counter` decides on the request path. `tally` shares its counts with peers, `rights` does the same for strict limits,
-//! `books` is the stored form of counts, `keeper` stores and compares them, `places` counts requests in progress, and
+//! `counter` decides on the request path. `sync` shares its counts with peers, `rights` does the same for strict limits,
+//! `books` is the stored form of counts, `persister` stores and compares them, `places` counts requests in progress, and
 //! `metering` keeps the usage for invoices that `meter` counts. Both keepers time their calls with `pacing`.
 //!
 //! `counter`, `meter` and `places` are compiled in `tidegate-counters`, so that plugins do not depend on the protocols.

@@ -10,7 +10,7 @@ use std::path::Path;
 use tidegate_base::appended_file::AppendedFile;
 use tidegate_base::record::{self, RecordDefect};
 use tidegate_base::{damaged_file, write_watch};
-use tidegate_limits::checkpoint::CountBook;
+use tidegate_limits::checkpoint::Checkpoint;
 
 /// The first bytes of the file, with the version of its format.
 const HEADER: &[u8] = b"tidegate counts 1\n";
@@ -25,7 +25,7 @@ pub struct CountFile {
 /// What a process found in the file.
 #[derive(Default)]
 pub struct FoundCounts {
-    pub books: Vec<CountBook>,
+    pub books: Vec<Checkpoint>,
     /// Why books are missing.
     pub defect: Option<String>,
 }
@@ -60,7 +60,7 @@ impl CountFile {
         let mut found = FoundCounts::default();
         while !rest.is_empty() {
             let at = bytes.len() - rest.len();
-            match CountBook::decode(&mut rest) {
+            match Checkpoint::decode(&mut rest) {
                 Ok(book) => found.books.push(book),
                 Err(defect) => found.defect = found.defect.or_else(|| Some(format!("at byte {at}, {defect}"))),
             }
@@ -82,13 +82,13 @@ impl CountFile {
     }
 
     /// Appends books. They are durable when this function returns.
-    pub fn append(&mut self, books: &[CountBook]) -> io::Result<()> {
-        let records: Vec<Vec<u8>> = books.iter().map(CountBook::encode).collect();
+    pub fn append(&mut self, books: &[Checkpoint]) -> io::Result<()> {
+        let records: Vec<Vec<u8>> = books.iter().map(Checkpoint::encode).collect();
         self.file.append(&records.concat())
     }
 
     /// Atomically replaces the file with one that has only this book.
-    pub fn rewrite(&mut self, book: &CountBook) -> io::Result<()> {
+    pub fn rewrite(&mut self, book: &Checkpoint) -> io::Result<()> {
         if self.is_unread {
             write_watch::watch(self.path(), || match fs::read(self.path()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -116,8 +116,8 @@ mod tests {
 
     use super::*;
 
-    fn book(created_ms: u64) -> CountBook {
-        CountBook::new(Some(HashKey { created_ms, bytes: [7; 16] }), ProcessTable::default(), Vec::new())
+    fn book(created_ms: u64) -> Checkpoint {
+        Checkpoint::new(Some(HashKey { created_ms, bytes: [7; 16] }), ProcessTable::default(), Vec::new())
     }
 
     #[test]
@@ -127,7 +127,7 @@ mod tests {
         fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/counts-1.bin"), file.path()).unwrap();
         let found = file.load();
         let rules = MergeRules { now_ms: 1_795_519_399_000, capacity: 9, is_informed: true };
-        let book = CountBook::merge(&found.books, rules);
+        let book = Checkpoint::merge(&found.books, rules);
         assert_eq!((found.defect, book.key.map(|key| key.bytes[15])), (None, Some(15)));
         let totals = book.totals().iter().map(|total| (total.counter.key, total.counter.is_local, total.count));
         assert_eq!(totals.collect::<Vec<_>>(), [(1, false, 120), (1, false, 80), (2, false, 5), (3, true, 999)]);

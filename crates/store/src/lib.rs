@@ -347,7 +347,7 @@ pub trait UsageTable: Send + Sync {
     }
 }
 
-/// A row of a `CountTable`: its id, and an encoded set of rate-limit counts (`CountBook`).
+/// A row of a `CountTable`: its id, and an encoded set of rate-limit counts (`Checkpoint`).
 pub type StoredBook = (i64, Vec<u8>);
 
 /// The records of the nodes that share a store.

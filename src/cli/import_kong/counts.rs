@@ -7,7 +7,7 @@ use serde_json::Value;
 use tidegate_base::clock::unix_ms;
 use tidegate_entity::Doc;
 use tidegate_entity::catalog::Catalog;
-use tidegate_limits::checkpoint::{CountBook, CounterId, CountingProcess, HashKey, ProcessTable, Total};
+use tidegate_limits::checkpoint::{Checkpoint, CounterId, CountingProcess, HashKey, ProcessTable, Total};
 use tidegate_limits::counter::{CounterOptions, Counters, Window};
 use tidegate_plugins::traffic::kong_counters::KongLimits;
 use tidegate_store::postgres::{ImportedCounts, KongTables, PostgresStore};
@@ -31,7 +31,7 @@ impl EarlierCounts {
     pub(super) async fn load(store: &PostgresStore) -> Result<Self, StoreError> {
         let Some(table) = store.count_table() else { return Ok(Self::default()) };
         let books = table.load().await?.into_iter();
-        let key = books.filter_map(|(_, bytes)| CountBook::decode(&mut &bytes[..]).ok()?.key).min();
+        let key = books.filter_map(|(_, bytes)| Checkpoint::decode(&mut &bytes[..]).ok()?.key).min();
         Ok(Self { key, counts: store.import_records().counts().await? })
     }
 
@@ -71,6 +71,6 @@ impl EarlierCounts {
             }
         };
         tables.read_counters(now_s, receive).await?;
-        Ok(CountGrowth { counts, book: CountBook::new(Some(key), processes, totals).encode() })
+        Ok(CountGrowth { counts, book: Checkpoint::new(Some(key), processes, totals).encode() })
     }
 }

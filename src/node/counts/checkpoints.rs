@@ -7,9 +7,9 @@ use tidegate_base::problem_codes::{COUNTERS_FULL, COUNTS_DATABASE};
 use tidegate_base::problems::ProblemBoard;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_limits::checkpoint::CountBook;
+use tidegate_limits::checkpoint::Checkpoint;
 use tidegate_limits::checkpoint::persister::{
-    BookQuestion, CountKeeper, DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StartWait,
+    BookQuestion, CountPersister, DatabaseReach, PersisterHost, PersisterInput, PersisterTask, StartWait,
 };
 use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::escrow::Now;
@@ -20,14 +20,14 @@ use tidegate_store::StoreError;
 use tidegate_store::counts::CountFile;
 
 use crate::node::counts::database;
-use crate::node::counts::driver::{Keeper, KeeperDriver, NextCalls, Surroundings};
+use crate::node::counts::driver::{Keeper, NextCalls, PersisterDriver, Surroundings};
 use crate::settings::general::COUNTER_BYTES;
 
-pub(super) type CountDriver = KeeperDriver<CountKeeper>;
+pub(super) type CountDriver = PersisterDriver<CountPersister>;
 
 #[derive(Default)]
 pub(super) struct CountRequests {
-    /// The argument for `CountKeeper::await_counts`, when the proxy is ready to open.
+    /// The argument for `CountPersister::await_counts`, when the proxy is ready to open.
     pub start: Option<Option<StartWait>>,
     /// Whether an insertion has found that the rows should be merged.
     is_merge_due: bool,
@@ -47,9 +47,9 @@ pub(super) fn add_handlers(driver: &Arc<CountDriver>, handlers: &mut Handlers) {
     });
 }
 
-impl Keeper for CountKeeper {
-    type Call = KeeperTask;
-    type Outcome = KeeperInput;
+impl Keeper for CountPersister {
+    type Call = PersisterTask;
+    type Outcome = PersisterInput;
     type Requests = CountRequests;
 
     const NAME: &'static str = "counts";
@@ -57,10 +57,10 @@ impl Keeper for CountKeeper {
     const DATABASE_PROBLEM: &'static str = COUNTS_DATABASE;
 
     fn update(&mut self, surroundings: Surroundings, requests: CountRequests, now: Now) {
-        self.on(KeeperInput::Peers(surroundings.peers), now);
-        self.on(KeeperInput::Policies(surroundings.limits.periods), now);
+        self.on(PersisterInput::Peers(surroundings.peers), now);
+        self.on(PersisterInput::Policies(surroundings.limits.periods), now);
         if requests.is_merge_due {
-            self.on(KeeperInput::MergeDue, now);
+            self.on(PersisterInput::MergeDue, now);
         }
         if let Some(wait) = requests.start {
             self.await_counts(wait, now);
@@ -71,7 +71,7 @@ impl Keeper for CountKeeper {
         self.on_database_poll(poll);
     }
 
-    fn advance(&mut self, outcomes: Vec<KeeperInput>, reach: DatabaseReach, now: Now) -> NextCalls<KeeperTask> {
+    fn advance(&mut self, outcomes: Vec<PersisterInput>, reach: DatabaseReach, now: Now) -> NextCalls<PersisterTask> {
         for outcome in outcomes {
             self.on(outcome, now);
         }
@@ -83,10 +83,10 @@ impl Keeper for CountKeeper {
         !self.is_idle(now)
     }
 
-    async fn perform(driver: Arc<CountDriver>, task: KeeperTask) -> KeeperInput {
+    async fn perform(driver: Arc<CountDriver>, task: PersisterTask) -> PersisterInput {
         try_perform(&driver, task).await.unwrap_or_else(|error| {
             driver.on_database_error(&error);
-            KeeperInput::Failed
+            PersisterInput::Failed
         })
     }
 
@@ -107,12 +107,12 @@ impl Keeper for CountKeeper {
     }
 }
 
-impl KeeperHost for NodeHost {
-    fn take_received(&mut self) -> CountBook {
+impl PersisterHost for NodeHost {
+    fn take_received(&mut self) -> Checkpoint {
         self.cluster.take_received_counts()
     }
 
-    fn use_book(&mut self, book: Arc<CountBook>, changed: &CountBook) {
+    fn use_book(&mut self, book: Arc<Checkpoint>, changed: &Checkpoint) {
         self.cluster.use_count_book(book, changed);
     }
 
@@ -124,11 +124,11 @@ impl KeeperHost for NodeHost {
         self.file.is_full()
     }
 
-    fn append(&mut self, books: &[CountBook]) -> bool {
+    fn append(&mut self, books: &[Checkpoint]) -> bool {
         self.file.append(books).is_ok()
     }
 
-    fn rewrite(&mut self, book: &CountBook) -> bool {
+    fn rewrite(&mut self, book: &Checkpoint) -> bool {
         self.file.rewrite(book).is_ok()
     }
 }
@@ -143,35 +143,37 @@ fn way_out(room: usize) -> String {
     }
 }
 
-async fn try_perform(driver: &CountDriver, task: KeeperTask) -> Result<KeeperInput, StoreError> {
+async fn try_perform(driver: &CountDriver, task: PersisterTask) -> Result<PersisterInput, StoreError> {
     let context = &driver.context;
     match task {
-        KeeperTask::Ask { node_id, incarnation, question } => {
+        PersisterTask::Ask { node_id, incarnation, question } => {
             let cluster = &context.cluster;
             let book = match question {
                 BookQuestion::Whole => cluster.call(COUNT_BOOK, &node_id, &BookQuery { whole: true }).await,
                 BookQuestion::Own => cluster.call(COUNT_BOOK, &node_id, &BookQuery { whole: false }).await,
                 BookQuestion::Beyond(digests) => cluster.call(COUNT_PARTS, &node_id, &digests).await,
             };
-            Ok(KeeperInput::Answer { node_id, incarnation, book })
+            Ok(PersisterInput::Answer { node_id, incarnation, book })
         }
-        KeeperTask::Probe => database::table(context)?.last_id().await.map(KeeperInput::Probed),
-        KeeperTask::Read { rules, replaces } => database::read(context, rules, replaces).await.map(KeeperInput::Read),
-        KeeperTask::Store(book) => {
+        PersisterTask::Probe => database::table(context)?.last_id().await.map(PersisterInput::Probed),
+        PersisterTask::Read { rules, replaces } => {
+            database::read(context, rules, replaces).await.map(PersisterInput::Read)
+        }
+        PersisterTask::Store(book) => {
             let is_merge_due = database::store(context, book).await?;
             on_inserted(driver, is_merge_due);
-            Ok(KeeperInput::Stored)
+            Ok(PersisterInput::Stored)
         }
     }
 }
 
 async fn answer(driver: Arc<CountDriver>, question: BookQuestion) -> Result<Vec<u8>, CallError> {
-    driver.change(move |keeper, now| keeper.answer(&question, now)).await.ok_or(CallError::Lost)
+    driver.change(move |persister, now| persister.answer(&question, now)).await.ok_or(CallError::Lost)
 }
 
 /// Writes a book that a peer has sent to the database.
 async fn store_for_peer(driver: Arc<CountDriver>, book: Vec<u8>) -> Result<BookReceipt, CallError> {
-    CountBook::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
+    Checkpoint::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
 
     let table = database::table(&driver.context).map_err(|_| CallError::Lost)?;
     let is_merge_due = table.append(&book).await.map_err(|_| CallError::Lost)?;

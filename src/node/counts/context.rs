@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tidegate_base::clock::unix_ms;
 use tidegate_cluster::core::databases::ReadStatus;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_limits::checkpoint::persister::{DatabaseReach, KeeperPeer, PolicyPeriods};
+use tidegate_limits::checkpoint::persister::{DatabaseReach, PersisterPeer, PolicyPeriods};
 use tidegate_limits::counter::Counters;
 use tidegate_limits::escrow::Now;
 use tidegate_limits::usage::terms::PlanSource;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::node::counts::plans::SnapshotPlans;
 use crate::node::database_access::DatabaseAccess;
 
-pub(super) struct KeeperContext {
+pub(super) struct PersisterContext {
     pub ledger: Arc<Ledger>,
     pub cluster: Arc<dyn Cluster>,
     pub live: Arc<LiveSnapshot>,
@@ -39,13 +39,13 @@ pub(super) struct ConfiguredLimits {
     plans: usize,
 }
 
-impl KeeperContext {
+impl PersisterContext {
     pub(super) fn now(&self) -> Now {
         let mono_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         Now { mono_ms, cluster_ms: self.counters.cluster_ms(unix_ms()) }
     }
 
-    pub(super) fn peers(&self) -> Vec<KeeperPeer> {
+    pub(super) fn peers(&self) -> Vec<PersisterPeer> {
         self.cluster.view().keeper_peers()
     }
 

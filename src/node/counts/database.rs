@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_limits::checkpoint::persister::StoredCounts;
-use tidegate_limits::checkpoint::{CountBook, MergeRules};
+use tidegate_limits::checkpoint::{Checkpoint, MergeRules};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::topics::STORE_COUNTS;
 use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};
@@ -14,7 +14,7 @@ use tidegate_store::{CountTable, StoreError};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::node::counts::context::KeeperContext;
+use crate::node::counts::context::PersisterContext;
 
 /// Number of totals, and maximum number of bytes, in one call. A `Query` frame has at most 256 KiB.
 const PART_LEN: usize = 12_000;
@@ -27,7 +27,7 @@ const CONTACT_CHECKS_MAX: usize = 500;
 
 /// Returns the merge of all rows. With `replaces`, it replaces them.
 pub(super) async fn read(
-    context: &KeeperContext,
+    context: &PersisterContext,
     rules: MergeRules,
     replaces: bool,
 ) -> Result<StoredCounts, StoreError> {
@@ -53,7 +53,7 @@ pub(super) async fn read(
 }
 
 /// Writes one book, through a peer if this node keeps no connection. Returns whether the rows should be merged.
-pub(super) async fn store(context: &KeeperContext, book: Arc<CountBook>) -> Result<bool, StoreError> {
+pub(super) async fn store(context: &PersisterContext, book: Arc<Checkpoint>) -> Result<bool, StoreError> {
     let is_forwarded = !context.ledger.store().keeps_connections() && book.len() <= FORWARDED_LEN_MAX;
     if is_forwarded
         && let Some(access) = &context.access
@@ -61,7 +61,7 @@ pub(super) async fn store(context: &KeeperContext, book: Arc<CountBook>) -> Resu
     {
         let whole = book.clone();
         let parts: Vec<Vec<u8>> =
-            blocking(move || whole.parts(PART_LEN).iter().map(CountBook::encode).collect()).await?;
+            blocking(move || whole.parts(PART_LEN).iter().map(Checkpoint::encode).collect()).await?;
         if parts.iter().all(|part| part.len() <= PART_BYTES_MAX) {
             if forward(context, &peer, parts).await.is_ok() {
                 return Ok(false);
@@ -74,11 +74,11 @@ pub(super) async fn store(context: &KeeperContext, book: Arc<CountBook>) -> Resu
     table(context)?.append(&bytes).await
 }
 
-pub(super) fn table(context: &KeeperContext) -> Result<&dyn CountTable, StoreError> {
+pub(super) fn table(context: &PersisterContext) -> Result<&dyn CountTable, StoreError> {
     context.ledger.store().count_table().ok_or(StoreError::ReadOnly)
 }
 
-async fn forward(context: &KeeperContext, peer: &NearPeer, books: Vec<Vec<u8>>) -> Result<(), CallError> {
+async fn forward(context: &PersisterContext, peer: &NearPeer, books: Vec<Vec<u8>>) -> Result<(), CallError> {
     for book in books {
         context.cluster.call(STORE_COUNTS, &peer.node_id, &book).await?;
     }

@@ -9,14 +9,14 @@ use std::time::Duration;
 use tidegate_base::lock::Lock;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
-use tidegate_limits::checkpoint::persister::{DatabaseReach, KeeperPeer};
+use tidegate_limits::checkpoint::persister::{DatabaseReach, PersisterPeer};
 use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::escrow::Now;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use crate::node::counts::context::{ConfiguredLimits, KeeperContext};
+use crate::node::counts::context::{ConfiguredLimits, PersisterContext};
 use crate::node::counts::plans::SnapshotPlans;
 
 /// Time after which the start, the stop and the removal of a node continue without a keeper whose disk hangs.
@@ -56,7 +56,7 @@ pub(super) trait Keeper: Send + Sized + 'static {
         true
     }
 
-    fn perform(driver: Arc<KeeperDriver<Self>>, call: Self::Call) -> impl Future<Output = Self::Outcome> + Send;
+    fn perform(driver: Arc<PersisterDriver<Self>>, call: Self::Call) -> impl Future<Output = Self::Outcome> + Send;
 
     /// Whether totals wait for a database that fails.
     fn waits_for_database(&self) -> bool;
@@ -73,7 +73,7 @@ pub(super) trait Keeper: Send + Sized + 'static {
 
 #[derive(Clone, Default)]
 pub(super) struct Surroundings {
-    pub peers: Vec<KeeperPeer>,
+    pub peers: Vec<PersisterPeer>,
     pub limits: ConfiguredLimits,
     /// `DatabaseAccess::is_standby`.
     pub is_standby: bool,
@@ -87,9 +87,9 @@ pub(super) struct NextCalls<Call> {
 }
 
 /// Owns a keeper. Its task polls it; other tasks reach it through `change` and `request`.
-pub(super) struct KeeperDriver<K: Keeper> {
-    pub context: Arc<KeeperContext>,
-    keeper: Arc<tokio::sync::Mutex<LazyKeeper<K>>>,
+pub(super) struct PersisterDriver<K: Keeper> {
+    pub context: Arc<PersisterContext>,
+    persister: Arc<tokio::sync::Mutex<LazyPersister<K>>>,
     /// As of the keeper's last update.
     surroundings: Mutex<Surroundings>,
     requests: Mutex<K::Requests>,
@@ -101,18 +101,18 @@ pub(super) struct KeeperDriver<K: Keeper> {
     polls: watch::Sender<()>,
 }
 
-type LazyKeeper<K> = LazyLock<K, Box<dyn FnOnce() -> K + Send>>;
+type LazyPersister<K> = LazyLock<K, Box<dyn FnOnce() -> K + Send>>;
 
-impl<K: Keeper> KeeperDriver<K> {
+impl<K: Keeper> PersisterDriver<K> {
     /// Starts the task. `load` runs on a thread that may block.
     pub(super) fn start(
         load: Box<dyn FnOnce() -> K + Send>,
-        context: Arc<KeeperContext>,
+        context: Arc<PersisterContext>,
         supervisor: &Supervisor,
     ) -> Arc<Self> {
         let driver = Arc::new(Self {
             context,
-            keeper: Arc::new(tokio::sync::Mutex::new(LazyLock::new(load))),
+            persister: Arc::new(tokio::sync::Mutex::new(LazyLock::new(load))),
             surroundings: Mutex::default(),
             requests: Mutex::default(),
             database_error: Mutex::default(),
@@ -129,10 +129,10 @@ impl<K: Keeper> KeeperDriver<K> {
         work: impl FnOnce(&mut K, Now) -> T + Send + 'static,
     ) -> Option<T> {
         let driver = self.clone();
-        let notifying = move |keeper: &mut K, now: Now| {
+        let notifying = move |persister: &mut K, now: Now| {
             // Not after the result, because the caller may stop waiting for it.
             driver.changed.notify_one();
-            work(keeper, now)
+            work(persister, now)
         };
         self.enter(notifying).await.ok()
     }
@@ -155,8 +155,8 @@ impl<K: Keeper> KeeperDriver<K> {
 
     /// `look` must not block.
     pub(super) async fn read<T>(&self, look: impl FnOnce(&K) -> T) -> T {
-        let keeper = self.keeper.lock().await;
-        look(&keeper)
+        let persister = self.persister.lock().await;
+        look(&persister)
     }
 
     /// Hands the totals over after the last request. The connections to the peers must still be open.
@@ -180,7 +180,7 @@ impl<K: Keeper> KeeperDriver<K> {
 
     /// Waits for the work in progress, and blocks all later work, because the files now belong to another keeper.
     pub(super) async fn freeze(&self) {
-        std::mem::forget(self.keeper.lock().await);
+        std::mem::forget(self.persister.lock().await);
     }
 
     pub(super) fn on_database_error(&self, error: &dyn std::fmt::Display) {
@@ -231,21 +231,21 @@ impl<K: Keeper> KeeperDriver<K> {
         has_news: bool,
     ) -> Result<NextCalls<K::Call>, JoinError> {
         let driver = self.clone();
-        let advance = move |keeper: &mut K, now: Now| {
+        let advance = move |persister: &mut K, now: Now| {
             // A new poll of the database needs no wake-up: the keeper reads it here, at its next regular run.
             let poll = *driver.context.ledger.polls().borrow();
-            keeper.apply_poll(poll, now);
-            let next = keeper.advance(outcomes, driver.context.database_reach(), now);
-            driver.report(keeper);
+            persister.apply_poll(poll, now);
+            let next = persister.advance(outcomes, driver.context.database_reach(), now);
+            driver.report(persister);
             next
         };
 
         // An idle node wakes no other thread.
         if !has_news {
-            let mut keeper = self.keeper.lock().await;
+            let mut persister = self.persister.lock().await;
             let now = self.context.now();
-            if !keeper.may_block(now) {
-                return Ok(advance(&mut keeper, now));
+            if !persister.may_block(now) {
+                return Ok(advance(&mut persister, now));
             }
         }
         self.enter(advance).await
@@ -256,29 +256,29 @@ impl<K: Keeper> KeeperDriver<K> {
         self: &Arc<Self>,
         work: impl FnOnce(&mut K, Now) -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        let mut guard = self.keeper.clone().lock_owned().await;
+        let mut guard = self.persister.clone().lock_owned().await;
         let driver = self.clone();
         let blocking = move || {
-            let keeper: &mut K = &mut guard;
-            driver.update(keeper);
-            work(keeper, driver.context.now())
+            let persister: &mut K = &mut guard;
+            driver.update(persister);
+            work(persister, driver.context.now())
         };
         spawn_blocking(blocking).await
     }
 
-    fn update(&self, keeper: &mut K) {
+    fn update(&self, persister: &mut K) {
         let is_standby = self.context.access.as_ref().is_some_and(|access| access.is_standby());
         let surroundings = Surroundings { peers: self.context.peers(), limits: self.context.limits(), is_standby };
         *self.surroundings.locked() = surroundings.clone();
 
         let requests = std::mem::take(&mut *self.requests.locked());
-        keeper.update(surroundings, requests, self.context.now());
+        persister.update(surroundings, requests, self.context.now());
         if let Some(plans) = self.context.plans() {
-            keeper.apply_plans(plans, self.context.now());
+            persister.apply_plans(plans, self.context.now());
         }
     }
 
-    fn report(&self, keeper: &K) {
+    fn report(&self, persister: &K) {
         let sentence = || {
             let totals = K::TOTALS;
             let error = self.database_error.locked();
@@ -288,7 +288,7 @@ impl<K: Keeper> KeeperDriver<K> {
         };
         let problems = self.context.ledger.problems();
         let code = K::DATABASE_PROBLEM;
-        problems.update(code, keeper.waits_for_database().then(sentence));
-        keeper.report(problems);
+        problems.update(code, persister.waits_for_database().then(sentence));
+        persister.report(problems);
     }
 }

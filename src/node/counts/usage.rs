@@ -12,7 +12,7 @@ use tidegate_limits::checkpoint::persister::DatabaseReach;
 use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::escrow::Now;
 use tidegate_limits::usage::message::{UsageAnswer, UsageQuestion};
-use tidegate_limits::usage::persister::{UsageCall, UsageErrand, UsageKeeper};
+use tidegate_limits::usage::persister::{UsageCall, UsageErrand, UsagePersister};
 use tidegate_limits::usage::report::{Awaited, UsageArchive, UsagePeriod};
 use tidegate_limits::usage::statements::StatementSheet;
 use tidegate_proto::call::CallError;
@@ -20,7 +20,7 @@ use tidegate_proto::call::topics::METERING;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::node::counts::driver::{DISK_TIMEOUT, Keeper, KeeperDriver, NextCalls, Surroundings};
+use crate::node::counts::driver::{DISK_TIMEOUT, Keeper, NextCalls, PersisterDriver, Surroundings};
 use crate::node::counts::plans::SnapshotPlans;
 
 /// Time for which a report waits for the other copies if the database is near. It then names those that it lacks.
@@ -31,17 +31,17 @@ const REFRESH_ROUND_TRIPS: u32 = 20;
 /// Maximum time for which a report waits for the keeper, which reads all its files after a start.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) type UsageDriver = KeeperDriver<UsageKeeper>;
+pub(super) type UsageDriver = PersisterDriver<UsagePersister>;
 
 pub(super) fn add_handlers(driver: &Arc<UsageDriver>, handlers: &mut Handlers) {
     handlers.on(METERING, driver, |driver, request| async move {
         let (peer, question) = UsageQuestion::from_bytes(&request).ok_or(CallError::Unknown)?;
-        let answer = driver.change(move |keeper, now| keeper.answer(&peer, question, now).to_bytes()).await;
+        let answer = driver.change(move |persister, now| persister.answer(&peer, question, now).to_bytes()).await;
         answer.ok_or(CallError::Lost)
     });
 }
 
-impl Keeper for UsageKeeper {
+impl Keeper for UsagePersister {
     type Call = UsageCall;
     type Outcome = (UsageErrand, Result<UsageAnswer, CallError>);
     /// The nodes that an operator has removed.
@@ -103,9 +103,9 @@ impl Keeper for UsageKeeper {
 impl UsageArchive for UsageDriver {
     fn period(self: Arc<Self>, period: Range<u64>) -> Awaited<Option<UsagePeriod>> {
         let refreshed = async move {
-            let refresh = self.change(move |keeper, now| keeper.refresh_exactly(period, now)).await?;
-            let _ = timeout(refresh_timeout(&self), self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
-            self.change(move |keeper, now| keeper.period(&refresh, now)).await
+            let refresh = self.change(move |persister, now| persister.refresh_exactly(period, now)).await?;
+            let _ = timeout(refresh_timeout(&self), self.wait_for(|persister| persister.is_refreshed(&refresh))).await;
+            self.change(move |persister, now| persister.period(&refresh, now)).await
         };
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
     }
@@ -113,30 +113,30 @@ impl UsageArchive for UsageDriver {
     fn statements(self: Arc<Self>, times: RangeInclusive<u64>) -> Awaited<Option<StatementSheet>> {
         let first_s = *times.start();
         let refreshed = async move {
-            let refresh = self.change(move |keeper, now| keeper.refresh_statements(first_s, now)).await?;
-            let _ = timeout(refresh_timeout(&self), self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
-            self.change(move |keeper, now| keeper.statements(&refresh, times, now)).await
+            let refresh = self.change(move |persister, now| persister.refresh_statements(first_s, now)).await?;
+            let _ = timeout(refresh_timeout(&self), self.wait_for(|persister| persister.is_refreshed(&refresh))).await;
+            self.change(move |persister, now| persister.statements(&refresh, times, now)).await
         };
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
     }
 
     fn erase(self: Arc<Self>, customers: Vec<Uuid>) -> Awaited<bool> {
         Box::pin(async move {
-            let saved = self.change(move |keeper, now| keeper.erase(&customers, now));
+            let saved = self.change(move |persister, now| persister.erase(&customers, now));
             timeout(REPORT_TIMEOUT, saved).await == Ok(Some(true))
         })
     }
 
     fn erased(self: Arc<Self>) -> Awaited<Vec<Uuid>> {
         Box::pin(async move {
-            let found = timeout(DISK_TIMEOUT, self.read(UsageKeeper::erased)).await;
+            let found = timeout(DISK_TIMEOUT, self.read(UsagePersister::erased)).await;
             found.unwrap_or_default()
         })
     }
 
     fn has_node(self: Arc<Self>, node_id: String) -> Awaited<bool> {
         Box::pin(async move {
-            let found = self.change(move |keeper, _| keeper.has_node(&node_id));
+            let found = self.change(move |persister, _| persister.has_node(&node_id));
             timeout(DISK_TIMEOUT, found).await == Ok(Some(true))
         })
     }

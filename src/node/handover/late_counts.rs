@@ -106,7 +106,7 @@ fn adopt_all(folder: &Path, counters: &Counters) -> bool {
     for path in paths.iter().filter(|path| path.extension().is_none() || !has_senders) {
         let batch = fs::read(path).and_then(|batch| fs::remove_file(path).map(|()| batch));
         let adopted =
-            batch.map_err(|error| error.to_string()).and_then(|batch| late::adopt(&batch, counters, unix_ms()));
+            batch.map_err(|error| error.to_string()).and_then(|batch| drain_deltas::adopt(&batch, counters, unix_ms()));
         if let Err(error) = adopted {
             tracing::error!(error, "cannot take the counts and the usage in {}", path.display());
         }

@@ -6,7 +6,7 @@
 //! second protocol.
 //!
 //! 1. The `successor` checks its settings and does all that needs no node. The old process still serves.
-//! 2. The old process stops accepting, saves, and passes its `tenure`: the lock of the prefix, and the sockets.
+//! 2. The old process stops accepting, saves, and passes its `ownership`: the lock of the prefix, and the sockets.
 //! 3. The successor opens the proxy. If it fails instead, the old process starts the node again.
 //! 4. The running requests of the old process drain, and `late_counts` brings what they cost to the node.
 //! 5. The old process ends. If a supervisor would take that for the end of the node, it stays as a `stand_in`.

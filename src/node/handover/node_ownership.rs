@@ -9,7 +9,7 @@ use tidegate_core::listen::held_sockets::{self, NodeSocket};
 use tidegate_store::{StoreError, postgres};
 use uuid::Uuid;
 
-use crate::node::handover::protocol::{Legacy, SuccessorNews};
+use crate::node::handover::protocol::{InheritedState, SuccessorNews};
 use crate::node::process::control::{self, ControlConnection, RestartMethod};
 use crate::node::process::listeners::LocalListeners;
 use crate::node::process::pid_file::PrefixLock;
@@ -28,37 +28,37 @@ pub(crate) enum NodeOrigin {
     Predecessor(OwnedFd),
 }
 
-pub(in crate::node) struct Tenure {
+pub(in crate::node) struct NodeOwnership {
     /// Lasts until the process ends or has handed over, because other threads may keep the store's file open until then.
     lock: Option<ManuallyDrop<PrefixLock>>,
     /// Until the proxy opens.
     predecessor: Option<ControlConnection>,
-    pub legacy: Legacy,
+    pub legacy: InheritedState,
     /// The name of the socket for commands.
     control: Option<Uuid>,
     /// Whether the records in the prefix may name another process.
     is_shared: bool,
 }
 
-impl Tenure {
+impl NodeOwnership {
     /// `inherit` has to follow.
     pub fn begin(origin: NodeOrigin, settings: &Settings, control: Option<Uuid>) -> io::Result<Self> {
         let is_supervised = getpid().is_init() || getppid().is_some_and(Pid::is_init) || systemd::is_listening();
-        let legacy = Legacy { is_supervised, ..Legacy::default() };
-        let mut tenure = Self { lock: None, predecessor: None, legacy, control, is_shared: false };
+        let legacy = InheritedState { is_supervised, ..InheritedState::default() };
+        let mut ownership = Self { lock: None, predecessor: None, legacy, control, is_shared: false };
         match origin {
             NodeOrigin::Embedded => {}
             NodeOrigin::Vacancy { lock, sockets } => {
                 held_sockets::hold(sockets)?;
-                tenure.lock = Some(ManuallyDrop::new(lock));
+                ownership.lock = Some(ManuallyDrop::new(lock));
             }
-            NodeOrigin::Predecessor(socket) => tenure.predecessor = Some(ControlConnection::from_socket(socket)?),
+            NodeOrigin::Predecessor(socket) => ownership.predecessor = Some(ControlConnection::from_socket(socket)?),
         }
 
-        if !tenure.is_on_trial() {
-            tenure.record_control(settings);
+        if !ownership.is_on_trial() {
+            ownership.record_control(settings);
         }
-        Ok(tenure)
+        Ok(ownership)
     }
 
     /// Has the predecessor release the node, if there is one.
@@ -72,7 +72,7 @@ impl Tenure {
         }
 
         predecessor.send(&SuccessorNews::Prepared { sockets: ports::sockets(settings) }).await?;
-        let (legacy, files) = predecessor.receive_with_files::<Legacy>().await?;
+        let (legacy, files) = predecessor.receive_with_files::<InheritedState>().await?;
         let mut files = files.into_iter();
         let lock = PrefixLock::from_shared(files.next().ok_or(io::ErrorKind::InvalidData)?);
         held_sockets::hold(files.collect())?;
@@ -80,7 +80,7 @@ impl Tenure {
         held_sockets::set_paused(true);
 
         self.lock = Some(ManuallyDrop::new(lock));
-        self.legacy = Legacy { is_supervised: legacy.is_supervised || self.legacy.is_supervised, ..legacy };
+        self.legacy = InheritedState { is_supervised: legacy.is_supervised || self.legacy.is_supervised, ..legacy };
         self.is_shared = true;
         Ok(())
     }

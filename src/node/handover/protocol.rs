@@ -12,7 +12,7 @@ pub(super) const SUCCESSOR_ARGUMENTS: [&str; 2] = ["start", "--as-successor"];
 pub(crate) enum SuccessorNews {
     /// The answer is whether the predecessor reaches its database: then the settings are wrong, and else it is an outage.
     NoDatabase,
-    /// The answer is a `Legacy`, with the lock of the prefix and then those of the `sockets` that are open.
+    /// The answer is a `InheritedState`, with the lock of the prefix and then those of the `sockets` that are open.
     Prepared {
         sockets: Vec<NodeSocket>,
     },
@@ -25,7 +25,7 @@ pub(crate) enum SuccessorNews {
 /// What a successor cannot read from the settings or the prefix.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Legacy {
+pub(crate) struct InheritedState {
     /// Whether the saved configuration is from `POST /config`, and stays in place of the declarative file.
     pub keeps_configuration: bool,
     /// Whether an operator has drained the node.

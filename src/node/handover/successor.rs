@@ -15,7 +15,7 @@ use tidegate_store::ledger::Ledger;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::node::handover::protocol::{Legacy, SUCCESSOR_ARGUMENTS, SuccessorNews};
+use crate::node::handover::protocol::{InheritedState, SUCCESSOR_ARGUMENTS, SuccessorNews};
 use crate::node::process::control::ControlConnection;
 use crate::node::process::other_process::OtherProcess;
 
@@ -42,7 +42,7 @@ pub(crate) struct SuccessorSources {
 pub(crate) struct Takeover {
     pub successor: Successor,
     pub sockets: Vec<NodeSocket>,
-    pub legacy: Legacy,
+    pub legacy: InheritedState,
     /// Gets the result once either process serves.
     pub result: oneshot::Sender<Result<(), String>>,
 }
@@ -84,7 +84,11 @@ impl Successor {
     }
 
     /// Sends the lock and the sockets, and waits until the successor serves. After an error, its process has ended.
-    pub(crate) async fn take_node(&mut self, legacy: Legacy, files: io::Result<Vec<OwnedFd>>) -> Result<(), String> {
+    pub(crate) async fn take_node(
+        &mut self,
+        legacy: InheritedState,
+        files: io::Result<Vec<OwnedFd>>,
+    ) -> Result<(), String> {
         let news = async {
             self.connection.send_with_files(&legacy, &files?).await?;
             self.next_news().await

@@ -14,7 +14,7 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
-use tidegate_counters::in_flight::{PeerPlaces, PlaceReport};
+use tidegate_counters::in_flight::{PeerSlots, SlotReport};
 use tidegate_limits::counter::Counters;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::PlaceRow;
@@ -42,11 +42,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// empty part only after `KEEP_ALIVE`.
 const FIRST_REPORTS_WAIT: Duration = Duration::from_secs(3);
 
-type PlaceAnswer = BoxStream<'static, Result<Vec<PlaceRow>, CallError>>;
+type SlotAnswer = BoxStream<'static, Result<Vec<PlaceRow>, CallError>>;
 
 /// Handle to the tasks that exchange the places.
 #[derive(Clone)]
-pub(crate) struct PlaceExchange {
+pub(crate) struct SlotExchange {
     counters: Arc<Counters>,
     live: Arc<LiveSnapshot>,
     cluster: Arc<dyn Cluster>,
@@ -56,12 +56,12 @@ pub(crate) struct PlaceExchange {
 
 /// The reports of this node, for the peers that ask for them.
 #[derive(Clone)]
-struct PlaceFeed {
+struct SlotFeed {
     counters: Arc<Counters>,
     parts: broadcast::Sender<Vec<PlaceRow>>,
 }
 
-impl PlaceExchange {
+impl SlotExchange {
     /// Starts to report the requests in progress of this node, and to receive those of its peers.
     pub(crate) fn start(
         counters: &Arc<Counters>,
@@ -74,7 +74,7 @@ impl PlaceExchange {
         let known = watch::Sender::default();
         let exchange = Self { counters: counters.clone(), live: live.clone(), cluster: cluster.clone(), known };
         if view.has_mesh() {
-            let feed = PlaceFeed::new(&view.me, counters.clone());
+            let feed = SlotFeed::new(&view.me, counters.clone());
             supervisor.spawn("own places", feed.clone(), |feed| Box::pin(feed.run()));
             handlers.on_stream(IN_PROGRESS, move |()| feed.subscribe());
             supervisor.spawn("places of peers", exchange.clone(), |exchange| Box::pin(exchange.follow()));
@@ -138,7 +138,7 @@ impl PlaceExchange {
     }
 }
 
-impl PlaceFeed {
+impl SlotFeed {
     fn new(node_id: &str, counters: Arc<Counters>) -> Self {
         counters.in_progress().join(node_id);
         Self { counters, parts: broadcast::Sender::new(WAITING_PARTS_MAX) }
@@ -160,7 +160,7 @@ impl PlaceFeed {
     }
 
     /// Returns the answer to a peer's call.
-    fn subscribe(&self) -> PlaceAnswer {
+    fn subscribe(&self) -> SlotAnswer {
         // The subscription begins before the reports are read, so no change is lost between the two.
         let changes = stream::unfold(self.parts.subscribe(), |mut parts| async move {
             Some((timeout(KEEP_ALIVE, parts.recv()).await.unwrap_or(Ok(Vec::new())).ok()?, parts))
@@ -171,13 +171,13 @@ impl PlaceFeed {
 }
 
 /// Stores the reports of a peer until its answer ends or fails. Calls `on_known` when no first report is missing.
-async fn receive(mut parts: PlaceAnswer, mut places: PeerPlaces, on_known: impl Fn()) {
+async fn receive(mut parts: SlotAnswer, mut places: PeerSlots, on_known: impl Fn()) {
     let end = loop {
         match parts.next().await {
             Some(Ok(rows)) if rows.is_empty() => on_known(),
             Some(Ok(rows)) => {
                 rows.into_iter()
-                    .for_each(|(subject, held, wanted)| places.receive(subject, PlaceReport { held, wanted }));
+                    .for_each(|(subject, held, wanted)| places.receive(subject, SlotReport { held, wanted }));
             }
             end => break end,
         }
@@ -190,28 +190,28 @@ async fn receive(mut parts: PlaceAnswer, mut places: PeerPlaces, on_known: impl 
     sleep(if is_unknown { RETRY_PAUSE } else { RESUME_PAUSE }).await;
 }
 
-fn rows(reports: &[(u64, PlaceReport)]) -> Vec<PlaceRow> {
+fn rows(reports: &[(u64, SlotReport)]) -> Vec<PlaceRow> {
     reports.iter().map(|(subject, report)| (*subject, report.held, report.wanted)).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use tidegate_counters::in_flight::{PlaceLimit, PlaceOutcome};
+    use tidegate_counters::in_flight::{SlotLimit, SlotOutcome};
 
     use super::*;
 
-    const ONE: PlaceLimit = PlaceLimit { places: 1, queue_len: 0, is_shared: true };
+    const ONE: SlotLimit = SlotLimit { places: 1, queue_len: 0, is_shared: true };
 
-    fn feed(node_id: &str) -> PlaceFeed {
-        let feed = PlaceFeed::new(node_id, Arc::default());
+    fn feed(node_id: &str) -> SlotFeed {
+        let feed = SlotFeed::new(node_id, Arc::default());
         let running = feed.clone();
         tokio::spawn(async move { running.run().await });
         feed
     }
 
-    async fn is_free_after(wait: Duration, feed: &PlaceFeed) -> bool {
+    async fn is_free_after(wait: Duration, feed: &SlotFeed) -> bool {
         sleep(wait).await;
-        matches!(feed.counters.in_progress().take(7, ONE), PlaceOutcome::Taken(..))
+        matches!(feed.counters.in_progress().take(7, ONE), SlotOutcome::Taken(..))
     }
 
     #[tokio::test(start_paused = true)]

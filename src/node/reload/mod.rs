@@ -21,8 +21,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
-use crate::node::handover::node_ownership::Tenure;
-use crate::node::handover::protocol::Legacy;
+use crate::node::handover::node_ownership::NodeOwnership;
+use crate::node::handover::protocol::InheritedState;
 use crate::node::handover::successor::Takeover;
 use crate::node::process::control::{ControlConnection, ControlListener, ControlReport, ControlRequest, ReloadRequest};
 use crate::node::process::other_process::OtherProcess;
@@ -84,11 +84,16 @@ impl ReloadTasks {
         self.reloader.commands.as_ref().map(|commands| commands.name)
     }
 
-    pub(super) fn start(mut self, targets: ReloadTargets, tenure: &Tenure, supervisor: &Supervisor) -> ReloadLink {
+    pub(super) fn start(
+        mut self,
+        targets: ReloadTargets,
+        ownership: &NodeOwnership,
+        supervisor: &Supervisor,
+    ) -> ReloadLink {
         let (targets, current) = watch::channel(targets);
         let (sender, takeovers) = mpsc::channel(1);
-        self.reloader.succession.takeovers = tenure.can_pass_on().then_some(sender);
-        self.reloader.loaded.was_replaced = tenure.legacy.keeps_configuration;
+        self.reloader.succession.takeovers = ownership.can_pass_on().then_some(sender);
+        self.reloader.loaded.was_replaced = ownership.legacy.keeps_configuration;
 
         let state = (self.rotation, current.clone());
         supervisor.spawn("log rotation", state, |(signal, current)| Box::pin(rotate_logs(signal, current)));
@@ -182,7 +187,7 @@ impl Reloader {
     ) -> Result<(), String> {
         let sources = self.sources.for_successor(&request);
         if let Some(program) = &request.program {
-            let id = self.succession.start(Some(program), sources, Legacy::default(), targets).await?;
+            let id = self.succession.start(Some(program), sources, InheritedState::default(), targets).await?;
             *report = ControlReport { done: vec![format!("Process {id} serves now")], failures: Vec::new() };
             return Ok(());
         }
@@ -196,10 +201,10 @@ impl Reloader {
             Some(declarative) => self.loaded.reload(declarative, &targets.loader).await.map(Some),
             None => Ok(None),
         };
-        let legacy = Legacy {
+        let legacy = InheritedState {
             keeps_configuration: matches!(loaded, Ok(Some(_))) && self.loaded.is_replaced(&targets.loader),
             is_drained: targets.readiness.is_drain_requested.load(Ordering::Relaxed),
-            ..Legacy::default()
+            ..InheritedState::default()
         };
         match loaded {
             Ok(sentence) => {

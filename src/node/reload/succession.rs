@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use tidegate_base::write_watch;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::node::handover::protocol::Legacy;
+use crate::node::handover::protocol::InheritedState;
 use crate::node::handover::successor::{Successor, SuccessorSources, Takeover};
 use crate::node::process::control::{ControlConnection, ControlReport};
 use crate::node::process::other_process::OtherProcess;
@@ -42,7 +42,7 @@ impl Succession {
         &mut self,
         program: Option<&Path>,
         sources: SuccessorSources,
-        legacy: Legacy,
+        legacy: InheritedState,
         targets: &ReloadTargets,
     ) -> Result<u32, String> {
         self.check(targets).map_err(|obstacle| format!("{obstacle}: stop it, and start it again"))?;
@@ -63,7 +63,7 @@ impl Succession {
         let failures = Vec::from_iter(process.as_ref().err().map(|obstacle| (*obstacle).to_owned()));
         connection.send(&ControlReport { done: Vec::new(), failures }).await.map_err(|error| error.to_string())?;
 
-        self.hand_over(Successor::connected(connection, process?), Legacy::default(), targets).await
+        self.hand_over(Successor::connected(connection, process?), InheritedState::default(), targets).await
     }
 
     /// Fails with the reason why the node cannot hand over now.
@@ -81,7 +81,7 @@ impl Succession {
     async fn hand_over(
         &mut self,
         mut successor: Successor,
-        legacy: Legacy,
+        legacy: InheritedState,
         targets: &ReloadTargets,
     ) -> Result<u32, String> {
         let failed = |reason| format!("the old process serves on, because the new one has failed: {reason}");

@@ -13,8 +13,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::node::handover::node_ownership::Tenure;
-use crate::node::handover::protocol::Legacy;
+use crate::node::handover::node_ownership::NodeOwnership;
+use crate::node::handover::protocol::InheritedState;
 use crate::node::handover::stand_in;
 use crate::node::handover::successor::{Successor, Takeover};
 use crate::node::process::pid_file;
@@ -40,7 +40,7 @@ pub(super) enum Ending {
 pub(super) struct ProcessLife<'a> {
     pub settings: Settings,
     pub parts: &'a ProcessParts,
-    pub tenure: Tenure,
+    pub ownership: NodeOwnership,
     pub signals: Signals,
     /// The requests of released nodes, and the token that ends the wait for them.
     pub drains: TaskTracker,
@@ -53,12 +53,12 @@ type Failure = (String, oneshot::Sender<Result<(), String>>);
 impl ProcessLife<'_> {
     /// `start_watch` ends when the node is assembled.
     pub(super) async fn run(mut self, reload: ReloadTasks, start_watch: Supervisor) -> Result<Ending, String> {
-        let legacy = self.tenure.legacy;
-        let mut node = self.assemble(self.tenure.is_on_trial().then_some(legacy)).await?;
+        let legacy = self.ownership.legacy;
+        let mut node = self.assemble(self.ownership.is_on_trial().then_some(legacy)).await?;
         start_watch.stop();
 
         let tasks = Supervisor::new(node.ledger.problems().clone());
-        let mut link = reload.start(node.reload_targets(&self.parts.telemetry), &self.tenure, &tasks);
+        let mut link = reload.start(node.reload_targets(&self.parts.telemetry), &self.ownership, &tasks);
         if let Some(stand_in) = legacy.stand_in {
             self.signals.has_echoes = true;
             tasks.spawn("stand-in", stand_in, |stand_in| Box::pin(stand_in::follow(*stand_in)));
@@ -94,7 +94,7 @@ impl ProcessLife<'_> {
     }
 
     /// `released` is set if the node was running a moment ago.
-    async fn assemble(&self, released: Option<Legacy>) -> Result<Node, String> {
+    async fn assemble(&self, released: Option<InheritedState>) -> Result<Node, String> {
         let mut settings = self.settings.clone();
         let Some(legacy) = released else { return Node::assemble(settings, self.parts).await };
 
@@ -118,7 +118,7 @@ impl ProcessLife<'_> {
     ) -> Result<Option<Takeover>, String> {
         let serving = async {
             node.open().await?;
-            self.tenure.confirm(&self.settings).await;
+            self.ownership.confirm(&self.settings).await;
             if let Some((reason, result)) = failure {
                 let _ = result.send(Err(reason));
             }
@@ -135,7 +135,7 @@ impl ProcessLife<'_> {
     }
 
     async fn stop(mut self, node: Node, ended: Result<(), String>) -> Result<Ending, String> {
-        if self.tenure.is_on_trial() {
+        if self.ownership.is_on_trial() {
             drop(node.release().await);
             return ended.and(Err("it was stopped before it served".to_owned()));
         }
@@ -155,19 +155,19 @@ impl ProcessLife<'_> {
         let Takeover { successor, sockets, legacy, .. } = takeover;
         tracing::info!(process = successor.process.id, "handing the node over");
         if successor.is_child() {
-            legacy.stand_in = self.tenure.legacy.stand_in.or(Some(std::process::id()));
-            legacy.is_supervised = self.tenure.legacy.is_supervised;
+            legacy.stand_in = self.ownership.legacy.stand_in.or(Some(std::process::id()));
+            legacy.is_supervised = self.ownership.legacy.is_supervised;
         }
 
-        let (remnant, saved) = node.release().await;
-        self.drains.spawn(remnant.drain(self.abort.clone()));
+        let (draining, saved) = node.release().await;
+        self.drains.spawn(draining.drain(self.abort.clone()));
         let stopped = async {
             self.signals.next_stop().await;
             self.parts.leave.cancel();
             sleep(CLEANUP_TIMEOUT).await;
         };
         tokio::select! {
-            taken = successor.take_node(*legacy, saved.and(self.tenure.share(sockets))) => return taken,
+            taken = successor.take_node(*legacy, saved.and(self.ownership.share(sockets))) => return taken,
             () = stopped => {}
         }
         successor.kill().await;
@@ -181,14 +181,14 @@ impl ProcessLife<'_> {
             let contents = ledger.store().load().await.map_err(|error| error.to_string())?;
             DeclarativeStore::open(&self.settings.node.prefix, Some(contents.entities));
         }
-        self.assemble(Some(Legacy { keeps_configuration: true, is_drained, ..Legacy::default() })).await
+        self.assemble(Some(InheritedState { keeps_configuration: true, is_drained, ..InheritedState::default() })).await
     }
 
     fn retire(&mut self, successor: Successor) -> Ending {
         tracing::info!(process = successor.process.id, "the successor serves: draining");
-        self.tenure.end();
+        self.ownership.end();
 
-        let stands_in = successor.is_child() && self.tenure.legacy.stand_in.is_none();
+        let stands_in = successor.is_child() && self.ownership.legacy.stand_in.is_none();
         if stands_in && let Err(error) = stand_in::begin(self.settings.node.prefix.clone()) {
             tracing::error!(%error, "cannot forward signals: stop the node with `tidegate stop`");
         }

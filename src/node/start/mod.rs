@@ -15,7 +15,7 @@ use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::node::handover::node_ownership::{NodeOrigin, Tenure};
+use crate::node::handover::node_ownership::{NodeOrigin, NodeOwnership};
 use crate::node::handover::stand_in;
 use crate::node::listener_resources::ListenerResources;
 use crate::node::process::process_limits::ConnectionShares;
@@ -84,7 +84,7 @@ async fn run_node(
     let signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let start_watch = failing_files::log_without_node(&settings.node.prefix);
     let reload = ReloadTasks::prepare(&settings)?;
-    let mut tenure = Tenure::begin(origin, &settings, reload.socket_name())
+    let mut ownership = NodeOwnership::begin(origin, &settings, reload.socket_name())
         .map_err(|error| format!("cannot use an inherited socket: {error}"))?;
     SOCKETS.set_max(ConnectionShares::of_process().upstreams);
     settings.load_plugins().map_err(|problems| problems.join("\n"))?;
@@ -96,11 +96,11 @@ async fn run_node(
         telemetry: telemetry.clone(),
     };
 
-    tenure.inherit(&settings).await.map_err(|error| format!("cannot take the node over: {error}"))?;
+    ownership.inherit(&settings).await.map_err(|error| format!("cannot take the node over: {error}"))?;
     let life = ProcessLife {
         settings,
         parts: &parts,
-        tenure,
+        ownership,
         signals,
         drains: TaskTracker::new(),
         abort: CancellationToken::new(),

@@ -28,7 +28,7 @@ const SAVE_MAX: Duration = Duration::from_secs(30);
 const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What remains of a released node: its running requests.
-pub(super) struct Remnant {
+pub(super) struct DrainingProcess {
     proxy: Option<Proxy>,
     prefix: PathBuf,
     limit: Duration,
@@ -39,7 +39,7 @@ pub(super) struct Remnant {
 
 impl Node {
     /// Stops accepting connections, and saves everything in the prefix. After an error, this process may still write there.
-    pub(super) async fn release(self) -> (Remnant, io::Result<()>) {
+    pub(super) async fn release(self) -> (DrainingProcess, io::Result<()>) {
         let limit = self.settings.node.drain.timeout;
         held_sockets::set_paused(true);
         if let Some(proxy) = &self.proxy {
@@ -72,7 +72,7 @@ impl Node {
         let saved = timeout(SAVE_MAX, saving).await;
         let saved = saved.unwrap_or_else(|_| Err(io::Error::other("the node cannot save its files: check the disk")));
         (
-            Remnant {
+            DrainingProcess {
                 proxy: self.proxy,
                 prefix: self.settings.node.prefix,
                 limit,
@@ -85,7 +85,7 @@ impl Node {
     }
 }
 
-impl Remnant {
+impl DrainingProcess {
     /// Completes the running requests, unless `abort` is cancelled, and sends their counts to the node.
     pub(super) async fn drain(self, abort: CancellationToken) {
         let file_watch = failing_files::log_without_node(&self.prefix);

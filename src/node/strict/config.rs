@@ -1,4 +1,4 @@
-//! Passes the strict limits and the weights of the configuration to `Rights`.
+//! Passes the strict limits and the weights of the configuration to `Escrow`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;

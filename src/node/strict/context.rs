@@ -10,13 +10,13 @@ use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::member_record::MemberFate;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState};
 use tidegate_cluster::core::weights_entity;
-use tidegate_cluster::driver::escrow_handle::RightsHandle;
+use tidegate_cluster::driver::escrow_handle::EscrowHandle;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::declare::EntityLookup;
 use tidegate_entity::{Doc, Kind};
 use tidegate_limits::counter::Counters;
 use tidegate_limits::escrow::weights::ClusterWeights;
-use tidegate_limits::escrow::{Now, Rights, RightsInput, Roster, ShareAssignment, StrictFacts};
+use tidegate_limits::escrow::{Escrow, EscrowInput, Now, Roster, ShareAssignment, StrictFacts};
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -33,7 +33,7 @@ pub(super) struct StrictContext {
     pub ledger: Arc<Ledger>,
     pub counters: Arc<Counters>,
     pub cluster: Arc<dyn Cluster>,
-    pub rights: RightsHandle,
+    pub rights: EscrowHandle,
     pub has_mesh: bool,
     pub has_seeds: bool,
     /// Whether the configuration has strict limits or automatic weights. Notified after each change of either.
@@ -114,14 +114,14 @@ impl StrictContext {
         StoredWeights { automatic, in_force }
     }
 
-    /// Passes the stored weights to `Rights`, without waiting for the task that follows the configuration.
+    /// Passes the stored weights to `Escrow`, without waiting for the task that follows the configuration.
     pub fn apply_weights(&self) {
         let assignment = self.stored_weights().in_force;
-        self.rights.change(|rights, now| rights.on(RightsInput::Assignment(assignment), now));
+        self.rights.change(|rights, now| rights.on(EscrowInput::Assignment(assignment), now));
     }
 
     /// Waits until `take` returns a value, which usually needs a write to the disk. `None` after the time `limit`.
-    pub async fn until<T>(&self, limit: Duration, mut take: impl FnMut(&mut Rights, Now) -> Option<T>) -> Option<T> {
+    pub async fn until<T>(&self, limit: Duration, mut take: impl FnMut(&mut Escrow, Now) -> Option<T>) -> Option<T> {
         let deadline = Instant::now() + limit;
         loop {
             let value = self.rights.change(&mut take);

@@ -25,7 +25,7 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(6);
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Takes the bequests of peers.
-pub(super) struct Heir {
+pub(super) struct HandoffReceiver {
     pub context: Arc<StrictContext>,
     /// The bytes so far, by the id of the bequest, which begins with its time.
     pub incomplete: Mutex<BTreeMap<Uuid, Vec<u8>>>,
@@ -55,20 +55,20 @@ pub(super) async fn send(context: &StrictContext, packed: &[u8], peers: &[String
 }
 
 /// The first part is empty, so that a peer that has just failed costs no rights.
-async fn send_to(context: &StrictContext, heir: &str, packed: &[u8], deadline: Instant) -> Receipt {
+async fn send_to(context: &StrictContext, recipient: &str, packed: &[u8], deadline: Instant) -> Receipt {
     let id = Uuid::now_v7();
     let mut offset = 0;
     for bytes in std::iter::once(&[][..]).chain(packed.chunks(PART_LEN)) {
         let part = BequestPart { id, offset: offset as u32, len: packed.len() as u32, bytes: bytes.to_vec() };
         let deadline = if bytes.is_empty() { Instant::now() + FIRST_TIMEOUT } else { deadline };
-        let answer = timeout_at(deadline, context.cluster.call(STRICT_BEQUEST, heir, &part)).await;
+        let answer = timeout_at(deadline, context.cluster.call(STRICT_BEQUEST, recipient, &part)).await;
         offset += bytes.len();
         match (answer.unwrap_or(Err(CallError::Lost)), offset == packed.len()) {
             (Ok(true), false) => {}
-            (Ok(true), true) => tracing::info!(peer = heir, "gave the permits of strict limits to a peer"),
+            (Ok(true), true) => tracing::info!(peer = recipient, "gave the permits of strict limits to a peer"),
             (Ok(false) | Err(CallError::Busy | CallError::TooLong), true) | (_, false) => return Receipt::Refused,
             (Err(error @ (CallError::Unknown | CallError::Lost)), true) => {
-                tracing::warn!(peer = heir, %error, "the peer has not confirmed the permits of strict limits");
+                tracing::warn!(peer = recipient, %error, "the peer has not confirmed the permits of strict limits");
                 return Receipt::Unknown;
             }
         }
@@ -76,7 +76,7 @@ async fn send_to(context: &StrictContext, heir: &str, packed: &[u8], deadline: I
     Receipt::Taken
 }
 
-impl Heir {
+impl HandoffReceiver {
     /// Returns whether the part was stored, or the rights were added.
     pub async fn take(self: Arc<Self>, part: BequestPart) -> Result<bool, CallError> {
         let packed = match self.add(part) {

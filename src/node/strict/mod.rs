@@ -19,7 +19,7 @@ use std::time::Duration;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_cluster::driver::escrow_handle::RightsHandle;
+use tidegate_cluster::driver::escrow_handle::EscrowHandle;
 use tidegate_cluster::driver::strict::StrictConfig;
 use tidegate_limits::counter::Counters;
 use tidegate_proto::call::topics::STRICT_BEQUEST;
@@ -31,7 +31,7 @@ use tokio::time::Instant;
 use crate::node::counts::LastingCounts;
 use crate::node::strict::context::StrictContext;
 use crate::node::strict::deposits::{Claimant, FirstSearch};
-use crate::node::strict::handoff::Heir;
+use crate::node::strict::handoff::HandoffReceiver;
 use crate::node::strict::reclaim::NodeReclaimer;
 use crate::settings::Settings;
 
@@ -49,8 +49,8 @@ pub(crate) struct StrictLimits {
 }
 
 /// The rights of this node in the running cluster layer, and the channel by which they get their configuration.
-pub(crate) struct NodeRights {
-    pub handle: RightsHandle,
+pub(crate) struct NodeEscrow {
+    pub handle: EscrowHandle,
     pub config: watch::Sender<StrictConfig>,
 }
 
@@ -60,7 +60,7 @@ impl StrictLimits {
         ledger: &Arc<Ledger>,
         counters: &Arc<Counters>,
         cluster: &Arc<dyn Cluster>,
-        rights: NodeRights,
+        rights: NodeEscrow,
         supervisor: &Supervisor,
     ) -> Self {
         let context = Arc::new(StrictContext {
@@ -134,8 +134,8 @@ impl StrictLimits {
     }
 
     pub fn add_handlers(&self, handlers: &mut Handlers) {
-        let heir = Arc::new(Heir { context: self.context.clone(), incomplete: Mutex::default() });
-        handlers.on(STRICT_BEQUEST, &heir, Heir::take);
+        let recipient = Arc::new(HandoffReceiver { context: self.context.clone(), incomplete: Mutex::default() });
+        handlers.on(STRICT_BEQUEST, &recipient, HandoffReceiver::take);
         handlers.on_read(peers::SHARES, &self.context, |context, ()| {
             context.rights.read(|rights, now| rights.held_shares(now))
         });

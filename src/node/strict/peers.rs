@@ -9,12 +9,12 @@ use tidegate_base::lock::Lock;
 use tidegate_cluster::core::view::{Member, MemberState, Reachability};
 use tidegate_limits::counter::strict::InheritedShare;
 use tidegate_limits::escrow::weights::NODES_MAX;
-use tidegate_limits::escrow::{RightsPeer, Roster, StrictFacts};
+use tidegate_limits::escrow::{EscrowPeer, Roster, StrictFacts};
 use tidegate_proto::call::{Call, CallError, topics};
 
 use crate::node::strict::context::{FACTS, StrictContext};
 
-/// Key under which a node publishes its `RightsStanding`, as JSON.
+/// Key under which a node publishes its `EscrowState`, as JSON.
 const STANDING: &str = "strict_standing";
 
 pub(super) const SHARES: Call<(), Option<Vec<InheritedShare>>> = topics::strict_shares();
@@ -27,11 +27,11 @@ pub(super) struct PeerShares {
     unfit: Vec<String>,
 }
 
-/// Passes the peers to `Rights`, and publishes the state of this node. A peer with another database gets no share from
+/// Passes the peers to `Escrow`, and publishes the state of this node. A peer with another database gets no share from
 /// this node's weights, but may hold the rights that this node needs while the cluster moves.
 pub(super) fn exchange(context: &StrictContext) {
     let standings = context.cluster.published(STANDING);
-    let described = |(peer, facts): (Member, Option<StrictFacts>)| RightsPeer {
+    let described = |(peer, facts): (Member, Option<StrictFacts>)| EscrowPeer {
         incarnation: peer.incarnation,
         is_direct: peer.reachable == Reachability::Direct,
         is_stopping: peer.draining,
@@ -39,7 +39,7 @@ pub(super) fn exchange(context: &StrictContext) {
         standing: standings.get(&peer.node_id).and_then(|text| serde_json::from_str(text).ok()),
         node_id: peer.node_id,
     };
-    let peers: Vec<RightsPeer> = context.peers().into_iter().map(described).collect();
+    let peers: Vec<EscrowPeer> = context.peers().into_iter().map(described).collect();
 
     let (mut facts, standing) = context.rights.change(|rights, now| {
         rights.set_peers(peers, now);

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_limits::escrow::{Receipt, Rights, StrictFacts};
+use tidegate_limits::escrow::{Escrow, Receipt, StrictFacts};
 use tidegate_store::DepositTable;
 use tokio::time::{Instant, timeout};
 
@@ -41,7 +41,7 @@ pub(super) async fn leave_on_disk(context: &StrictContext) {
 }
 
 async fn save(context: &StrictContext) {
-    context.rights.change(Rights::save);
+    context.rights.change(Escrow::save);
     if context.until(WRITE_TIMEOUT, |rights, _| rights.is_saved().then_some(())).await.is_none() {
         tracing::error!("cannot save the permits of strict limits: they may be lost in the current windows");
     }
@@ -63,7 +63,7 @@ async fn depart(context: &StrictContext) {
     let has_trustee = !heirs(context).is_empty() || context.has_database() && is_reachable;
     let can_write = is_reachable && context.rights.read(|rights, _| rights.writer(roster.clone())).can_depart(&stored);
     let departs =
-        |rights: &mut Rights, _| (can_write || has_trustee && rights.are_peers_current()) && rights.depart(false);
+        |rights: &mut Escrow, _| (can_write || has_trustee && rights.are_peers_current()) && rights.depart(false);
     if !context.rights.change(departs) {
         return;
     }
@@ -98,7 +98,7 @@ async fn give_away(context: &StrictContext, last_offer: Instant) {
         return context.rights.change(|rights, now| rights.hand_over(&stopping, now));
     }
 
-    let Some(parcel) = context.until(WRITE_TIMEOUT, Rights::last_parcel).await else { return };
+    let Some(parcel) = context.until(WRITE_TIMEOUT, Escrow::last_parcel).await else { return };
     if let Some(packed) = parcel.to_bytes()
         && offer(context, &packed, table, last_offer).await
     {
@@ -112,7 +112,7 @@ async fn give_away(context: &StrictContext, last_offer: Instant) {
 /// copy, in case the next process has another disk.
 async fn leave_copy(context: &StrictContext) {
     let Some(table) = deposits::open(context).await else { return };
-    if let Some(packed) = context.rights.change(Rights::copy_for_new_disk).and_then(|parcel| parcel.to_bytes()) {
+    if let Some(packed) = context.rights.change(Escrow::copy_for_new_disk).and_then(|parcel| parcel.to_bytes()) {
         deposits::leave(table, &packed).await;
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_limits::checkpoint::persister::{KeeperPeer, PeerPresence};
+use tidegate_limits::checkpoint::persister::{PeerPresence, PersisterPeer};
 
 /// Number of observations in a row without contact from which on a peer counts as cut off. A regular stop can cause one.
 const SILENT_MIN: u32 = 2;
@@ -17,7 +17,7 @@ pub(super) struct PeerContacts {
 
 impl PeerContacts {
     /// Returns whether purges may have been lost since the last call.
-    pub(super) fn observe(&mut self, peers: Vec<KeeperPeer>) -> bool {
+    pub(super) fn observe(&mut self, peers: Vec<PersisterPeer>) -> bool {
         let mut ended = std::mem::take(&mut self.silences);
         let mut has_new_contact = false;
         for peer in peers.into_iter().filter(|peer| peer.presence != PeerPresence::Left) {
@@ -45,7 +45,8 @@ mod tests {
     fn only_a_process_that_ends_out_of_contact_loses_purges() {
         let losses = |course: &[(u64, PeerPresence)]| {
             let mut contacts = PeerContacts::default();
-            let peer = |&(incarnation, presence): &_| vec![KeeperPeer { node_id: "a".into(), incarnation, presence }];
+            let peer =
+                |&(incarnation, presence): &_| vec![PersisterPeer { node_id: "a".into(), incarnation, presence }];
             course.iter().filter(|state| contacts.observe(peer(state))).count()
         };
         assert_eq!(losses(&[(1, Connected), (1, Expected), (1, Left), (1, Left), (2, Connected)]), 0, "a deployment");

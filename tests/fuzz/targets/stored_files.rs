@@ -12,7 +12,7 @@ use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionRep
 use tidegate_core::traffic::key_uses::{decode_file, encode_file};
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_fuzz::{file, files, select, tagged};
-use tidegate_limits::checkpoint::{CountBook, MergeRules};
+use tidegate_limits::checkpoint::{Checkpoint, MergeRules};
 use tidegate_limits::usage::part::{PartReader, PartWriter};
 use tidegate_limits::usage::record::PartIncrement;
 use tidegate_limits::escrow::{LeaseWrite, PersistedShares, StoredLeases};
@@ -55,14 +55,14 @@ fn snapshot(bytes: &[u8]) {
 }
 
 fn counts(message: &[u8]) {
-    let Ok(book) = CountBook::decode(&mut &record::frame(message)[..]) else { return };
+    let Ok(book) = Checkpoint::decode(&mut &record::frame(message)[..]) else { return };
     let written = book.encode();
-    assert_eq!(CountBook::decode(&mut &written[..]).unwrap().encode(), written);
+    assert_eq!(Checkpoint::decode(&mut &written[..]).unwrap().encode(), written);
 
     let rules = MergeRules { now_ms: NOW_S * 1_000, capacity: 1_000, is_informed: true };
     assert_eq!(
-        CountBook::merge([&book, &book], rules).encode(),
-        CountBook::merge([&book], rules).encode(),
+        Checkpoint::merge([&book, &book], rules).encode(),
+        Checkpoint::merge([&book], rules).encode(),
         "a copy counts"
     );
 }

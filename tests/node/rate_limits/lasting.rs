@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tidegate::cluster::core::count_book::{CountBook, MergeRules};
+use tidegate::cluster::core::count_book::{Checkpoint, MergeRules};
 
 use crate::harness::fleet::{Fleet, SECRET};
 use crate::harness::postgres::{Database, Server};
@@ -83,8 +83,8 @@ pub fn replace(node: &mut Node) {
 
 /// Returns the sum of the totals in books that follow each other.
 fn sum_of(mut bytes: &[u8]) -> u64 {
-    let books: Vec<CountBook> = std::iter::from_fn(|| CountBook::decode(&mut bytes).ok()).collect();
-    let book = CountBook::merge(&books, MergeRules { now_ms: 0, capacity: 100, is_informed: false });
+    let books: Vec<Checkpoint> = std::iter::from_fn(|| Checkpoint::decode(&mut bytes).ok()).collect();
+    let book = Checkpoint::merge(&books, MergeRules { now_ms: 0, capacity: 100, is_informed: false });
     book.totals().iter().map(|total| total.count).sum()
 }
 

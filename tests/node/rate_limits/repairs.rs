@@ -1,7 +1,7 @@
 //! Counts are compared with their other copies, and merged: after a change of policy, a death, a restore, a full table.
 
 use serde_json::json;
-use tidegate::cluster::core::count_book::CountBook;
+use tidegate::cluster::core::count_book::Checkpoint;
 
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, settings_of};
@@ -117,7 +117,7 @@ fn a_merge_keeps_the_rows_of_a_later_version() {
     // A book with one group of the period 7, which does not exist.
     const LATER: &str = "0400000035eb5dfc22021007";
     let bytes = (0..LATER.len()).step_by(2).map(|at| u8::from_str_radix(&LATER[at..at + 2], 16).unwrap());
-    assert!(CountBook::decode(&mut &bytes.collect::<Vec<_>>()[..]).is_ok());
+    assert!(Checkpoint::decode(&mut &bytes.collect::<Vec<_>>()[..]).is_ok());
     let database = Server::shared().create_database();
     let mut nodes = [Node::started(settings_of(&database))];
     configure(&nodes[0], "cluster", QUOTA);

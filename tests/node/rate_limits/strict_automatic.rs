@@ -16,14 +16,14 @@ use crate::scenario::client::Client;
 
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for a right. It is never reached, however busy the machine is.
-const RIGHT_WAIT_MS: u64 = 10_000;
+const PERMIT_WAIT_MS: u64 = 10_000;
 
 /// Adds a route with a strict limit per value of `X-Who`. Returns the warning of the write.
 pub(super) fn add_limit(node: &Node, backend: &Backend, period: &str, limit: u64) -> Option<String> {
     node.admin_ok("POST", "/services", &json!({ "name": "s", "url": backend.url() }));
     node.admin_ok("POST", "/services/s/routes", &json!({ "paths": ["/"] }));
     let mut config = limit_by_header(period, limit);
-    (config["guarantee"], config["strict_wait_ms"]) = ("strict".into(), RIGHT_WAIT_MS.into());
+    (config["guarantee"], config["strict_wait_ms"]) = ("strict".into(), PERMIT_WAIT_MS.into());
     let plugin = json!({ "name": "rate-limiting", "instance_name": "quota", "config": config });
     let response = node.admin("POST", "/services/s/plugins?wait=all&timeout_ms=20000", &plugin).unwrap();
     assert_eq!(response.status, 201, "{}", response.text());
@@ -88,7 +88,7 @@ fn a_single_node_admits_at_once_and_keeps_its_windows_over_a_regular_restart() {
     let raised = node.admin("PATCH", "/plugins/quota", &json!({ "config": { "year": 20, "guarantee": "strict" } }));
     assert!(raised.unwrap().header("warning").unwrap().contains("no permits of the strict limit per year"));
     node.admin_ok("DELETE", "/plugins/quota", &Value::Null);
-    let config = json!({ "year": 7, "policy": "cluster", "guarantee": "strict", "strict_wait_ms": RIGHT_WAIT_MS });
+    let config = json!({ "year": 7, "policy": "cluster", "guarantee": "strict", "strict_wait_ms": PERMIT_WAIT_MS });
     let added = node.admin("POST", "/plugins", &json!({ "name": "rate-limiting", "config": config })).unwrap();
     assert_eq!((added.status, added.header("warning"), admitted(&node, "bob", 20)), (201, None, 7));
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidegate_limits::checkpoint::CountBook;
+use tidegate_limits::checkpoint::Checkpoint;
 use tidegate_proto::Revision;
 use tidegate_store::Store;
 use tidegate_store::postgres::{PostgresAccess, PostgresStore};
@@ -184,7 +184,7 @@ async fn accepted_writes(store: &dyn Store) -> Vec<&'static str> {
     let can_begin = store.begin(Revision::default()).await.is_ok();
     let results: [_; WRITES] = [
         ("configuration", can_begin),
-        ("counts", store.count_table().unwrap().append(&CountBook::default().encode()).await.is_ok()),
+        ("counts", store.count_table().unwrap().append(&Checkpoint::default().encode()).await.is_ok()),
         ("deposits", store.deposit_table().unwrap().prune().await.is_ok()),
         ("members", store.member_table().unwrap().write(&[]).await.is_ok()),
         ("key uses", store.key_use_table().unwrap().write(&[(Uuid::nil(), 1)]).await.is_ok()),

@@ -7,7 +7,7 @@ use tidegate_limits::counter::Consistency;
 use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::Customer;
 use crate::invariants::moves::{Action, Ending, Move, REGIONS};
-use crate::invariants::oracle::{Admission, CALM_MS, Holder, Law, REPORT_MS, Violation};
+use crate::invariants::oracle::{Admission, CALM_MS, Holder, Invariant, REPORT_MS, Violation};
 use crate::invariants::traffic::PLACES;
 
 /// Time limit in ms in which the nodes find each other after the faults.
@@ -45,7 +45,7 @@ impl LimitCluster {
             // A counter that a faster clock has moved on shows the next window.
             let allowed = [window, window.next()]
                 .map(|it| self.oracle.admitted(customer, it, |_| true) + self.oracle.copies(customer, it));
-            self.oracle.require(shown <= allowed[0].max(allowed[1]), Law::NeverTwice, || {
+            self.oracle.require(shown <= allowed[0].max(allowed[1]), Invariant::NeverTwice, || {
                 format!("node {node} shows {shown} of {customer:?}, who had {}", allowed[0])
             });
         }
@@ -67,7 +67,7 @@ impl LimitCluster {
                             && self.reached_from(decision.node).contains(&me)
                     });
                 let shown = self.usage(node, customer).total[0];
-                self.oracle.require(shown >= owed, Law::NothingLost, || {
+                self.oracle.require(shown >= owed, Invariant::NothingLost, || {
                     format!("node {node} shows {shown} of {customer:?}, and its peers have admitted {owed}")
                 });
             }
@@ -79,7 +79,7 @@ impl LimitCluster {
         self.heal();
         self.changed_ms = self.now_ms();
         let is_formed = self.run_until(FORMING_MS, Self::is_formed);
-        self.oracle.require(is_formed, Law::NodesStartAndStop, || "the cluster does not form".to_owned());
+        self.oracle.require(is_formed, Invariant::NodesStartAndStop, || "the cluster does not form".to_owned());
         let since_ms = self.true_ms();
         self.run_ms(CALM_MS);
         self.owe_local_counts();
@@ -100,7 +100,7 @@ impl LimitCluster {
         if self.oracle.has_places {
             self.check_places();
         }
-        if !self.oracle.may_lack_rights {
+        if !self.oracle.may_lack_permits {
             Customer::ALL.into_iter().for_each(|customer| self.check_credits(customer));
             self.check_rights();
         }
@@ -175,7 +175,7 @@ impl LimitCluster {
                 *is_shared && is_due && !holders.is_empty()
             });
             let shown = self.usage(node, customer).total[0];
-            self.oracle.require(shown >= owed, Law::NothingLost, || {
+            self.oracle.require(shown >= owed, Invariant::NothingLost, || {
                 format!("node {node} shows {shown} of {owed} of {customer:?}")
             });
         }
@@ -187,7 +187,7 @@ impl LimitCluster {
                 is_own && (decision.process == process.id || holders.contains(&Holder::Disk(node)))
             });
             let shown = self.usage(node, customer).own[0];
-            self.oracle.require(shown >= owed, Law::NothingLost, || {
+            self.oracle.require(shown >= owed, Invariant::NothingLost, || {
                 format!("node {node} has {shown} of its {owed} of {customer:?}")
             });
         }
@@ -209,7 +209,7 @@ impl LimitCluster {
             .iter()
             .map(|it| (self.usage(*it, customer).total[0], self.credited(*it, customer).on_node(None)))
             .collect();
-        self.oracle.require(shown.len() == 1, Law::AnswersAreTrue, || {
+        self.oracle.require(shown.len() == 1, Invariant::AnswersAreTrue, || {
             format!("counts and credits of {customer:?}: {shown:?}")
         });
         // What remains of the previous window changes with time.
@@ -223,7 +223,7 @@ impl LimitCluster {
         self.run_until(REPORT_MS, |cluster| cluster.process(node).waiting.is_empty());
         let has_room = count < self.process(node).plan(customer).limit + credit;
         let is_admitted = self.oracle.admitted(customer, window, |_| true) > before;
-        self.oracle.require(is_admitted == has_room, Law::AnswersAreTrue, || {
+        self.oracle.require(is_admitted == has_room, Invariant::AnswersAreTrue, || {
             format!("{customer:?} has {count} with a credit of {credit}, and is admitted: {is_admitted}")
         });
     }
@@ -233,7 +233,7 @@ impl LimitCluster {
         for node in self.running() {
             let (granted, window) = (self.credited(node, customer).granted, self.window(node, customer));
             let expected = self.oracle.credited(customer, window, |it| !it.is_revoked && !it.credit.is_reset);
-            self.oracle.require(granted == expected, Law::AnswersAreTrue, || {
+            self.oracle.require(granted == expected, Invariant::AnswersAreTrue, || {
                 format!("node {node} has a credit of {granted} for {customer:?} instead of {expected}")
             });
         }
@@ -248,7 +248,8 @@ impl LimitCluster {
         };
         let (taken, free) =
             ((0..REGIONS).filter(|region| take(region)).count(), (PLACES.places as usize).saturating_sub(held));
-        self.oracle.require(taken == free, Law::AnswersAreTrue, || format!("{taken} of {free} free places were taken"));
+        self.oracle
+            .require(taken == free, Invariant::AnswersAreTrue, || format!("{taken} of {free} free places were taken"));
     }
 
     /// Uses up a strict quota, and checks that only the leases of crashed processes are missing.
@@ -265,7 +266,7 @@ impl LimitCluster {
         // The weights for a window are decided before it begins, when other nodes may have run.
         let is_first_window =
             window.start_s() * 1_000 + self.now_ms() < self.true_ms() && self.window(first, customer) == window;
-        self.oracle.require(admitted >= least || !is_first_window, Law::ACrashCostsLittle, || {
+        self.oracle.require(admitted >= least || !is_first_window, Invariant::ACrashCostsLittle, || {
             format!("{admitted} of {limit} are served")
         });
     }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use tidegate_base::random::Random;
-use tidegate_counters::in_flight::PlaceReport;
-use tidegate_limits::checkpoint::persister::{KeeperInput, KeeperTask};
+use tidegate_counters::in_flight::SlotReport;
+use tidegate_limits::checkpoint::persister::{PersisterInput, PersisterTask};
 use tidegate_limits::counter::{AnyWindow, Consistency, Period, Window};
-use tidegate_limits::escrow::RightsInput;
+use tidegate_limits::escrow::EscrowInput;
 
 use crate::database::Database;
 use crate::invariants::customers::Customer;
@@ -28,12 +28,12 @@ const POLL_ORDER: u64 = 1 << 63;
 
 /// What happens at a node at a later time.
 pub enum Job {
-    Task(KeeperTask),
-    Keeper(KeeperInput),
+    Task(PersisterTask),
+    Keeper(PersisterInput),
     Write(StrictWrite),
-    Rights(RightsInput),
+    Escrow(EscrowInput),
     Usage(UsageJob),
-    Places { from: usize, connection: u64, reports: Vec<(u64, PlaceReport)> },
+    Places { from: usize, connection: u64, reports: Vec<(u64, SlotReport)> },
 }
 
 enum Planned {
@@ -102,7 +102,12 @@ impl LimitCluster {
         (world.notices, world.seeds) = (Some(VecDeque::new()), (0..count).collect());
         Self {
             world,
-            options: ProcessOptions { capacity: 1_024, strict_limits: None, corrects_clock: true, loses_rights: false },
+            options: ProcessOptions {
+                capacity: 1_024,
+                strict_limits: None,
+                corrects_clock: true,
+                loses_permits: false,
+            },
             processes: (0..count).map(|_| None).collect(),
             volumes: (0..count).map(|_| Arc::default()).collect(),
             disk_random: Random(seed ^ 0x6469_736b),
@@ -253,11 +258,11 @@ impl LimitCluster {
             Job::Task(task) => self.perform_task(node, task),
             Job::Keeper(input) => {
                 let (process, now) = self.enter(node);
-                process.keeper.on(input, now);
+                process.persister.on(input, now);
             }
             Job::Write(write) => self.finish_write(node, &write),
             Job::Usage(job) => self.perform_usage(node, job),
-            Job::Rights(input) => self.tell_rights(node, input),
+            Job::Escrow(input) => self.notify_escrow(node, input),
             Job::Places { from, connection, reports } => self.receive_places(node, from, connection, reports),
         }
     }

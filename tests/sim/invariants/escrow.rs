@@ -2,7 +2,7 @@
 
 use tidegate_cluster::core::view::{Member, MemberState, Reachability};
 use tidegate_limits::escrow::reclaim::{REPORT_MS, ReclaimError};
-use tidegate_limits::escrow::{Parcel, Receipt, RightsPeer};
+use tidegate_limits::escrow::{EscrowPeer, Parcel, Receipt};
 
 use crate::invariants::cluster::LimitCluster;
 
@@ -10,11 +10,11 @@ use crate::invariants::cluster::LimitCluster;
 const TENDING_MS: u64 = 1_000;
 
 impl LimitCluster {
-    pub fn tend_rights(&mut self, node: usize) {
+    pub fn poll_escrow(&mut self, node: usize) {
         let (process, now) = self.enter(node);
         if process.tending_ms <= now.mono_ms {
             process.tending_ms = now.mono_ms + TENDING_MS;
-            self.exchange_rights(node);
+            self.exchange_permits(node);
             self.claim_deposits(node);
             self.prepare_gift(node);
         }
@@ -25,12 +25,12 @@ impl LimitCluster {
     }
 
     /// Passes what the peers have published to a node, and publishes its own state.
-    pub fn exchange_rights(&mut self, node: usize) {
+    pub fn exchange_permits(&mut self, node: usize) {
         let describe = |member: Member| {
             let index = self.world.nodes.iter().position(|it| it.name == member.node_id)?;
             let process = self.processes[index].as_ref().filter(|it| it.incarnation == member.incarnation)?;
             let (facts, standing) = process.published.clone().unwrap_or_default();
-            Some(RightsPeer {
+            Some(EscrowPeer {
                 node_id: member.node_id,
                 incarnation: member.incarnation,
                 is_direct: member.reachable == Reachability::Direct,
@@ -62,7 +62,7 @@ impl LimitCluster {
 
     /// Runs `tidegate limits reclaim` at a node.
     pub fn reclaim(&mut self, node: usize) -> Result<(), ReclaimError> {
-        self.exchange_rights(node);
+        self.exchange_permits(node);
         let roster = self.roster(node);
         let before = self.weights(node).ok_or(ReclaimError::NoWeights)?;
         let (change, query) = self.enter(node).0.rights.begin_reclaim(&roster, &before)?;
@@ -79,7 +79,7 @@ impl LimitCluster {
         }
         self.run_ms(REPORT_MS);
         let (process, now) = self.enter(node);
-        let counts = process.keeper.book(now);
+        let counts = process.persister.book(now);
         process.rights.reclaim(&query, holdings, &counts, now)?;
         self.run_until(REPORT_MS, |cluster| cluster.process(node).rights.is_durable());
         Ok(())

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use tidegate_limits::sync::{TallyInput, TallyOutput};
+use tidegate_limits::sync::{SyncInput, SyncOutput};
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Counts, Frame, VERSION};
 use tidegate_proto::kind::FrameKind;
@@ -31,22 +31,22 @@ pub struct FrameLog {
 
 impl LimitCluster {
     /// Returns the virtual time at which a tally has to be polled. Also enables the wake-up callback.
-    pub fn tally_due_ms(&self, node: usize) -> u64 {
-        let wake_ms = self.process(node).tally.lock().unwrap().tally.wake_ms();
+    pub fn sync_due_ms(&self, node: usize) -> u64 {
+        let wake_ms = self.process(node).sync.lock().unwrap().sync.wake_ms();
         self.now_ms().saturating_add(wake_ms.saturating_sub(self.now(node).cluster_ms))
     }
 
-    pub fn poll_tally(&mut self, node: usize) {
-        if self.tally_due_ms(node) > self.now_ms() {
+    pub fn poll_sync(&mut self, node: usize) {
+        if self.sync_due_ms(node) > self.now_ms() {
             return;
         }
         let (now, process) = (self.now(node), self.processes[node].as_mut().unwrap());
-        let (second, polls) = process.tally_polls;
-        process.tally_polls = (now.mono_ms / 1_000, if second == now.mono_ms / 1_000 { polls + 1 } else { 1 });
+        let (second, polls) = process.sync_polls;
+        process.sync_polls = (now.mono_ms / 1_000, if second == now.mono_ms / 1_000 { polls + 1 } else { 1 });
         assert!(polls < POLLS_MAX, "node {node} polls in an endless loop");
-        let outputs = process.tally.lock().unwrap().tally.poll(now.cluster_ms);
+        let outputs = process.sync.lock().unwrap().sync.poll(now.cluster_ms);
         assert!(outputs.len() <= OUTPUTS_MAX, "{} frames from one poll", outputs.len());
-        for TallyOutput::Send { peers, frame, urgent } in outputs {
+        for SyncOutput::Send { peers, frame, urgent } in outputs {
             let transport = if urgent { Transport::Datagram } else { Transport::Stream };
             split(frame, urgent).iter().for_each(|frame| self.send_to_peers(node, &peers, frame, transport));
         }
@@ -58,15 +58,15 @@ impl LimitCluster {
             received.push((from, node, frame.clone()));
         }
         let (peer, cluster_ms) = (&self.world.nodes[from].name, self.now(node).cluster_ms);
-        self.process(node).tally.lock().unwrap().tally.receive_counts(peer, counts, cluster_ms);
-        self.poll_by(node, self.tally_due_ms(node));
+        self.process(node).sync.lock().unwrap().sync.receive_counts(peer, counts, cluster_ms);
+        self.poll_by(node, self.sync_due_ms(node));
     }
 
     /// To be called after a request that was decided without `enter`. Checks that the counters have woken the tally, if
     /// it has to read one at once. It finds cold ones with its next regular poll.
     pub fn after_hit(&mut self, node: usize) {
         let process = self.process(node);
-        let (is_woken, due_ms) = (process.is_woken.swap(false, Ordering::Relaxed), self.tally_due_ms(node));
+        let (is_woken, due_ms) = (process.is_woken.swap(false, Ordering::Relaxed), self.sync_due_ms(node));
         let is_waiting = !process.counters.arm_wakeup();
         assert!(
             is_woken || !is_waiting || process.due_ms <= due_ms,
@@ -90,7 +90,7 @@ impl LimitCluster {
         self.frames_sent += peers.len() as u64;
         for peer in peers {
             if !self.world.send_for_limits(node, peer, &frame, bytes.len() as u64, transport) {
-                self.process(node).tell_tally(TallyInput::Congested { peer: peer.clone() }, self.now(node));
+                self.process(node).notify_sync(SyncInput::Congested { peer: peer.clone() }, self.now(node));
             }
         }
     }

@@ -10,7 +10,7 @@ use tidegate_limits::usage::report::{ReportQuery, UsageGroup, UsagePeriod};
 use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::Customer;
 use crate::invariants::moves::REGIONS;
-use crate::invariants::oracle::{Admission, Decision, Holder, Law, REPORT_MS};
+use crate::invariants::oracle::{Admission, Decision, Holder, Invariant, REPORT_MS};
 use crate::invariants::statements::StatementRecord;
 
 /// Number of rows on a page.
@@ -85,8 +85,8 @@ impl LimitCluster {
         self.invoices.expects = (true, false);
         for node in self.running().into_iter().filter(|_| self.invoices.is_metered).collect::<Vec<_>>() {
             let (now, from_s) = (self.now(node), self.invoices.first_s);
-            let keeper = &self.process(node).metering.keeper;
-            let period = keeper.period(&keeper.unrefreshed(from_s..now.cluster_ms / 1_000 + DAY_S, now), now);
+            let persister = &self.process(node).metering.persister;
+            let period = persister.period(&persister.unrefreshed(from_s..now.cluster_ms / 1_000 + DAY_S, now), now);
             self.check_invoice(node, &period);
         }
         self.invoices.expects = (false, false);
@@ -99,7 +99,7 @@ impl LimitCluster {
             let name = self.world.nodes[gone].name.clone();
             if self.world.nodes[gone].incarnation > 0 {
                 let (process, now) = self.enter(first);
-                process.metering.keeper.remove_node(&name, now);
+                process.metering.persister.remove_node(&name, now);
             }
         }
         self.run_ms(REPORT_MS);
@@ -114,9 +114,11 @@ impl LimitCluster {
         let served = self.served(period, |_| true);
         let extra = exceeding(&shown, &served);
         let is_exact = !self.invoices.has_late_requests || period.range.end > self.true_ms() / 1_000 + HOUR_S;
-        self.oracle.require(extra.is_none() || !is_exact, Law::NeverTwice, || format!("node {node} reports {extra:?}"));
         self.oracle
-            .require(standing.is_final || !is_settled, Law::AnswersAreTrue, || format!("node {node}: {standing:?}"));
+            .require(extra.is_none() || !is_exact, Invariant::NeverTwice, || format!("node {node} reports {extra:?}"));
+        self.oracle.require(standing.is_final || !is_settled, Invariant::AnswersAreTrue, || {
+            format!("node {node}: {standing:?}")
+        });
 
         let is_lost = |it: &Admission| {
             let (name, incarnation) = &self.invoices.processes[&it.decision.process];
@@ -130,14 +132,15 @@ impl LimitCluster {
         let strangers = self.strangers(node).into_iter().filter(|_| standing.is_final).collect::<Vec<_>>();
         let owed = self.served(period, |it| is_owed(it) && (is_calm || !strangers.contains(&it.decision.process)));
         let lacking = exceeding(&owed, &shown).filter(|_| is_exact);
-        self.oracle.require(lacking.is_none(), Law::NothingLost, || {
+        self.oracle.require(lacking.is_none(), Invariant::NothingLost, || {
             format!("node {node} lacks {lacking:?} with {standing:?}")
         });
 
         self.invoices.strangers.extend(strangers);
         if let Some(first) = self.invoices.finals.get(&period.range.end) {
             let added = exceeding(&shown, first).filter(|_| !self.invoices.may_final_usage_grow());
-            self.oracle.require(added.is_none(), Law::FinalNeverChanges, || format!("node {node} adds {added:?}"));
+            self.oracle
+                .require(added.is_none(), Invariant::FinalNeverChanges, || format!("node {node} adds {added:?}"));
         } else if standing.is_final {
             FINAL_ROWS.set(FINAL_ROWS.get() + shown.len());
             self.invoices.finals.insert(period.range.end, shown);

@@ -10,12 +10,12 @@ use tidegate_counters::usage::line::UsageLine;
 use tidegate_counters::usage::{MeteredRequest, MeteredStart};
 use tidegate_limits::counter::Counters;
 use tidegate_limits::escrow::Now;
-use tidegate_limits::sync::TallyIdentity;
+use tidegate_limits::sync::SyncIdentity;
 use tidegate_limits::usage::files::{PartSource, UsageFiles};
 use tidegate_limits::usage::head::PartDetails;
 use tidegate_limits::usage::message::{PartVersion, UsageAnswer, UsagePiece, UsageQuestion};
 use tidegate_limits::usage::part::{PartHead, PartId, PartReader, PartWriter};
-use tidegate_limits::usage::persister::{UsageCall, UsageErrand, UsageKeeper, UsageOptions, UsageRefresh};
+use tidegate_limits::usage::persister::{UsageCall, UsageErrand, UsageOptions, UsagePersister, UsageRefresh};
 use tidegate_limits::usage::record::PartIncrement;
 use tidegate_proto::call::CallError;
 use uuid::Uuid;
@@ -31,7 +31,7 @@ const REFRESH_MS: u64 = 3_000;
 const INCREMENT_WEIGHT: u32 = 50;
 
 pub struct Metering {
-    pub keeper: UsageKeeper,
+    pub persister: UsagePersister,
     /// The requests that wait for their response, each with its virtual time in ms, and the cluster time of its admission.
     pub open: Vec<(u64, u64, Customer, MeteredRequest)>,
     /// The reports that wait for the other copies, each with its time limit.
@@ -52,7 +52,7 @@ pub struct UsageRows(BTreeMap<PartId, (PartHead, PartDetails, Vec<UsageLine>, u3
 struct Files(Arc<Mutex<Volume>>);
 
 impl Metering {
-    pub fn new(cluster: &LimitCluster, node: usize, me: &TallyIdentity, counters: Arc<Counters>, now: Now) -> Self {
+    pub fn new(cluster: &LimitCluster, node: usize, me: &SyncIdentity, counters: Arc<Counters>, now: Now) -> Self {
         let options = UsageOptions {
             node_id: me.node_id.clone(),
             incarnation: me.incarnation,
@@ -60,8 +60,8 @@ impl Metering {
             retention_days: 400,
             has_database: cluster.world.database.is_some(),
         };
-        let keeper = UsageKeeper::new(options, counters, Arc::new(Files(cluster.volumes[node].clone())), now);
-        Self { keeper, open: Vec::new(), reports: Vec::new(), statements: Vec::new() }
+        let persister = UsagePersister::new(options, counters, Arc::new(Files(cluster.volumes[node].clone())), now);
+        Self { persister, open: Vec::new(), reports: Vec::new(), statements: Vec::new() }
     }
 }
 
@@ -203,10 +203,14 @@ impl LimitCluster {
     pub fn begin_report(&mut self, node: usize, to_s: u64) {
         let (limit_ms, from_s) = (self.now_ms() + REFRESH_MS, self.invoices.first_s);
         let (process, now) = self.enter(node);
-        let refresh = process.metering.keeper.refresh(from_s..to_s, now);
+        let refresh = process.metering.persister.refresh(from_s..to_s, now);
         process.metering.reports.push((limit_ms, refresh));
         for at_s in [from_s + DAY_S, now.cluster_ms / 1_000] {
-            process.metering.statements.push((limit_ms, at_s, process.metering.keeper.refresh_statements(at_s, now)));
+            process.metering.statements.push((
+                limit_ms,
+                at_s,
+                process.metering.persister.refresh_statements(at_s, now),
+            ));
         }
     }
 
@@ -217,13 +221,14 @@ impl LimitCluster {
             self.poll_statements(node);
         }
         let (process, now) = self.enter(node);
-        let Metering { keeper, reports, .. } = &mut process.metering;
+        let Metering { persister, reports, .. } = &mut process.metering;
         if is_metered && process.plans.is_some() {
-            keeper.start_metering();
+            persister.start_metering();
         }
-        let calls = keeper.poll(is_near, now);
-        let ready = reports.extract_if(.., |(limit_ms, refresh)| *limit_ms <= now_ms || keeper.is_refreshed(refresh));
-        for period in Vec::from_iter(ready.map(|(_, refresh)| keeper.period(&refresh, now))) {
+        let calls = persister.poll(is_near, now);
+        let ready =
+            reports.extract_if(.., |(limit_ms, refresh)| *limit_ms <= now_ms || persister.is_refreshed(refresh));
+        for period in Vec::from_iter(ready.map(|(_, refresh)| persister.period(&refresh, now))) {
             self.check_invoice(node, &period);
         }
         for call in calls {
@@ -238,7 +243,7 @@ impl LimitCluster {
             UsageJob::Call(call) => call,
             UsageJob::Answer(errand, answer) => {
                 let (process, now) = self.enter(node);
-                return process.metering.keeper.on_answer(errand, answer, now);
+                return process.metering.persister.on_answer(errand, answer, now);
             }
         };
         let (sender, question) = UsageQuestion::from_bytes(&question.into_bytes(&errand.sender)).unwrap();
@@ -248,7 +253,7 @@ impl LimitCluster {
                 let peer = self.world.link(node, peer).map(|(_, peer)| peer).filter(|peer| self.can_call(node, *peer));
                 peer.map(|peer| {
                     let (process, now) = self.enter(peer);
-                    process.metering.keeper.answer(&sender, question, now)
+                    process.metering.persister.answer(&sender, question, now)
                 })
             }
         };

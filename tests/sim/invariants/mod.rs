@@ -46,7 +46,7 @@ fn run(seed: u64, moves: &[Move]) -> Result<(), Violation> {
 /// Removes moves, and then pauses, as long as the same law is broken.
 fn shrink(seed: u64, mut moves: Vec<Move>, mut violation: Violation) -> (Vec<Move>, Violation) {
     let mut adopt = |moves: &mut Vec<Move>, fewer: Vec<Move>| {
-        let found = run(seed, &fewer).err().filter(|found| found.law == violation.law);
+        let found = run(seed, &fewer).err().filter(|found| found.invariant == violation.invariant);
         found.map(|found| (*moves, violation) = (fewer, found)).is_some()
     };
     for len in [8, 3, 1, 1] {
@@ -70,12 +70,12 @@ fn search(mut seeds: Seeds) {
     for seed in &mut seeds {
         let moves = random_moves(seed, MOVES);
         let Err(violation) = run(seed, &moves) else { continue };
-        let of_law = broken.entry(violation.law).or_default();
-        of_law.push(seed);
-        eprintln!("SEED={seed} breaks {:?}: {}", violation.law, violation.text);
-        if of_law.len() <= shrunk_max {
-            let (moves, Violation { law, text }) = shrink(seed, moves, violation);
-            eprintln!("  The fewest moves that break {law:?} ({text}):");
+        let of_invariant = broken.entry(violation.invariant).or_default();
+        of_invariant.push(seed);
+        eprintln!("SEED={seed} breaks {:?}: {}", violation.invariant, violation.text);
+        if of_invariant.len() <= shrunk_max {
+            let (moves, Violation { invariant, text }) = shrink(seed, moves, violation);
+            eprintln!("  The fewest moves that break {invariant:?} ({text}):");
             moves.iter().for_each(|Move { action, pause_ms }| eprintln!("    {action:?}, then {pause_ms} ms"));
         }
     }

@@ -5,7 +5,7 @@ use tidegate_limits::counter::Consistency;
 use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::Customer;
 use crate::invariants::moves::{Action, DatabaseFault, DiskFault, Ending, Move, REGIONS};
-use crate::invariants::oracle::{Holder, Law, Violation};
+use crate::invariants::oracle::{Holder, Invariant, Violation};
 use crate::invariants::storage::{CountRows, Volume};
 
 /// Time limit in ms for a stop or a start.
@@ -31,7 +31,7 @@ impl LimitCluster {
                 *greatest = plan.limit.max(*greatest);
                 self.serving(0).map(|node| self.world.commit(node, &[(customer.entity(), Some(plan.to_text()))]));
             }
-            Action::Secret => (self.secret, self.oracle.may_lack_rights) = (self.secret + 1, true),
+            Action::Secret => (self.secret, self.oracle.may_lack_permits) = (self.secret + 1, true),
             Action::Credit { customer, region, amount } => self.credit(customer, region, Some(amount)),
             Action::Reset { customer, region } => self.credit(customer, region, None),
             Action::Revoke { customer, region } => self.revoke(customer, region),
@@ -151,7 +151,7 @@ impl LimitCluster {
         self.oracle.excuse_unreported(key);
         (0..40).for_each(|at| self.request_after(at * 30, Customer::Strict, region));
         // A reclaim that has begun has cancelled the rights of the nodes that do not run.
-        self.oracle.may_lack_rights |= self.reclaim(node).is_err();
+        self.oracle.may_lack_permits |= self.reclaim(node).is_err();
     }
 
     fn is_partitioned(&self) -> bool {
@@ -165,7 +165,7 @@ impl LimitCluster {
     }
 
     fn fault_network(&mut self, until_ms: u64) {
-        (self.oracle.faulty_until_ms, self.oracle.may_lack_rights) = (until_ms.max(self.oracle.faulty_until_ms), true);
+        (self.oracle.faulty_until_ms, self.oracle.may_lack_permits) = (until_ms.max(self.oracle.faulty_until_ms), true);
     }
 
     fn start(&mut self, region: usize) {
@@ -195,7 +195,7 @@ impl LimitCluster {
             }
         }
         let have_ended = self.run_until(STEP_MS, |it| nodes.iter().all(|node| it.processes[*node].is_none()));
-        self.oracle.require(have_ended, Law::NodesStartAndStop, || "a stop does not end".to_owned());
+        self.oracle.require(have_ended, Invariant::NodesStartAndStop, || "a stop does not end".to_owned());
         !nodes.is_empty()
     }
 
@@ -225,8 +225,8 @@ impl LimitCluster {
             return;
         }
         self.oracle.destroy(Holder::Disk(node));
-        let may_lack_heir = self.running().is_empty() || self.running().len() + 1 < self.used_regions;
-        self.oracle.may_lack_rights |= self.oracle.crashes > 0 || may_lack_heir && self.world.database.is_none();
+        let may_lack_recipient = self.running().is_empty() || self.running().len() + 1 < self.used_regions;
+        self.oracle.may_lack_permits |= self.oracle.crashes > 0 || may_lack_recipient && self.world.database.is_none();
         self.oracle.is_proof_void |= self.world.nodes.iter().any(|node| node.skew_ms != self.shift_ms);
         self.regions[region] += REGIONS;
         self.removed.push(node);
@@ -236,7 +236,7 @@ impl LimitCluster {
         let node = self.regions[region];
         let backup = match fault {
             DiskFault::Full => {
-                (self.failing_until_ms, self.oracle.may_lack_rights) = (u64::MAX, true);
+                (self.failing_until_ms, self.oracle.may_lack_permits) = (u64::MAX, true);
                 return self.volumes[node].lock().unwrap().is_full = true;
             }
             DiskFault::Backup => {
@@ -249,7 +249,7 @@ impl LimitCluster {
         };
         if (backup.is_some() || fault == DiskFault::Lost) && self.end(&[region], Ending::Crash) {
             self.oracle.destroy(Holder::Disk(node));
-            self.oracle.may_lack_rights = true;
+            self.oracle.may_lack_permits = true;
             self.oracle.is_proof_void |=
                 backup.is_some() || self.world.nodes.iter().any(|node| node.skew_ms != self.shift_ms);
             self.oracle.copied_local += u64::from(backup.is_some());
@@ -285,12 +285,12 @@ impl LimitCluster {
                 (database.up, self.counts) = (is_up, counts.clone());
             }
             (DatabaseFault::Moved, _) => {
-                self.oracle.may_lack_rights |= !self.counts.deposits.is_empty();
+                self.oracle.may_lack_permits |= !self.counts.deposits.is_empty();
                 self.counts = CountRows::default();
             }
         }
         self.oracle.has_database_failed |= !matches!(fault, DatabaseFault::Up | DatabaseFault::Dump);
-        self.oracle.may_lack_rights |= matches!(fault, DatabaseFault::Down | DatabaseFault::Restored);
+        self.oracle.may_lack_permits |= matches!(fault, DatabaseFault::Down | DatabaseFault::Restored);
         if matches!(fault, DatabaseFault::Restored | DatabaseFault::Moved) {
             self.oracle.destroy(Holder::Database);
         }

@@ -18,7 +18,7 @@ pub const CALM_MS: u64 = 15_000;
 const LATE_MS: u64 = 3_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Law {
+pub enum Invariant {
     /// A counter never shows more than was admitted.
     NeverTwice,
     /// Every node shows all requests of long windows of which a copy was owed and not destroyed.
@@ -40,7 +40,7 @@ pub enum Law {
 
 #[derive(Debug)]
 pub struct Violation {
-    pub law: Law,
+    pub invariant: Invariant,
     pub text: String,
 }
 
@@ -94,7 +94,7 @@ pub struct Oracle {
     /// assumes otherwise.
     pub is_proof_void: bool,
     /// Whether a fault such as a lost disk may have cost a strict limit more than one lease for each crash.
-    pub may_lack_rights: bool,
+    pub may_lack_permits: bool,
     pub crashes: u64,
     /// Number of starts with local counts of which another node or disk may have a copy.
     pub copied_local: u64,
@@ -115,9 +115,9 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    pub fn require(&mut self, holds: bool, law: Law, text: impl FnOnce() -> String) {
+    pub fn require(&mut self, holds: bool, invariant: Invariant, text: impl FnOnce() -> String) {
         if !holds && self.violation.is_none() {
-            self.violation = Some(Violation { law, text: text() });
+            self.violation = Some(Violation { invariant, text: text() });
         }
     }
 
@@ -185,7 +185,7 @@ impl Oracle {
             let offered = self.offered[&customer].iter().filter(|at_ms| **at_ms >= since_ms).count() as u64;
             let is_calm = is_connected && at_ms >= self.faulty_until_ms.saturating_add(CALM_MS);
             let is_below = offered + copies <= plan.limit && plan.consistency != Consistency::Strict;
-            return self.require(!(is_calm && is_below), Law::BelowTheLimitMeansServed, || {
+            return self.require(!(is_calm && is_below), Invariant::BelowTheLimitMeansServed, || {
                 format!("node {node} refuses {customer:?} after {offered} requests, with {plan:?}")
             });
         }
@@ -203,7 +203,7 @@ impl Oracle {
             let limit = customer.first_plan().limit.max(self.changed.get(&customer).copied().unwrap_or(0));
             let limit = limit + self.credited(customer, window, |_| true);
             let limit = limit + self.unreported.get(&(customer, window)).unwrap_or(&0);
-            self.require(strict <= limit, Law::StrictIsNeverExceeded, || {
+            self.require(strict <= limit, Invariant::StrictIsNeverExceeded, || {
                 format!("{customer:?} got {strict} of {limit}")
             });
         }

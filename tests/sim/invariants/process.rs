@@ -8,17 +8,17 @@ use std::sync::{Arc, Mutex};
 use tidegate_cluster::core::clock_sync::ClockSync;
 use tidegate_cluster::core::members::MemberEvent;
 use tidegate_cluster::core::view::MemberState;
-use tidegate_counters::in_flight::{PeerPlaces, Place};
+use tidegate_counters::in_flight::{PeerSlots, Place};
 use tidegate_limits::checkpoint::persister::{
-    CountKeeper, KeeperInput, KeeperPeer, LoadedCounts, PolicyPeriods, StartWait,
+    CountPersister, LoadedCounts, PersisterInput, PersisterPeer, PolicyPeriods, StartWait,
 };
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::counter::{CounterOptions, Counters};
 use tidegate_limits::escrow::{
-    Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, RightsStanding,
+    Escrow, EscrowIdentity, EscrowInput, EscrowOutput, EscrowState, Now, PROMISE, PersistedShares, Promise,
     StoredLeases, StrictFacts,
 };
-use tidegate_limits::sync::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
+use tidegate_limits::sync::{CounterSync, PartitionPolicy, SyncIdentity, SyncInput, SyncOptions};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Frame, extension};
 
@@ -47,12 +47,12 @@ pub struct ProcessOptions {
     /// Whether cluster time is the median of the clocks, and not the clock of each node.
     pub corrects_clock: bool,
     /// Whether frames with rights are lost, duplicated and reordered like datagrams.
-    pub loses_rights: bool,
+    pub loses_permits: bool,
 }
 
 /// The tally, with the time at which it is called.
-pub struct TimedTally {
-    pub tally: Tally,
+pub struct TimedSync {
+    pub sync: CounterSync,
     pub now: Now,
 }
 
@@ -61,9 +61,9 @@ pub struct LimitProcess {
     pub id: usize,
     pub incarnation: u64,
     pub counters: Arc<Counters>,
-    pub tally: Arc<Mutex<TimedTally>>,
-    pub rights: Rights,
-    pub keeper: CountKeeper,
+    pub sync: Arc<Mutex<TimedSync>>,
+    pub rights: Escrow,
+    pub persister: CountPersister,
     pub metering: Metering,
     pub clock: ClockSync,
     /// The plans by customer; `None` until the node has a configuration.
@@ -72,12 +72,12 @@ pub struct LimitProcess {
     pub configured: Option<VersionVector>,
     pub waiting: Vec<Waiting>,
     pub places: Vec<Place>,
-    pub peer_places: BTreeMap<usize, PeerPlaces>,
+    pub peer_places: BTreeMap<usize, PeerSlots>,
     pub stopping: Option<Stopping>,
     /// Whether a regular stop looks for a peer that takes all rights.
-    pub seeks_heir: bool,
+    pub seeks_recipient: bool,
     /// What peers know about its rights, and the monotonic time at which that is renewed.
-    pub published: Option<(StrictFacts, RightsStanding)>,
+    pub published: Option<(StrictFacts, EscrowState)>,
     pub tending_ms: u64,
     /// By peer: the virtual time at which the last connection opened.
     pub linked_ms: BTreeMap<usize, u64>,
@@ -90,17 +90,17 @@ pub struct LimitProcess {
     /// Whether a request has called the wake-up callback of the counters.
     pub is_woken: Arc<AtomicBool>,
     /// A second of monotonic time, and the number of polls of the tally in it.
-    pub tally_polls: (u64, u64),
+    pub sync_polls: (u64, u64),
     check_ms: u64,
     is_skewed: bool,
-    peers: Vec<KeeperPeer>,
+    peers: Vec<PersisterPeer>,
     /// Peers without a connection that are not yet known to be gone.
     lost: BTreeSet<usize>,
 }
 
 impl LimitProcess {
     pub fn is_serving(&self) -> bool {
-        self.stopping.is_none() && self.keeper.status().is_open
+        self.stopping.is_none() && self.persister.status().is_open
     }
 
     pub fn plan(&self, customer: Customer) -> Plan {
@@ -111,8 +111,8 @@ impl LimitProcess {
         Customer::ALL.into_iter().map(|it| (self.plan(it).consistency, it.period())).collect()
     }
 
-    pub fn tell_tally(&self, input: TallyInput, now: Now) {
-        self.tally.lock().unwrap().tally.on(input, now.cluster_ms);
+    pub fn notify_sync(&self, input: SyncInput, now: Now) {
+        self.sync.lock().unwrap().sync.on(input, now.cluster_ms);
     }
 }
 
@@ -125,18 +125,18 @@ impl LimitCluster {
         let Volume { counts, strict, leases, stamp, .. } = volume.lock().unwrap().clone();
         let options = CounterOptions { capacity: self.options.capacity, key: [self.secret; 16] };
         let loaded = LoadedCounts::new(Volume::books(&counts), options, now.cluster_ms);
-        let (counters, me) = (loaded.counters.clone(), TallyIdentity { node_id: name.clone(), incarnation });
+        let (counters, me) = (loaded.counters.clone(), SyncIdentity { node_id: name.clone(), incarnation });
         counters.in_progress().join(&name);
         let is_woken = Arc::new(AtomicBool::new(false));
         let flag = is_woken.clone();
         counters.on_wakeup(Arc::new(move || flag.store(true, Ordering::Relaxed)));
-        let options = TallyOptions { budget_per_s: 1_000_000, partition: PartitionPolicy::Redistribute };
-        let tally = Tally::new(me.clone(), counters.clone(), options, now.cluster_ms);
-        let tally = Arc::new(Mutex::new(TimedTally { tally, now }));
-        let identity = RightsIdentity { node_id: name, incarnation, standalone: false };
+        let options = SyncOptions { budget_per_s: 1_000_000, partition: PartitionPolicy::Redistribute };
+        let sync = CounterSync::new(me.clone(), counters.clone(), options, now.cluster_ms);
+        let sync = Arc::new(Mutex::new(TimedSync { sync, now }));
+        let identity = EscrowIdentity { node_id: name, incarnation, standalone: false };
         let (shares, leases) =
             (strict.as_deref().and_then(PersistedShares::from_text), StoredLeases::from_bytes(&leases, stamp).ok());
-        let mut rights = Rights::with_leases(identity, counters.clone(), shares, leases, now);
+        let mut rights = Escrow::with_leases(identity, counters.clone(), shares, leases, now);
         let has_database = self.world.database.is_some();
         if has_database {
             rights.use_database();
@@ -145,14 +145,14 @@ impl LimitCluster {
         }
         let id = self.oracle.started(node);
         volume.lock().unwrap().writer = Some(id);
-        let host = Host { volume, tally: tally.clone(), appended: None };
+        let host = Host { volume, sync: sync.clone(), appended: None };
         self.processes[node] = Some(LimitProcess {
             id,
             metering: Metering::new(self, node, &me, counters.clone(), now),
-            keeper: CountKeeper::new(loaded, &me, has_database, Box::new(host), now),
+            persister: CountPersister::new(loaded, &me, has_database, Box::new(host), now),
             incarnation,
             counters,
-            tally,
+            sync,
             rights,
             clock: ClockSync::default(),
             plans: None,
@@ -161,7 +161,7 @@ impl LimitCluster {
             places: Vec::new(),
             peer_places: BTreeMap::new(),
             stopping: None,
-            seeks_heir: true,
+            seeks_recipient: true,
             published: None,
             tending_ms: 0,
             linked_ms: BTreeMap::new(),
@@ -170,7 +170,7 @@ impl LimitCluster {
             due_ms: u64::MAX,
             all_due_ms: 0,
             is_woken,
-            tally_polls: (0, 0),
+            sync_polls: (0, 0),
             check_ms: 0,
             is_skewed: false,
             peers: Vec::new(),
@@ -183,7 +183,7 @@ impl LimitCluster {
     pub fn enter(&mut self, node: usize) -> (&mut LimitProcess, Now) {
         self.poll_by(node, self.now_ms());
         let (now, process) = (self.now(node), self.processes[node].as_mut().unwrap());
-        (process.tally.lock().unwrap().now, process.all_due_ms) = (now, 0);
+        (process.sync.lock().unwrap().now, process.all_due_ms) = (now, 0);
         (process, now)
     }
 
@@ -208,43 +208,43 @@ impl LimitCluster {
             Notice::Connected(_, incarnation) => {
                 process.lost.remove(&from);
                 process.linked_ms.insert(from, process.started_ms + now.mono_ms);
-                process.tell_tally(TallyInput::Connected { peer: peer.clone(), incarnation }, now);
-                process.tell_tally(TallyInput::Rtt { peer: peer.clone(), rtt_ms }, now);
+                process.notify_sync(SyncInput::Connected { peer: peer.clone(), incarnation }, now);
+                process.notify_sync(SyncInput::Rtt { peer: peer.clone(), rtt_ms }, now);
                 // What the peer has sent on the new connection arrives now at the earliest.
                 for (from, to) in [(node, from), (from, node)] {
                     let reports = self.processes[from].as_ref().map(|it| it.counters.in_progress().reported());
                     self.send_places(from, to, reports.unwrap_or_default());
                 }
-                self.tell_rights(node, RightsInput::Connected { peer: peer.clone(), incarnation });
-                RightsInput::Rtt { peer, rtt_ms: rtt_ms as f64 }
+                self.notify_escrow(node, EscrowInput::Connected { peer: peer.clone(), incarnation });
+                EscrowInput::Rtt { peer, rtt_ms: rtt_ms as f64 }
             }
             Notice::Closed(_) => {
                 process.lost.insert(from);
                 process.clock.on_disconnected(&peer);
                 process.peer_places.remove(&from);
-                process.tell_tally(TallyInput::Disconnected { peer: peer.clone() }, now);
-                RightsInput::Disconnected { peer }
+                process.notify_sync(SyncInput::Disconnected { peer: peer.clone() }, now);
+                EscrowInput::Disconnected { peer }
             }
             Notice::Heartbeat(_, beat, sample, nodes) => {
                 sample.inspect(|sample| process.clock.on_measurement(&peer, *sample, claim, unix_ms));
-                process.tell_tally(TallyInput::Unheard { peer: peer.clone(), nodes }, now);
+                process.notify_sync(SyncInput::Unheard { peer: peer.clone(), nodes }, now);
                 self.follow_clock(node);
                 let Some(promise) = extension(&beat.extensions, PROMISE).and_then(Promise::from_bytes) else { return };
-                RightsInput::Promise { peer, promise }
+                EscrowInput::Promise { peer, promise }
             }
             Notice::Frame(_, frame) => match Rc::unwrap_or_clone(frame) {
-                Frame::RightsRequest(request) => RightsInput::RightsRequest { peer, request },
-                Frame::RightsGrant(grant) => RightsInput::RightsGrant { peer, grant },
-                _ => return process.tell_tally(TallyInput::CountsPull { peer }, now),
+                Frame::RightsRequest(request) => EscrowInput::RightsRequest { peer, request },
+                Frame::RightsGrant(grant) => EscrowInput::RightsGrant { peer, grant },
+                _ => return process.notify_sync(SyncInput::CountsPull { peer }, now),
             },
         };
-        self.tell_rights(node, for_rights);
+        self.notify_escrow(node, for_rights);
     }
 
-    pub fn tell_rights(&mut self, node: usize, input: RightsInput) {
+    pub fn notify_escrow(&mut self, node: usize, input: EscrowInput) {
         let (process, now) = self.enter(node);
         let outputs = process.rights.on(input, now);
-        self.perform_rights(node, outputs);
+        self.perform_escrow(node, outputs);
     }
 
     /// Does all that is due in a process, and plans the next poll.
@@ -252,10 +252,10 @@ impl LimitCluster {
         if self.process(node).all_due_ms <= self.now_ms() {
             self.poll_all(node);
         } else {
-            self.poll_tally(node);
+            self.poll_sync(node);
         }
         if let Some(process) = &self.processes[node] {
-            self.poll_at(node, process.all_due_ms.min(self.tally_due_ms(node)));
+            self.poll_at(node, process.all_due_ms.min(self.sync_due_ms(node)));
         }
     }
 
@@ -264,12 +264,12 @@ impl LimitCluster {
             self.check(node);
         }
         self.configure(node);
-        self.poll_tally(node);
+        self.poll_sync(node);
         let (process, now) = self.enter(node);
         let (write, outputs) = (process.rights.poll_leases(now), process.rights.poll(now));
-        self.perform_rights(node, outputs);
+        self.perform_escrow(node, outputs);
         write.into_iter().for_each(|write| self.begin_write(node, StrictWrite::Leases(write)));
-        self.poll_keeper(node);
+        self.poll_persister(node);
         self.retry_waiting(node);
         self.continue_stop(node);
         if self.processes[node].is_none() {
@@ -277,21 +277,21 @@ impl LimitCluster {
         }
         let (process, now) = self.enter(node);
         let is_busy = !process.waiting.is_empty() || process.stopping.is_some();
-        let wake_ms = process.check_ms.min(process.rights.wake_ms(now)).min(process.keeper.wake_ms(now));
+        let wake_ms = process.check_ms.min(process.rights.wake_ms(now)).min(process.persister.wake_ms(now));
         let wait_ms = wake_ms.saturating_sub(now.mono_ms).clamp(1, if is_busy { 10 } else { CHECK_MS });
         process.all_due_ms = process.started_ms + now.mono_ms + wait_ms;
     }
 
-    fn perform_rights(&mut self, node: usize, outputs: Vec<RightsOutput>) {
+    fn perform_escrow(&mut self, node: usize, outputs: Vec<EscrowOutput>) {
         for output in outputs {
             match output {
-                RightsOutput::Send { peer, frame } if self.options.loses_rights => {
+                EscrowOutput::Send { peer, frame } if self.options.loses_permits => {
                     self.send_to_peers(node, &[peer], &frame, Transport::Datagram);
                 }
-                RightsOutput::Send { peer, frame } => self.world.send(node, &peer, frame),
-                RightsOutput::Persist(persisted) => self.begin_write(node, StrictWrite::Shares(persisted.to_text())),
-                RightsOutput::Promise(promise) => self.world.on_member_event(node, MemberEvent::Promise(promise)),
-                RightsOutput::Status(_) => {}
+                EscrowOutput::Send { peer, frame } => self.world.send(node, &peer, frame),
+                EscrowOutput::Persist(persisted) => self.begin_write(node, StrictWrite::Shares(persisted.to_text())),
+                EscrowOutput::Promise(promise) => self.world.on_member_event(node, MemberEvent::Promise(promise)),
+                EscrowOutput::Status(_) => {}
             }
         }
     }
@@ -306,19 +306,21 @@ impl LimitCluster {
         for (index, peer) in lost {
             match view.nodes.iter().find(|member| member.node_id == peer).map(|member| member.state) {
                 Some(MemberState::Alive | MemberState::Suspect) => continue,
-                Some(MemberState::Left) => process.tally.lock().unwrap().tally.on_left(&peer, now.cluster_ms),
-                Some(MemberState::Dead) | None => process.tell_tally(TallyInput::Departed { peer }, now),
+                Some(MemberState::Left) => process.sync.lock().unwrap().sync.on_left(&peer, now.cluster_ms),
+                Some(MemberState::Dead) | None => process.notify_sync(SyncInput::Departed { peer }, now),
             }
             process.lost.remove(&index);
         }
         let peers = view.keeper_peers();
         if std::mem::replace(&mut process.peers, peers.clone()) != peers {
-            process.metering.keeper.set_peers(peers.clone());
-            process.keeper.on(KeeperInput::Peers(peers), now);
+            process.metering.persister.set_peers(peers.clone());
+            process.persister.on(PersisterInput::Peers(peers), now);
         }
         if process.plans.is_none() && (has_configuration || now.mono_ms >= JOIN_MS) {
             process.plans = Some(Vec::new());
-            process.keeper.await_counts(Some(StartWait { timeout_ms: JOIN_MS, has_mesh: true, has_seeds: true }), now);
+            process
+                .persister
+                .await_counts(Some(StartWait { timeout_ms: JOIN_MS, has_mesh: true, has_seeds: true }), now);
         }
         // Without their seeds, the two sides of a partition that all nodes started in would never meet.
         for seed in self.running().into_iter().filter(|_| now.mono_ms % 4_000 < CHECK_MS) {
@@ -341,10 +343,10 @@ impl LimitCluster {
             process.clock = ClockSync::default();
         }
         process.clock.on_time(mono_ms, unix_ms);
-        process.tally.lock().unwrap().tally.set_clock(mono_ms, unix_ms, process.clock.offset_ms(unix_ms));
+        process.sync.lock().unwrap().sync.set_clock(mono_ms, unix_ms, process.clock.offset_ms(unix_ms));
         let is_skewed = process.clock.is_skewed(process.is_skewed);
         if std::mem::replace(&mut process.is_skewed, is_skewed) != is_skewed {
-            self.tell_rights(node, RightsInput::Skewed(is_skewed));
+            self.notify_escrow(node, EscrowInput::Skewed(is_skewed));
         }
         let now_ms = if self.process(node).is_serving() { self.now(node).cluster_ms } else { 0 };
         self.oracle.reached_ms.entry(node).and_modify(|it| *it = now_ms.max(*it)).or_insert(now_ms);
@@ -370,8 +372,8 @@ impl LimitCluster {
         (process.plans, process.configured) =
             (Some(Customer::ALL.iter().map(plan).collect()), Some(disk.vector.clone()));
         let (process, now) = self.enter(node);
-        process.keeper.on(KeeperInput::Policies(process.periods()), now);
+        process.persister.on(PersisterInput::Policies(process.periods()), now);
         self.configure_credits(node);
-        self.configure_rights(node);
+        self.configure_escrow(node);
     }
 }

@@ -78,7 +78,7 @@ impl QuotaRun {
         let strict =
             ConfiguredLimit { plugin: Uuid::nil(), family: FAMILY, period: from_last_day(), limit: STRICT_LIMIT };
         cluster.options.strict_limits = Some(vec![BTreeSet::from([strict]); cluster.processes.len()]);
-        cluster.running().into_iter().for_each(|node| cluster.configure_rights(node));
+        cluster.running().into_iter().for_each(|node| cluster.configure_escrow(node));
         let (admitted, late, attempts, delivered) = Default::default();
         Self { seed, cluster, admitted, late, offered: [0; 2], is_receiver_up: true, attempts, delivered }
     }

@@ -8,7 +8,7 @@ use crate::invariants::moves::{Action, DatabaseFault, DiskFault, Ending, Move};
 
 /// `seed` selects the store, the nodes and the time. Each action is followed by a pause in ms.
 #[track_caller]
-fn breaks_no_law<const N: usize>(seed: u64, moves: [(Action, u64); N]) {
+fn breaks_no_invariant<const N: usize>(seed: u64, moves: [(Action, u64); N]) {
     let mut cluster = LimitCluster::new(seed);
     moves.into_iter().try_for_each(|(action, pause_ms)| cluster.make(&Move { action, pause_ms })).unwrap();
     cluster.finish().unwrap();
@@ -29,7 +29,7 @@ fn end(region: usize, ending: Ending) -> Action {
 #[test]
 fn a_node_that_stops_gives_no_rights_to_peers_that_have_ended() {
     let loyal = requests(Customer::Loyal, 4, 4, 0);
-    breaks_no_law(1653, [(loyal, 0), (end(2, Ending::Stop), 0), (end(1, Ending::Crash), 0), (Action::Deploy, 0)]);
+    breaks_no_invariant(1653, [(loyal, 0), (end(2, Ending::Stop), 0), (end(1, Ending::Crash), 0), (Action::Deploy, 0)]);
 }
 
 #[test]
@@ -37,14 +37,14 @@ fn a_new_node_takes_no_rights_before_it_can_open_their_windows() {
     let replace = |region| (Action::Replace { region, ending: Ending::Stop }, 0);
     let [a, b, c, d, e, f, g, h, i, j, k] = [4, 2, 2, 4, 1, 4, 2, 1, 1, 3, 1].map(replace);
     let brief = (Action::Requests { customer: Customer::Brief, region: None, count: 5, over_ms: 0 }, 0);
-    breaks_no_law(10_071, [a, b, c, d, e, f, brief, g, h, i, j, k]);
+    breaks_no_invariant(10_071, [a, b, c, d, e, f, brief, g, h, i, j, k]);
 }
 
 #[test]
 fn requests_of_a_node_whose_time_was_ahead_count_everywhere_when_their_window_begins() {
     let clock = |region, off_ms| Action::Clock { region, off_ms };
     let everywhere = |customer| Action::Requests { customer, region: None, count: 95, over_ms: 1_000 };
-    breaks_no_law(
+    breaks_no_invariant(
         14_687,
         [
             (clock(1, -60_000), 100),
@@ -63,7 +63,7 @@ fn requests_of_a_node_whose_time_was_ahead_count_everywhere_when_their_window_be
 #[test]
 fn a_flood_in_one_region_keeps_no_room_in_later_windows() {
     let sudden = Customer::Sudden;
-    breaks_no_law(
+    breaks_no_invariant(
         695,
         [
             (end(0, Ending::Crash), 100),
@@ -79,7 +79,7 @@ fn a_flood_in_one_region_keeps_no_room_in_later_windows() {
 #[test]
 fn a_lone_request_that_waits_is_served() {
     let loyal = |count| Action::Requests { customer: Customer::Loyal, region: None, count, over_ms: 0 };
-    breaks_no_law(
+    breaks_no_invariant(
         4206,
         [
             (Action::Remove { region: 4 }, 100),
@@ -96,13 +96,13 @@ fn a_lone_request_that_waits_is_served() {
 fn a_limit_per_second_works_after_a_week_of_suspension() {
     let (sudden, week) = (Customer::Sudden, Action::Suspend { region: None, ms: 8 * 86_400_000 });
     let (first, steady) = (requests(sudden, 0, 1, 0), requests(sudden, 0, 30, 10_000));
-    breaks_no_law(9045, [(first, 0), (week, 0), (steady, 16_000), (requests(sudden, 0, 60, 0), 0)]);
+    breaks_no_invariant(9045, [(first, 0), (week, 0), (steady, 16_000), (requests(sudden, 0, 60, 0), 0)]);
 }
 
 #[test]
 fn a_restart_keeps_the_previous_window_of_a_local_limit_apart() {
     let plan = Plan { limit: 600, consistency: Consistency::Local };
-    breaks_no_law(
+    breaks_no_invariant(
         4730,
         [
             (Action::Plan { customer: Customer::Hourly, plan }, 3_000),
@@ -115,7 +115,7 @@ fn a_restart_keeps_the_previous_window_of_a_local_limit_apart() {
 #[test]
 fn clocks_that_go_back_move_no_strict_requests_into_the_next_window() {
     let clock = |region, off_ms| Action::Clock { region, off_ms };
-    breaks_no_law(
+    breaks_no_invariant(
         253,
         [
             (clock(3, 300), 16_000),
@@ -131,7 +131,7 @@ fn clocks_that_go_back_move_no_strict_requests_into_the_next_window() {
 fn clocks_that_go_back_carry_no_strict_requests_into_the_previous_window() {
     let clock = |region| (Action::Clock { region, off_ms: -60_000 }, 0);
     let loyal = Action::Requests { customer: Customer::Loyal, region: None, count: 12, over_ms: 0 };
-    breaks_no_law(
+    breaks_no_invariant(
         19_348,
         [
             (Action::Database(DatabaseFault::Dump), 22_000),
@@ -167,7 +167,7 @@ fn one_request_shares_the_local_counts_of_a_client_while_another_limit_of_the_pe
 
 #[test]
 fn a_node_with_a_full_disk_keeps_the_usage_of_a_peer_that_is_replaced() {
-    breaks_no_law(
+    breaks_no_invariant(
         819,
         [
             (Action::Partition { side: 11 }, 0),
@@ -180,7 +180,7 @@ fn a_node_with_a_full_disk_keeps_the_usage_of_a_peer_that_is_replaced() {
 
 #[test]
 fn a_database_that_is_replaced_after_a_long_downtime_gets_the_old_usage() {
-    breaks_no_law(
+    breaks_no_invariant(
         2064,
         [
             (Action::Slow { customer: Customer::Sudden, region: 1, ms: 60_000 }, 0),
@@ -192,7 +192,7 @@ fn a_database_that_is_replaced_after_a_long_downtime_gets_the_old_usage() {
 
 #[test]
 fn nodes_whose_connection_outlasts_a_long_suspension_hear_each_other() {
-    breaks_no_law(
+    breaks_no_invariant(
         3252,
         [
             (requests(Customer::Sudden, 4, 30, 0), 0),
@@ -207,7 +207,7 @@ fn nodes_whose_connection_outlasts_a_long_suspension_hear_each_other() {
 #[test]
 fn peers_that_were_suspended_for_a_week_do_not_count_as_ended() {
     let everywhere = |customer, over_ms| Action::Requests { customer, region: None, count: 5, over_ms };
-    breaks_no_law(
+    breaks_no_invariant(
         1198,
         [
             (everywhere(Customer::Loyal, 10_000), 16_000),

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::Customer;
-use crate::invariants::oracle::Law;
+use crate::invariants::oracle::Invariant;
 
 /// Number of rows on a page.
 const PAGE_ROWS: usize = 2;
@@ -85,14 +85,15 @@ impl LimitCluster {
             return;
         }
         let limits = Limits(Customer::ALL.map(|it| process.plan(it).limit));
-        let keeper = &mut process.metering.keeper;
-        keeper.set_plans(Arc::new(limits), now);
+        let persister = &mut process.metering.persister;
+        persister.set_plans(Arc::new(limits), now);
 
         let waiting = &mut process.metering.statements;
-        let ready =
-            Vec::from_iter(waiting.extract_if(.., |(limit_ms, _, it)| *limit_ms <= now_ms || keeper.is_refreshed(it)));
+        let ready = Vec::from_iter(
+            waiting.extract_if(.., |(limit_ms, _, it)| *limit_ms <= now_ms || persister.is_refreshed(it)),
+        );
         for sheet in
-            Vec::from_iter(ready.iter().map(|(_, at_s, refresh)| keeper.statements(refresh, *at_s..=*at_s, now)))
+            Vec::from_iter(ready.iter().map(|(_, at_s, refresh)| persister.statements(refresh, *at_s..=*at_s, now)))
         {
             self.check_sheet(node, sheet);
         }
@@ -148,7 +149,8 @@ impl LimitCluster {
         let units =
             report.iter().find(|(group, _)| group.credential == credential).map_or(0, |(_, it)| it.counts.units);
         let is_true = rows.len() <= 1 && rows.first().map_or(0, |row| row.used) == units;
-        self.oracle.require(is_true, Law::StatementsAreTrue, || format!("node {node} reports {units} for {rows:?}"));
+        self.oracle
+            .require(is_true, Invariant::StatementsAreTrue, || format!("node {node} reports {units} for {rows:?}"));
     }
 
     fn check_last_terms(&mut self, node: usize, sheet: &StatementSheet, period: &LimitPeriod, rows: &[Statement]) {
@@ -165,7 +167,7 @@ impl LimitCluster {
             expected.contains(&(row.included, row.credited)) && row.plan == Some(format!("plan of {}", row.included))
         };
         let text = || format!("node {node} has {rows:?}, and the nodes allow {expected:?}");
-        self.oracle.require(rows.iter().all(is_true), Law::StatementsAreTrue, text);
+        self.oracle.require(rows.iter().all(is_true), Invariant::StatementsAreTrue, text);
     }
 
     fn check_unchanged(&mut self, node: usize, sheet: &StatementSheet, period: LimitPeriod, rows: Vec<Statement>) {
@@ -177,12 +179,13 @@ impl LimitCluster {
             return;
         };
 
-        // `Law::NothingLost` decides whether a part may be gone.
+        // `Invariant::NothingLost` decides whether a part may be gone.
         let is_kept = |old: &PartVersion| parts.iter().any(|new| new.id() == old.id() && new.version >= old.version);
         if first_parts.iter().all(is_kept) && !self.invoices.may_final_usage_grow() {
             COMPARED_ROWS.set(COMPARED_ROWS.get() + first.len());
-            self.oracle
-                .require(rows == *first, Law::FinalNeverChanges, || format!("node {node}: {first:?} is {rows:?}"));
+            self.oracle.require(rows == *first, Invariant::FinalNeverChanges, || {
+                format!("node {node}: {first:?} is {rows:?}")
+            });
         }
     }
 }

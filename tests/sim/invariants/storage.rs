@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use tidegate_limits::checkpoint::CountBook;
-use tidegate_limits::checkpoint::persister::{DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StoredCounts};
+use tidegate_limits::checkpoint::Checkpoint;
+use tidegate_limits::checkpoint::persister::{
+    DatabaseReach, PersisterHost, PersisterInput, PersisterTask, StoredCounts,
+};
 use tidegate_limits::database_poll::DatabasePoll;
-use tidegate_limits::escrow::{LeaseOutcome, LeaseWrite, RightsInput};
+use tidegate_limits::escrow::{EscrowInput, LeaseOutcome, LeaseWrite};
 use tidegate_limits::usage::part::PartId;
 use tidegate_proto::call::CallError;
 
 use crate::invariants::cluster::{Job, LimitCluster};
 use crate::invariants::metering::UsageRows;
-use crate::invariants::process::TimedTally;
+use crate::invariants::process::TimedSync;
 
 /// Numbers of appended books from which the file and the rows are merged. Far fewer than in production.
 const APPENDED_MAX: usize = 6;
@@ -53,7 +55,7 @@ pub struct CountRows {
 
 pub struct Host {
     pub volume: Arc<Mutex<Volume>>,
-    pub tally: Arc<Mutex<TimedTally>>,
+    pub sync: Arc<Mutex<TimedSync>>,
     /// Number of books since the file was rewritten; `None` if it is not open.
     pub appended: Option<usize>,
 }
@@ -74,45 +76,45 @@ impl Volume {
         if is_whole { LeaseOutcome::Written } else { LeaseOutcome::Failed }
     }
 
-    pub fn books(mut bytes: &[u8]) -> Vec<CountBook> {
-        std::iter::from_fn(|| CountBook::decode(&mut bytes).ok()).collect()
+    pub fn books(mut bytes: &[u8]) -> Vec<Checkpoint> {
+        std::iter::from_fn(|| Checkpoint::decode(&mut bytes).ok()).collect()
     }
 }
 
 impl CountRows {
-    fn add(&mut self, book: &CountBook) {
+    fn add(&mut self, book: &Checkpoint) {
         self.last_id += 1;
         self.rows.push((self.last_id, book.encode()));
     }
 }
 
-impl KeeperHost for Host {
-    fn take_received(&mut self) -> CountBook {
-        let (processes, totals) = self.tally.lock().unwrap().tally.take_received();
-        CountBook::new(None, processes, totals)
+impl PersisterHost for Host {
+    fn take_received(&mut self) -> Checkpoint {
+        let (processes, totals) = self.sync.lock().unwrap().sync.take_received();
+        Checkpoint::new(None, processes, totals)
     }
 
-    fn use_book(&mut self, book: Arc<CountBook>, changed: &CountBook) {
-        let TimedTally { tally, now } = &mut *self.tally.lock().unwrap();
-        tally.use_book(book, changed, now.cluster_ms);
+    fn use_book(&mut self, book: Arc<Checkpoint>, changed: &Checkpoint) {
+        let TimedSync { sync, now } = &mut *self.sync.lock().unwrap();
+        sync.use_book(book, changed, now.cluster_ms);
     }
 
     fn has_peer_slots(&self) -> bool {
-        let TimedTally { tally, now } = &*self.tally.lock().unwrap();
-        tally.has_peer_slots(now.cluster_ms)
+        let TimedSync { sync, now } = &*self.sync.lock().unwrap();
+        sync.has_peer_slots(now.cluster_ms)
     }
 
     fn is_file_full(&self) -> bool {
         self.appended.is_none_or(|appended| appended >= APPENDED_MAX)
     }
 
-    fn append(&mut self, books: &[CountBook]) -> bool {
+    fn append(&mut self, books: &[Checkpoint]) -> bool {
         let mut volume = self.volume.lock().unwrap();
         self.appended = Some(self.appended.unwrap() + books.len()).filter(|_| !volume.is_full);
-        self.appended.inspect(|_| volume.counts.extend(books.iter().flat_map(CountBook::encode))).is_some()
+        self.appended.inspect(|_| volume.counts.extend(books.iter().flat_map(Checkpoint::encode))).is_some()
     }
 
-    fn rewrite(&mut self, book: &CountBook) -> bool {
+    fn rewrite(&mut self, book: &Checkpoint) -> bool {
         let mut volume = self.volume.lock().unwrap();
         self.appended = Some(0).filter(|_| !volume.is_full);
         self.appended.inspect(|_| volume.counts = book.encode()).is_some()
@@ -135,12 +137,12 @@ impl LimitCluster {
         let (mut volume, is_running) = (volume.lock().unwrap(), self.processes[node].is_some());
         match write {
             StrictWrite::Shares(text) => {
-                let input = if volume.is_full { RightsInput::PersistFailed } else { RightsInput::Persisted };
+                let input = if volume.is_full { EscrowInput::PersistFailed } else { EscrowInput::Persisted };
                 if !volume.is_full {
                     volume.strict = Some(text.clone());
                 }
                 if is_running {
-                    self.after_at(node, random as u64 % 11, Job::Rights(input));
+                    self.after_at(node, random as u64 % 11, Job::Escrow(input));
                 }
             }
             StrictWrite::Leases(write) => {
@@ -153,7 +155,7 @@ impl LimitCluster {
         }
     }
 
-    pub fn poll_keeper(&mut self, node: usize) {
+    pub fn poll_persister(&mut self, node: usize) {
         // The node with the lowest index is the nearest to the database.
         let is_near = self.world.links(node).iter().filter(|(_, peer)| *peer < node).count() < 3;
         let reach = DatabaseReach { is_unreachable: !self.is_database_up(), is_near };
@@ -162,9 +164,9 @@ impl LimitCluster {
         }
         self.poll_usage(node, is_near);
         let (process, now) = self.enter(node);
-        for task in process.keeper.poll(reach, now) {
+        for task in process.persister.poll(reach, now) {
             let delay_ms = match &task {
-                KeeperTask::Ask { node_id, .. } => {
+                PersisterTask::Ask { node_id, .. } => {
                     self.world.link(node, node_id).map_or(0, |(_, peer)| self.delay_ms(node, peer))
                 }
                 _ => DATABASE_MS / 2,
@@ -184,44 +186,44 @@ impl LimitCluster {
         let (process, now) = self.enter(node);
         if process.poll_number < poll.number {
             process.poll_number = poll.number;
-            process.keeper.on_database_poll(poll);
-            process.metering.keeper.on_database_poll(poll, now);
+            process.persister.on_database_poll(poll);
+            process.metering.persister.on_database_poll(poll, now);
         }
     }
 
     /// Performs a task where it arrives, and sends the result back.
-    pub fn perform_task(&mut self, node: usize, task: KeeperTask) {
+    pub fn perform_task(&mut self, node: usize, task: PersisterTask) {
         let (input, delay_ms) = match task {
-            KeeperTask::Ask { node_id, incarnation, question } => {
+            PersisterTask::Ask { node_id, incarnation, question } => {
                 let peer =
                     self.world.link(node, &node_id).map(|(_, peer)| peer).filter(|peer| self.can_call(node, *peer));
                 let book = peer.ok_or(CallError::Lost).map(|peer| {
                     let (process, now) = self.enter(peer);
-                    process.keeper.answer(&question, now)
+                    process.persister.answer(&question, now)
                 });
                 (
-                    KeeperInput::Answer { node_id, incarnation, book },
+                    PersisterInput::Answer { node_id, incarnation, book },
                     peer.map_or(3_000, |peer| self.delay_ms(peer, node)),
                 )
             }
-            _ if !self.is_database_up() => (KeeperInput::Failed, DATABASE_MS / 2),
-            KeeperTask::Store(book) => {
+            _ if !self.is_database_up() => (PersisterInput::Failed, DATABASE_MS / 2),
+            PersisterTask::Store(book) => {
                 self.counts.add(&book);
                 if self.counts.rows.len() > ROWS_MAX {
-                    self.after_at(node, DATABASE_MS / 2, Job::Keeper(KeeperInput::MergeDue));
+                    self.after_at(node, DATABASE_MS / 2, Job::Keeper(PersisterInput::MergeDue));
                 }
-                (KeeperInput::Stored, DATABASE_MS / 2)
+                (PersisterInput::Stored, DATABASE_MS / 2)
             }
-            KeeperTask::Probe => {
-                (KeeperInput::Probed(self.counts.rows.last().map_or(0, |(id, _)| *id)), DATABASE_MS / 2)
+            PersisterTask::Probe => {
+                (PersisterInput::Probed(self.counts.rows.last().map_or(0, |(id, _)| *id)), DATABASE_MS / 2)
             }
-            KeeperTask::Read { rules, replaces } => {
+            PersisterTask::Read { rules, replaces } => {
                 let stored = StoredCounts::read(self.counts.rows.clone(), rules);
                 if replaces {
                     self.counts.rows.retain(|(id, _)| !stored.ids.contains(id));
                     self.counts.add(&stored.book);
                 }
-                (KeeperInput::Read(stored), DATABASE_MS / 2)
+                (PersisterInput::Read(stored), DATABASE_MS / 2)
             }
         };
         self.after_at(node, delay_ms, Job::Keeper(input));

@@ -4,8 +4,8 @@ use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::escrow::weights::{ClusterWeights, StrictWeights};
-use tidegate_limits::escrow::{Parcel, Receipt, RightsInput, Roster, ShareAssignment, StrictFacts, WeightsChange};
-use tidegate_limits::sync::TallyInput;
+use tidegate_limits::escrow::{EscrowInput, Parcel, Receipt, Roster, ShareAssignment, StrictFacts, WeightsChange};
+use tidegate_limits::sync::SyncInput;
 use uuid::Uuid;
 
 use crate::invariants::cluster::LimitCluster;
@@ -31,7 +31,7 @@ pub struct Stopping {
 enum Step {
     Notice,
     Departure { can_write: bool },
-    Bequest,
+    FinalHandoff,
     Save,
     Leave,
 }
@@ -54,7 +54,7 @@ impl LimitCluster {
         self.world.nodes[node].disk.docs.get(&weights_entity()).map(|text| serde_json::from_str(text).unwrap())
     }
 
-    pub fn configure_rights(&mut self, node: usize) {
+    pub fn configure_escrow(&mut self, node: usize) {
         let manual = self.manual_weights(node).as_ref().map(ShareAssignment::new);
         let assignment = ShareAssignment::in_force_with(manual, self.weights(node).as_ref());
         let given = self.options.strict_limits.as_ref().map(|limits| limits[node].clone());
@@ -68,8 +68,8 @@ impl LimitCluster {
         };
         let limits = given.unwrap_or_else(|| strict.map(limit).collect());
         process.rights.set_limits(limits, now);
-        self.tell_rights(node, RightsInput::Assignment(assignment));
-        self.tell_rights(node, RightsInput::InUse(self.has_strict_limits(node)));
+        self.notify_escrow(node, EscrowInput::Assignment(assignment));
+        self.notify_escrow(node, EscrowInput::InUse(self.has_strict_limits(node)));
     }
 
     pub fn has_strict_limits(&self, node: usize) -> bool {
@@ -89,7 +89,7 @@ impl LimitCluster {
         if self.process(node).rights.needs_confirmation() || self.process(node).published.is_none() {
             self.read_weights(node);
         }
-        self.tend_rights(node);
+        self.poll_escrow(node);
         // Not every node notices a change in the same round. An operator's request for the first weights is served at once.
         if self.world.network.random.chance(0.2) || self.world.database.is_none() && self.weights(node).is_none() {
             let is_due = |cluster: &Self| {
@@ -118,8 +118,8 @@ impl LimitCluster {
         let (process, now) = self.enter(node);
         process.waiting.clear();
         process.places.clear();
-        process.keeper.stop(now);
-        process.metering.keeper.stop(now);
+        process.persister.stop(now);
+        process.metering.persister.stop(now);
         process.stopping = Some(Stopping { step: Step::Notice, since_ms: now.mono_ms });
     }
 
@@ -128,7 +128,7 @@ impl LimitCluster {
         let (process, now) = (self.process(node), self.now(node));
         let Some(stopping) = process.stopping else { return };
         let elapsed_ms = now.mono_ms - stopping.since_ms;
-        let is_stored = process.keeper.status().is_finished && process.metering.keeper.is_finished();
+        let is_stored = process.persister.status().is_finished && process.metering.persister.is_finished();
         let step = match stopping.step {
             Step::Notice if !self.has_strict_limits(node) => {
                 self.enter(node).0.rights.save(now);
@@ -143,7 +143,7 @@ impl LimitCluster {
                 }
                 self.give_up(node)
             }
-            Step::Bequest => {
+            Step::FinalHandoff => {
                 match self.enter(node).0.rights.last_parcel(now) {
                     Some(parcel) => self.bequeath(node, parcel),
                     None if elapsed_ms < STEP_MS => return,
@@ -153,14 +153,14 @@ impl LimitCluster {
                 Step::Save
             }
             Step::Save if process.rights.is_saved() && is_stored || elapsed_ms >= STEP_MS => {
-                process.tell_tally(TallyInput::Drain, now);
-                self.poll_tally(node);
-                self.tell_rights(node, RightsInput::Leaving);
+                process.notify_sync(SyncInput::Drain, now);
+                self.poll_sync(node);
+                self.notify_escrow(node, EscrowInput::Leaving);
                 self.world.leave(node);
                 Step::Leave
             }
             Step::Leave if elapsed_ms >= NOTICE_MS => {
-                self.enter(node).0.keeper.save(now);
+                self.enter(node).0.persister.save(now);
                 return self.end_process(node, true);
             }
             _ => return,
@@ -171,7 +171,7 @@ impl LimitCluster {
     fn depart(&mut self, node: usize) -> Step {
         let is_reachable = self.world.database.is_none() || self.world.catch_up(node);
         let weights = self.weights(node).filter(|_| self.manual_weights(node).is_none());
-        self.exchange_rights(node);
+        self.exchange_permits(node);
         let rights = &self.process(node).rights;
         let can_write = is_reachable && weights.is_some_and(|it| rights.writer(self.roster(node)).can_depart(&it));
         let has_trustee = !self.heirs(node).0.is_empty() || self.world.database.is_some() && is_reachable;
@@ -187,8 +187,12 @@ impl LimitCluster {
         let (heirs, stopping) = self.heirs(node);
         let has_receiver = !heirs.is_empty() || self.world.catch_up(node);
         let (process, now) = self.enter(node);
-        if process.seeks_heir && has_receiver && process.rights.held_shares(now).is_some() && process.rights.give_up() {
-            return Step::Bequest;
+        if process.seeks_recipient
+            && has_receiver
+            && process.rights.held_shares(now).is_some()
+            && process.rights.give_up()
+        {
+            return Step::FinalHandoff;
         }
         process.rights.hand_over(&stopping, now);
         process.rights.save(now);
@@ -196,8 +200,8 @@ impl LimitCluster {
     }
 
     fn bequeath(&mut self, node: usize, parcel: Parcel) {
-        for heir in self.heirs(node).0 {
-            if self.send_parcel(node, &heir, &parcel) != Receipt::Refused {
+        for recipient in self.heirs(node).0 {
+            if self.send_parcel(node, &recipient, &parcel) != Receipt::Refused {
                 return;
             }
         }

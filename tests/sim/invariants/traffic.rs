@@ -1,9 +1,9 @@
 //! Requests of customers, and requests in progress.
 
-use tidegate_counters::in_flight::{PlaceLimit, PlaceOutcome, PlaceReport};
+use tidegate_counters::in_flight::{SlotLimit, SlotOutcome, SlotReport};
 use tidegate_limits::counter::attempt::{HitAttempt, ReportWait};
 use tidegate_limits::counter::consumption::{CountQuery, Meter, NodeCounts};
-use tidegate_limits::counter::strict::RightWait;
+use tidegate_limits::counter::strict::PermitWait;
 use tidegate_limits::counter::{Charge, Consistency, Limit, LimitHit, Period, Verdict, Window};
 
 use crate::invariants::cluster::{Job, LimitCluster};
@@ -13,9 +13,9 @@ use crate::invariants::oracle::Decision;
 use crate::invariants::process::CAPACITY;
 
 /// Time in ms for which a request waits for a right.
-const RIGHT_WAIT_MS: u64 = 1_000;
+const PERMIT_WAIT_MS: u64 = 1_000;
 /// The limit of requests in progress.
-pub const PLACES: PlaceLimit = PlaceLimit { places: 3, queue_len: 0, is_shared: true };
+pub const PLACES: SlotLimit = SlotLimit { places: 3, queue_len: 0, is_shared: true };
 
 /// A request that is not decided yet.
 pub struct Waiting {
@@ -27,7 +27,7 @@ pub struct Waiting {
 }
 
 enum Wait {
-    Right(Box<RightWait>),
+    Right(Box<PermitWait>),
     Reports(Box<ReportWait>),
 }
 
@@ -41,7 +41,7 @@ impl LimitCluster {
     pub fn request(&mut self, customer: Customer, region: usize) {
         if let Some(node) = self.serving(region) {
             self.oracle.offered(customer, self.true_ms());
-            self.decide(node, (customer, self.process(node).plan(customer)), self.now_ms() + RIGHT_WAIT_MS);
+            self.decide(node, (customer, self.process(node).plan(customer)), self.now_ms() + PERMIT_WAIT_MS);
         }
     }
 
@@ -126,7 +126,7 @@ impl LimitCluster {
     pub fn hold(&mut self, region: usize) -> bool {
         let Some(node) = self.serving(region) else { return false };
         let (process, _) = self.enter(node);
-        let PlaceOutcome::Taken(place, _) = process.counters.in_progress().take(1, PLACES) else { return false };
+        let SlotOutcome::Taken(place, _) = process.counters.in_progress().take(1, PLACES) else { return false };
         process.places.push(place);
         true
     }
@@ -139,7 +139,7 @@ impl LimitCluster {
         }
     }
 
-    pub fn send_places(&mut self, node: usize, peer: usize, reports: Vec<(u64, PlaceReport)>) {
+    pub fn send_places(&mut self, node: usize, peer: usize, reports: Vec<(u64, SlotReport)>) {
         if let Some((connection, _)) = self.world.link(node, &self.world.nodes[peer].name)
             && self.processes[peer].is_some()
             && !reports.is_empty()
@@ -150,7 +150,7 @@ impl LimitCluster {
         }
     }
 
-    pub fn receive_places(&mut self, node: usize, from: usize, connection: u64, reports: Vec<(u64, PlaceReport)>) {
+    pub fn receive_places(&mut self, node: usize, from: usize, connection: u64, reports: Vec<(u64, SlotReport)>) {
         let name = self.world.nodes[from].name.clone();
         if self.world.link(node, &name) == Some((connection, from)) {
             let (process, _) = self.enter(node);

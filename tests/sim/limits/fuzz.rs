@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use tidegate_limits::counter::{Consistency, CounterOptions, Counters, Limit, Period};
-use tidegate_limits::sync::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
+use tidegate_limits::sync::{CounterSync, PartitionPolicy, SyncIdentity, SyncInput, SyncOptions};
 use tidegate_proto::frame::{COUNT_MAX, Counts, PERIODS, Slot, SlotGroup};
 
 use crate::limits::run::START_MS;
@@ -65,7 +65,7 @@ fn counts() -> impl Strategy<Value = Counts> {
 
 #[derive(Clone, Debug)]
 enum Step {
-    Input(TallyInput),
+    Input(SyncInput),
     /// A change of the clock in ms.
     Time(i64),
     /// A request at this node: subject, and index of the limit's period in [`Period::ALL`].
@@ -75,15 +75,15 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let input = prop_oneof![
-        4 => (name(), counts()).prop_map(|(peer, counts)| TallyInput::Counts { peer, counts }),
-        2 => (name(), integer()).prop_map(|(peer, incarnation)| TallyInput::Connected { peer, incarnation }),
-        1 => name().prop_map(|peer| TallyInput::Disconnected { peer }),
-        1 => name().prop_map(|peer| TallyInput::Departed { peer }),
+        4 => (name(), counts()).prop_map(|(peer, counts)| SyncInput::Counts { peer, counts }),
+        2 => (name(), integer()).prop_map(|(peer, incarnation)| SyncInput::Connected { peer, incarnation }),
+        1 => name().prop_map(|peer| SyncInput::Disconnected { peer }),
+        1 => name().prop_map(|peer| SyncInput::Departed { peer }),
         // Round trips are measured locally, so their values are plausible.
-        1 => (name(), 0..100_000u64).prop_map(|(peer, rtt_ms)| TallyInput::Rtt { peer, rtt_ms }),
-        1 => name().prop_map(|peer| TallyInput::CountsPull { peer }),
-        1 => name().prop_map(|peer| TallyInput::Congested { peer }),
-        1 => Just(TallyInput::Drain),
+        1 => (name(), 0..100_000u64).prop_map(|(peer, rtt_ms)| SyncInput::Rtt { peer, rtt_ms }),
+        1 => name().prop_map(|peer| SyncInput::CountsPull { peer }),
+        1 => name().prop_map(|peer| SyncInput::Congested { peer }),
+        1 => Just(SyncInput::Drain),
     ];
     prop_oneof![
         6 => input.prop_map(Step::Input),
@@ -105,13 +105,13 @@ fn random_input_from_peers_causes_no_panic() {
 
 fn check(steps: Vec<Step>) {
     let counters = Arc::new(Counters::new(CounterOptions { capacity: CAPACITY, key: [7; 16] }));
-    let me = TallyIdentity { node_id: "me".to_owned(), incarnation: 3 };
-    let options = TallyOptions { budget_per_s: 100_000, partition: PartitionPolicy::Redistribute };
+    let me = SyncIdentity { node_id: "me".to_owned(), incarnation: 3 };
+    let options = SyncOptions { budget_per_s: 100_000, partition: PartitionPolicy::Redistribute };
     let mut now_ms = START_MS;
-    let mut tally = Tally::new(me, counters.clone(), options, now_ms);
+    let mut sync = CounterSync::new(me, counters.clone(), options, now_ms);
     for step in steps {
         match step {
-            Step::Input(input) => tally.on(input, now_ms),
+            Step::Input(input) => sync.on(input, now_ms),
             Step::Time(ms) => now_ms = now_ms.saturating_add_signed(ms),
             Step::Hit(subject, period) => {
                 let limit = Limit { period: Period::ALL[usize::from(period)], limit: LIMIT };
@@ -119,14 +119,14 @@ fn check(steps: Vec<Step>) {
                 assert_eq!(verdict.usage.len(), 1);
             }
             Step::Poll => {
-                let outputs = tally.poll(now_ms);
+                let outputs = sync.poll(now_ms);
                 assert!(outputs.len() <= OUTPUTS_MAX);
             }
         }
-        assert!(tally.wake_ms() > 0);
+        assert!(sync.wake_ms() > 0);
     }
     assert!(counters.stats().counters <= CAPACITY as u64);
-    assert!(tally.most_used(16, now_ms).len() <= 16);
+    assert!(sync.most_used(16, now_ms).len() <= 16);
     // The node must still count, in a window for which no peer has sent anything.
     let later_ms = now_ms.saturating_add(7_200_000);
     let limit = Limit { period: Period::Second, limit: LIMIT };

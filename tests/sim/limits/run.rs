@@ -180,7 +180,7 @@ impl TrafficRun {
     /// Returns the counters that a node reports, by index of the key.
     pub fn reported_counters(&mut self, index: usize) -> HashMap<u16, CounterSummary> {
         let (process, now) = (self.cluster.process(index), self.cluster.now(index));
-        let reported_counters = process.tally.lock().unwrap().tally.most_used(self.keys.len() + 1, now.cluster_ms);
+        let reported_counters = process.sync.lock().unwrap().sync.most_used(self.keys.len() + 1, now.cluster_ms);
         reported_counters.into_iter().filter_map(|row| Some((*self.key_indices.get(&row.key)?, row))).collect()
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tidegate_limits::counter::{AnyPeriod, Charge, Consistency, CounterOptions, Counters, Limit, Period};
 use tidegate_limits::sync::{
-    PartitionPolicy, SHARED_COUNTERS_MAX, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput,
+    CounterSync, PartitionPolicy, SHARED_COUNTERS_MAX, SyncIdentity, SyncInput, SyncOptions, SyncOutput,
 };
 use tidegate_proto::frame::{Frame, VERSION};
 use tidegate_proto::kind::FrameKind;
@@ -124,10 +124,10 @@ fn restarted_nodes_get_the_previous_window() {
 fn flood(period: AnyPeriod, identifiers: u64, capacity: usize) -> u64 {
     const STEPS: u64 = 600;
     let counters = Arc::new(Counters::new(CounterOptions { capacity, key: [7; 16] }));
-    let me = TallyIdentity { node_id: "a".to_owned(), incarnation: 1 };
-    let options = TallyOptions { budget_per_s: 1_000_000, partition: PartitionPolicy::Redistribute };
-    let mut tally = Tally::new(me, counters.clone(), options, START_MS);
-    tally.on(TallyInput::Connected { peer: "b".to_owned(), incarnation: 1 }, START_MS);
+    let me = SyncIdentity { node_id: "a".to_owned(), incarnation: 1 };
+    let options = SyncOptions { budget_per_s: 1_000_000, partition: PartitionPolicy::Redistribute };
+    let mut sync = CounterSync::new(me, counters.clone(), options, START_MS);
+    sync.on(SyncInput::Connected { peer: "b".to_owned(), incarnation: 1 }, START_MS);
     let (limits, charge) = ([Limit { period, limit: 2.0 }], Charge { has_penalty: period.is_sliding(), ..Charge::ONE });
     let (per_step, mut bytes) = (identifiers.div_ceil(STEPS), 0);
     for step in 0..STEPS {
@@ -137,14 +137,14 @@ fn flood(period: AnyPeriod, identifiers: u64, capacity: usize) -> u64 {
             let subject = counters.subject(Uuid::nil(), Uuid::nil(), &identifier.to_le_bytes());
             counters.hit_any(subject, Consistency::Cluster, &limits, charge, now_ms);
         }
-        for TallyOutput::Send { frame, .. } in tally.poll(now_ms) {
+        for SyncOutput::Send { frame, .. } in sync.poll(now_ms) {
             let Frame::Counts(counts) = frame else { continue };
             for part in counts.split(FrameKind::Counts.len_max()) {
                 bytes += Frame::Counts(part).encode(VERSION).unwrap().len() as u64;
             }
         }
     }
-    let stats = tally.stats();
+    let stats = sync.stats();
     assert!(stats.counters <= capacity as u64 && stats.tracked <= SHARED_COUNTERS_MAX as u64, "{stats:?}");
     println!("{identifiers} identifiers, {period}: {} counters, {} bytes/s", stats.counters, bytes / 60);
     bytes / 60

@@ -34,7 +34,7 @@ pub enum Fault {
     Stop {
         node: usize,
         pause_ms: u64,
-        has_heir: bool,
+        has_recipient: bool,
     },
     /// An operator removes a node if it does not run.
     Remove {
@@ -96,8 +96,8 @@ pub fn plan(seed: u64, until_ms: u64) -> Vec<(u64, Fault)> {
             match pick {
                 0 => faults.push((at_ms, Fault::Weights { node, parts })),
                 1 => faults.push((at_ms, Fault::Crash { node, pause_ms: 500, new_disk: false })),
-                2 => faults.push((at_ms, Fault::Stop { node, pause_ms: 500, has_heir: false })),
-                3 => faults.push((at_ms, Fault::Stop { node, pause_ms: 8_000 * parts[0], has_heir: true })),
+                2 => faults.push((at_ms, Fault::Stop { node, pause_ms: 500, has_recipient: false })),
+                3 => faults.push((at_ms, Fault::Stop { node, pause_ms: 8_000 * parts[0], has_recipient: true })),
                 4 => faults.extend([
                     (at_ms, Fault::Crash { node, pause_ms: 2_000 + 8_000 * parts[0], new_disk: false }),
                     (at_ms + 1_000, Fault::Remove { node }),
@@ -129,7 +129,7 @@ fn fault(random: &mut Random) -> Fault {
         10 | 11 => Fault::Weights { node, parts: std::array::from_fn(|_| random.between(0, 5)) },
         12 => Fault::Limit { subject: random.below(SUBJECTS), factor: [0.1, 0.5, 2.0, 5.0][random.below(4)] },
         13 => Fault::Disk { node, fails: random.chance(0.4) },
-        14 | 16 => Fault::Stop { node, pause_ms: random.between(1, 5_000), has_heir: random.chance(0.4) },
+        14 | 16 => Fault::Stop { node, pause_ms: random.between(1, 5_000), has_recipient: random.chance(0.4) },
         17 => Fault::Remove { node },
         15 => Fault::ClockCheck { node, skewed: random.chance(0.5) },
         _ => Fault::Traffic { shares: std::array::from_fn(|_| random.between(0, 9).pow(2)) },

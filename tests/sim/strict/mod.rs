@@ -136,7 +136,7 @@ fn the_limit_can_be_used_up_during_a_rolling_restart() {
         }
         used(&mut world, LIMIT, 2).1
     };
-    let stopped = used_with(|node| Fault::Stop { node, pause_ms: 2_000, has_heir: false });
+    let stopped = used_with(|node| Fault::Stop { node, pause_ms: 2_000, has_recipient: false });
     let killed = used_with(|node| Fault::Crash { node, pause_ms: 2_000, new_disk: false });
     println!(
         "three restarts within a minute: {:.2} % of the limit used; with kills {:.2} %",
@@ -172,9 +172,9 @@ fn a_quota_is_whole_after_restarts_and_departures() {
     for writer in [Writer::Database, Writer::Embedded] {
         let mut world = StrictRun::quiet(writer, month, &[1; 4], 0.04);
         let stops = [(0, 1_000, false), (1, 1_000, false), (2, u64::MAX / 2, true), (3, u64::MAX / 2, true)];
-        for (step, (node, pause_ms, has_heir)) in (1..).zip(stops) {
+        for (step, (node, pause_ms, has_recipient)) in (1..).zip(stops) {
             world.run_until(4_000 * step);
-            world.apply_fault(&Fault::Stop { node, pause_ms, has_heir });
+            world.apply_fault(&Fault::Stop { node, pause_ms, has_recipient });
         }
         world.run_until(20_000);
         assert!(admitted(&world, 0) < 900);
@@ -246,7 +246,7 @@ fn crashes_between_stops_cost_little_of_a_quota() {
             crashes += u64::from(is_crash);
             world.apply_fault(&match is_crash {
                 true => Fault::Crash { node, pause_ms, new_disk: false },
-                false => Fault::Stop { node, pause_ms, has_heir: true },
+                false => Fault::Stop { node, pause_ms, has_recipient: true },
             });
         }
         world.run_until(36_000);

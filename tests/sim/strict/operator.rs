@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use tidegate_limits::counter::Limit;
 use tidegate_limits::escrow::weights::StrictWeights;
-use tidegate_limits::escrow::{LEAD_S, PersistedShares, RightsInput, Roster, ShareAssignment, StrictStatus};
+use tidegate_limits::escrow::{EscrowInput, LEAD_S, PersistedShares, Roster, ShareAssignment, StrictStatus};
 
 use crate::invariants::storage::Volume;
 use crate::invariants::strict::manual_weights_entity;
@@ -43,14 +43,14 @@ impl StrictRun {
                     *self.cluster.volumes[node].lock().unwrap() = Volume::default();
                 }
             }
-            Fault::Stop { node, pause_ms, has_heir } => {
+            Fault::Stop { node, pause_ms, has_recipient } => {
                 if self.takes_requests(node) {
-                    (self.cluster.enter(node).0.seeks_heir, self.nodes[node].pause_ms) = (has_heir, pause_ms);
+                    (self.cluster.enter(node).0.seeks_recipient, self.nodes[node].pause_ms) = (has_recipient, pause_ms);
                     self.cluster.begin_stop(node);
                 }
             }
             Fault::ClockCheck { node, skewed } if self.cluster.processes[node].is_some() => {
-                self.cluster.tell_rights(node, RightsInput::Skewed(skewed));
+                self.cluster.notify_escrow(node, EscrowInput::Skewed(skewed));
             }
             Fault::Crash { .. } | Fault::ClockCheck { .. } => {}
             Fault::Remove { node } => self.remove(node),

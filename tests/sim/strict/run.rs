@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use tidegate_base::random::Random;
-use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
+use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, PermitWait, StrictSubject};
 use tidegate_limits::counter::{Limit, Period, Window};
 use uuid::Uuid;
 
@@ -51,7 +51,7 @@ pub struct NodeLoad {
     /// Number of requests so far. They go to the subjects in turn.
     arrived: usize,
     /// Requests that wait for a right: their subject, and the end of their wait.
-    waiting: Vec<(usize, u64, Box<RightWait>)>,
+    waiting: Vec<(usize, u64, Box<PermitWait>)>,
 }
 
 pub struct StrictRun {
@@ -92,7 +92,7 @@ impl StrictRun {
 
     fn unstarted(seed: u64, writer: Writer, limits: &[Vec<Limit>], shares: &[u64], hits_per_ms: f64) -> Self {
         let mut cluster = LimitCluster::unstarted(shares.len(), seed, writer == Writer::Database, BEGIN_MS);
-        (cluster.options.corrects_clock, cluster.options.loses_rights) = (false, true);
+        (cluster.options.corrects_clock, cluster.options.loses_permits) = (false, true);
         cluster.world.database.iter_mut().for_each(|database| database.beside = Some(0));
         let node = |share: &u64| NodeLoad { limits: limits.to_vec(), traffic_share: *share, ..NodeLoad::default() };
         Self {

@@ -10,7 +10,7 @@ use tokio::sync::broadcast;
 
 use crate::core::replica_storage::ReplicaStorage;
 use crate::core::view::Cluster;
-use crate::driver::escrow_handle::RightsHandle;
+use crate::driver::escrow_handle::EscrowHandle;
 use crate::driver::{DriverOptions, spawn};
 
 pub type ClusterOptions = DriverOptions<LiveSnapshot>;
@@ -31,6 +31,6 @@ pub fn start_with_rights(
     storage: Arc<dyn ReplicaStorage>,
     spans: broadcast::Receiver<Arc<Span>>,
     supervisor: &Supervisor,
-) -> io::Result<(Arc<dyn Cluster>, RightsHandle)> {
+) -> io::Result<(Arc<dyn Cluster>, EscrowHandle)> {
     spawn(options, storage, spans, supervisor)
 }

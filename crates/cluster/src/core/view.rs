@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_limits::checkpoint::CountBook;
-use tidegate_limits::checkpoint::persister::{KeeperPeer, PeerPresence};
+use tidegate_limits::checkpoint::Checkpoint;
+use tidegate_limits::checkpoint::persister::{PeerPresence, PersisterPeer};
 use tidegate_limits::counter::{self, AnyPeriod};
 #[doc(hidden)]
 use tidegate_limits::report::CounterSummary;
@@ -115,7 +115,7 @@ pub struct ClusterView {
 
 impl ClusterView {
     /// Returns the peers as the keeper of counts needs them.
-    pub fn keeper_peers(&self) -> Vec<KeeperPeer> {
+    pub fn keeper_peers(&self) -> Vec<PersisterPeer> {
         let peer = |member: &Member| {
             let presence = match (member.state, member.reachable) {
                 (MemberState::Left, _) => PeerPresence::Left,
@@ -124,7 +124,7 @@ impl ClusterView {
                 (MemberState::Alive, Reachability::Direct) => PeerPresence::Connected,
                 (MemberState::Alive | MemberState::Suspect, _) => PeerPresence::Expected,
             };
-            KeeperPeer { node_id: member.node_id.clone(), incarnation: member.incarnation, presence }
+            PersisterPeer { node_id: member.node_id.clone(), incarnation: member.incarnation, presence }
         };
         self.nodes.iter().skip(1).map(peer).collect()
     }
@@ -349,12 +349,12 @@ pub trait Cluster: Send + Sync {
     }
     /// Lets the counters that are shared with peers use the stored counts in `book`. `changed` has those of its totals
     /// that come from elsewhere than the reports of peers.
-    fn use_count_book(&self, book: std::sync::Arc<CountBook>, changed: &CountBook) {
+    fn use_count_book(&self, book: std::sync::Arc<Checkpoint>, changed: &Checkpoint) {
         let _ = (book, changed);
     }
     /// Returns the counts of long windows that peers have reported since the last call.
-    fn take_received_counts(&self) -> CountBook {
-        CountBook::default()
+    fn take_received_counts(&self) -> Checkpoint {
+        Checkpoint::default()
     }
     /// Whether this process has received what its connected peers and their predecessors have counted.
     fn has_peer_slots(&self) -> bool {

@@ -1,37 +1,40 @@
-//! Access to the `Rights` of this process for other tasks than the one that polls them.
+//! Access to the `Escrow` of this process for other tasks than the one that polls them.
 
 use std::sync::Arc;
 
-use tidegate_limits::escrow::{Now, Rights};
+use tidegate_limits::escrow::{Escrow, Now};
 
 use crate::driver::limit_sync::LimitSync;
-use crate::driver::strict::StandaloneRights;
+use crate::driver::strict::StandaloneEscrow;
+
+#[doc(hidden)]
+pub use crate::driver::escrow_handle::EscrowHandle as RightsHandle;
 
 /// The rights of a node with or without peers.
 #[derive(Clone)]
-pub struct RightsHandle(Holder);
+pub struct EscrowHandle(Holder);
 
 #[derive(Clone)]
 enum Holder {
     Cluster(Arc<LimitSync>),
-    Standalone(Arc<StandaloneRights>),
+    Standalone(Arc<StandaloneEscrow>),
 }
 
-impl RightsHandle {
-    pub(super) fn of_cluster(limit_sync: Arc<LimitSync>) -> RightsHandle {
-        RightsHandle(Holder::Cluster(limit_sync))
+impl EscrowHandle {
+    pub(super) fn of_cluster(limit_sync: Arc<LimitSync>) -> EscrowHandle {
+        EscrowHandle(Holder::Cluster(limit_sync))
     }
 
-    pub fn standalone(rights: Arc<StandaloneRights>) -> RightsHandle {
-        RightsHandle(Holder::Standalone(rights))
+    pub fn standalone(rights: Arc<StandaloneEscrow>) -> EscrowHandle {
+        EscrowHandle(Holder::Standalone(rights))
     }
 
-    pub fn read<T>(&self, read: impl FnOnce(&Rights, Now) -> T) -> T {
+    pub fn read<T>(&self, read: impl FnOnce(&Escrow, Now) -> T) -> T {
         self.with(|rights, now| read(rights, now))
     }
 
     /// Changes the rights, and has them polled.
-    pub fn change<T>(&self, change: impl FnOnce(&mut Rights, Now) -> T) -> T {
+    pub fn change<T>(&self, change: impl FnOnce(&mut Escrow, Now) -> T) -> T {
         let result = self.with(change);
         match &self.0 {
             Holder::Cluster(limit_sync) => limit_sync.rights_changed.notify_one(),
@@ -40,7 +43,7 @@ impl RightsHandle {
         result
     }
 
-    fn with<T>(&self, f: impl FnOnce(&mut Rights, Now) -> T) -> T {
+    fn with<T>(&self, f: impl FnOnce(&mut Escrow, Now) -> T) -> T {
         match &self.0 {
             Holder::Cluster(limit_sync) => limit_sync.with_rights(|rights| f(rights, limit_sync.now())),
             Holder::Standalone(rights) => rights.with(f),

@@ -14,7 +14,7 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_limits::checkpoint::CountBook;
+use tidegate_limits::checkpoint::Checkpoint;
 use tidegate_limits::counter::AnyPeriod;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::report::{CounterSummary, of_calendar};
@@ -400,13 +400,13 @@ impl Cluster for ClusterHandle {
         self.facts.of_peers(key)
     }
 
-    fn use_count_book(&self, book: Arc<CountBook>, changed: &CountBook) {
-        self.limit_sync.with_tally(|tally| tally.use_book(book, changed, self.limit_sync.now_ms()));
+    fn use_count_book(&self, book: Arc<Checkpoint>, changed: &Checkpoint) {
+        self.limit_sync.with_sync(|sync| sync.use_book(book, changed, self.limit_sync.now_ms()));
     }
 
-    fn take_received_counts(&self) -> CountBook {
-        let (processes, totals) = self.limit_sync.with_tally(|tally| tally.take_received());
-        CountBook::new(None, processes, totals)
+    fn take_received_counts(&self) -> Checkpoint {
+        let (processes, totals) = self.limit_sync.with_sync(|sync| sync.take_received());
+        Checkpoint::new(None, processes, totals)
     }
 
     fn has_peer_slots(&self) -> bool {
@@ -414,7 +414,7 @@ impl Cluster for ClusterHandle {
         let offset_ms =
             self.with_clock(|state, _, unix_ms| state.clock.is_measured().then(|| state.clock.offset_ms(unix_ms)));
         offset_ms.is_some_and(|offset_ms| self.limit_sync.follows(offset_ms))
-            && self.limit_sync.with_tally(|tally| tally.has_peer_slots(self.limit_sync.now_ms()))
+            && self.limit_sync.with_sync(|sync| sync.has_peer_slots(self.limit_sync.now_ms()))
     }
 
     fn leave(&self) -> BoxFuture<'_, ()> {

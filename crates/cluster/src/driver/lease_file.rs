@@ -1,4 +1,4 @@
-//! Reads and writes the file `leases`, which lies beside `strict.json`. `Rights` decides what is written, and when.
+//! Reads and writes the file `leases`, which lies beside `strict.json`. `Escrow` decides what is written, and when.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use tidegate_base::lock::Lock;
 use tidegate_base::{appended_file, durable_file};
-use tidegate_limits::escrow::{LeaseOutcome, LeaseWrite, Now, Rights, StoredLeases};
+use tidegate_limits::escrow::{Escrow, LeaseOutcome, LeaseWrite, Now, StoredLeases};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
@@ -29,7 +29,7 @@ pub(super) fn load(shares: &Path) -> Option<StoredLeases> {
 }
 
 /// Performs the writes that `rights` decide, and notifies `changed` when they have to be polled. Never returns.
-pub(super) async fn keep(shares: &Path, rights: &Mutex<Rights>, changed: &Notify, now: impl Fn() -> Now) {
+pub(super) async fn keep(shares: &Path, rights: &Mutex<Escrow>, changed: &Notify, now: impl Fn() -> Now) {
     let due = rights.locked().leases_due();
     loop {
         let next = rights.locked().poll_leases(now());

@@ -11,19 +11,19 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
 use tidegate_limits::counter::{AnyPeriod, Counters};
 use tidegate_limits::escrow;
-use tidegate_limits::escrow::{Now, Promise, Rights};
+use tidegate_limits::escrow::{Escrow, Now, Promise};
 use tidegate_limits::report::{CounterSummary, most_used_cold};
-use tidegate_limits::sync::{CLOCK_STEP_MIN_MS, Tally, TallyIdentity, TallyInput, TallyOptions};
+use tidegate_limits::sync::{CLOCK_STEP_MIN_MS, CounterSync, SyncIdentity, SyncInput, SyncOptions};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::core::view::{LimitStats, keep_most_used};
 use crate::driver::{lease_file, strict};
 
-/// Shared state of the exchange of counts (`tally`) and of the strict limits (`rights`).
+/// Shared state of the exchange of counts (`sync`) and of the strict limits (`rights`).
 pub struct LimitSync {
-    tally: Mutex<Tally>,
-    rights: Mutex<Rights>,
+    sync: Mutex<CounterSync>,
+    rights: Mutex<Escrow>,
     started: Instant,
     pub(super) counters: Arc<Counters>,
     /// Cluster time minus the time of this machine's clock, in ms.
@@ -39,7 +39,7 @@ pub struct LimitSync {
 }
 
 impl LimitSync {
-    pub fn new(me: TallyIdentity, counters: Arc<Counters>, options: TallyOptions, strict_file: &Path) -> Self {
+    pub fn new(me: SyncIdentity, counters: Arc<Counters>, options: SyncOptions, strict_file: &Path) -> Self {
         let wake = Arc::new(Notify::new());
         let notify = wake.clone();
         counters.on_wakeup(Arc::new(move || notify.notify_one()));
@@ -47,13 +47,13 @@ impl LimitSync {
         let started_ms = unix_ms();
         let rights = {
             let me =
-                rights::RightsIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation, standalone: false };
-            Mutex::new(strict::load_rights(me, counters.clone(), strict_file))
+                escrow::EscrowIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation, standalone: false };
+            Mutex::new(strict::load_escrow(me, counters.clone(), strict_file))
         };
-        let mut tally = Tally::new(me, counters.clone(), options, started_ms);
-        tally.set_clock(0, started_ms, 0);
+        let mut sync = CounterSync::new(me, counters.clone(), options, started_ms);
+        sync.set_clock(0, started_ms, 0);
         Self {
-            tally: Mutex::new(tally),
+            sync: Mutex::new(sync),
             rights,
             started,
             counters,
@@ -72,7 +72,7 @@ impl LimitSync {
 
     /// Returns the `max` counters that have used the greatest part of their limits.
     pub fn most_used(&self, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
-        let mut rows = self.with_tally(|tally| tally.most_used_hot(max, self.now_ms()));
+        let mut rows = self.with_sync(|sync| sync.most_used_hot(max, self.now_ms()));
         rows.extend(most_used_cold(&self.counters, max, self.now_ms()));
         rows.retain(|row| self.counters.strict().counted_by(row.key, row.period).is_none());
         rows.extend(self.with_rights(|rights| rights.most_used_any(max, self.now())));
@@ -90,7 +90,7 @@ impl LimitSync {
             rights_received: moved.received,
             strict_status: status,
             strict_share: share,
-            ..self.with_tally(|tally| tally.stats())
+            ..self.with_sync(|sync| sync.stats())
         }
     }
 
@@ -109,8 +109,8 @@ impl LimitSync {
 
     /// Sets the correction of the machine's clock, with the times of `read_clocks`.
     pub(super) fn set_clock(&self, mono_ms: u64, unix_ms: u64, offset_ms: i64) {
-        self.with_tally(|tally| {
-            tally.set_clock(mono_ms, unix_ms, offset_ms);
+        self.with_sync(|sync| {
+            sync.set_clock(mono_ms, unix_ms, offset_ms);
             self.offset_ms.store(offset_ms, Ordering::Relaxed);
             self.origin_ms.store(unix_ms.saturating_add_signed(offset_ms).saturating_sub(mono_ms), Ordering::Relaxed);
         });
@@ -137,15 +137,15 @@ impl LimitSync {
     /// Processes the promise about strict limits in a heartbeat of `peer`.
     pub fn on_promise(&self, peer: &str, promise: Promise) {
         let peer = peer.to_owned();
-        self.with_rights(|rights| rights.on(rights::RightsInput::Promise { peer, promise }, self.now()));
+        self.with_rights(|rights| rights.on(escrow::EscrowInput::Promise { peer, promise }, self.now()));
         self.wake.notify_one();
     }
 
     /// Records the nodes whose counts `peer` wants from this node, because it hears nothing from them.
     pub fn on_unheard(&self, peer: &str, nodes: Vec<String>) {
-        let has_counts = self.with_tally(|tally| {
-            tally.on(TallyInput::Unheard { peer: peer.to_owned(), nodes }, self.now_ms());
-            tally.is_forwarding()
+        let has_counts = self.with_sync(|sync| {
+            sync.on(SyncInput::Unheard { peer: peer.to_owned(), nodes }, self.now_ms());
+            sync.is_forwarding()
         });
         if has_counts {
             self.wake.notify_one();
@@ -158,11 +158,11 @@ impl LimitSync {
         Now { mono_ms, cluster_ms: self.compare_clock(mono_ms, unix_ms(), self.offset_ms.load(Ordering::Relaxed)) }
     }
 
-    pub(super) fn with_rights<T>(&self, f: impl FnOnce(&mut Rights) -> T) -> T {
+    pub(super) fn with_rights<T>(&self, f: impl FnOnce(&mut Escrow) -> T) -> T {
         f(&mut self.rights.locked())
     }
 
-    pub(super) fn with_tally<T>(&self, f: impl FnOnce(&mut Tally) -> T) -> T {
-        f(&mut self.tally.locked())
+    pub(super) fn with_sync<T>(&self, f: impl FnOnce(&mut CounterSync) -> T) -> T {
+        f(&mut self.sync.locked())
     }
 }

@@ -1,5 +1,5 @@
 //! The task that exchanges the counts of rate limits, and the rights of strict limits, with peers. A right permits one
-//! request under a strict limit. The state machine `Tally` decides which counts are sent, and `Rights` which rights.
+//! request under a strict limit. The state machine `CounterSync` decides which counts are sent, and `Escrow` which rights.
 //!
 //! It is separate from `ClusterTask`, so that counts never wait for the replication of the configuration. While there
 //! are no requests, the task sleeps and sends nothing. A hit that peers need at once wakes it through
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tidegate_base::clock::until_next;
 use tidegate_base::problem_codes;
 use tidegate_limits::escrow;
-use tidegate_limits::sync::{TallyInput, TallyOutput};
+use tidegate_limits::sync::{SyncInput, SyncOutput};
 use tidegate_proto::frame::Frame;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -53,7 +53,7 @@ pub struct LimitSyncTask {
     /// The sentence about wrong clocks at the last measurement.
     clock_problem: Option<String>,
     /// Channel for the results of writes to the strict-limit file.
-    persist_results: (mpsc::Sender<rights::RightsInput>, mpsc::Receiver<rights::RightsInput>),
+    persist_results: (mpsc::Sender<escrow::EscrowInput>, mpsc::Receiver<escrow::EscrowInput>),
     last_poll: Instant,
     /// Whether the task was woken since the last poll.
     woken: bool,
@@ -107,11 +107,11 @@ impl LimitSyncTask {
                 Ok(()) = self.strict.config.changed() => {
                     let config = self.strict.config.borrow_and_update().clone();
                     self.in_use = config.as_ref().is_some_and(|(_, in_use)| *in_use);
-                    strict::config_inputs(&config).into_iter().for_each(|input| self.step_rights(input));
+                    strict::config_inputs(&config).into_iter().for_each(|input| self.step_escrow(input));
                     self.poll();
                 }
                 Some(input) = self.persist_results.1.recv() => {
-                    self.step_rights(input);
+                    self.step_escrow(input);
                     self.poll();
                 }
                 () = tokio::time::sleep(wait) => {}
@@ -119,52 +119,50 @@ impl LimitSyncTask {
             if Instant::now() >= self.next_measurement {
                 self.measure();
             }
-            let rights_ms = self.limit_sync.with_rights(|rights| rights.wake_ms(self.limit_sync.now()));
+            let escrow_ms = self.limit_sync.with_rights(|rights| rights.wake_ms(self.limit_sync.now()));
             let poll_due = self.woken && self.poll_at() <= Instant::now();
-            if poll_due
-                || self.tally_wake_ms() <= self.limit_sync.now_ms()
-                || rights_ms <= self.limit_sync.now().mono_ms
+            if poll_due || self.sync_wake_ms() <= self.limit_sync.now_ms() || escrow_ms <= self.limit_sync.now().mono_ms
             {
                 self.poll();
             }
         }
     }
 
-    /// Returns the time until the state machines or the measurements are due. `Tally::wake_ms` also enables the
+    /// Returns the time until the state machines or the measurements are due. `CounterSync::wake_ms` also enables the
     /// callback by which the next hit wakes this task.
     fn time_until_wake(&self) -> Duration {
-        let tally_due = Duration::from_millis(self.tally_wake_ms().saturating_sub(self.limit_sync.now_ms()));
+        let sync_due = Duration::from_millis(self.sync_wake_ms().saturating_sub(self.limit_sync.now_ms()));
         let now = self.limit_sync.now();
-        let rights_ms = self.limit_sync.with_rights(|rights| rights.wake_ms(now)).saturating_sub(now.mono_ms);
+        let escrow_ms = self.limit_sync.with_rights(|rights| rights.wake_ms(now)).saturating_sub(now.mono_ms);
         let at = if self.woken { self.next_measurement.min(self.poll_at()) } else { self.next_measurement };
-        tally_due.min(Duration::from_millis(rights_ms)).min(at.saturating_duration_since(Instant::now()))
+        sync_due.min(Duration::from_millis(escrow_ms)).min(at.saturating_duration_since(Instant::now()))
     }
 
     /// Returns the earliest time for a poll after a hit. The delay lets one poll process several hits.
     fn poll_at(&self) -> Instant {
-        self.last_poll + Duration::from_millis(self.limit_sync.with_tally(|tally| tally.scan_interval_ms()))
+        self.last_poll + Duration::from_millis(self.limit_sync.with_sync(|sync| sync.scan_interval_ms()))
     }
 
-    /// Returns the cluster time in ms at which `Tally` has to be polled.
-    fn tally_wake_ms(&self) -> u64 {
-        self.limit_sync.with_tally(|tally| tally.wake_ms())
+    /// Returns the cluster time in ms at which `CounterSync` has to be polled.
+    fn sync_wake_ms(&self) -> u64 {
+        self.limit_sync.with_sync(|sync| sync.wake_ms())
     }
 
     /// Polls both state machines and executes their outputs.
     fn poll(&mut self) {
         self.last_poll = Instant::now();
         self.woken = false;
-        let outputs = self.limit_sync.with_tally(|tally| tally.poll(self.limit_sync.now_ms()));
+        let outputs = self.limit_sync.with_sync(|sync| sync.poll(self.limit_sync.now_ms()));
         outputs.into_iter().for_each(|output| self.perform(output));
         let outputs = self.limit_sync.with_rights(|rights| rights.poll(self.limit_sync.now()));
-        outputs.into_iter().for_each(|output| self.perform_rights(output));
+        outputs.into_iter().for_each(|output| self.perform_escrow(output));
     }
 
-    fn perform(&self, output: TallyOutput) {
-        let TallyOutput::Send { peers, frame, urgent } = output;
+    fn perform(&self, output: SyncOutput) {
+        let SyncOutput::Send { peers, frame, urgent } = output;
         if let Frame::Counts(counts) = &frame {
             for peer in self.mesh().send_counts(&peers, counts, urgent) {
-                self.step_tally(TallyInput::Congested { peer });
+                self.step_sync(SyncInput::Congested { peer });
             }
             return;
         }
@@ -173,30 +171,30 @@ impl LimitSyncTask {
         }
     }
 
-    fn step_rights(&self, input: rights::RightsInput) {
+    fn step_escrow(&self, input: escrow::EscrowInput) {
         let outputs = self.limit_sync.with_rights(|rights| rights.on(input, self.limit_sync.now()));
-        outputs.into_iter().for_each(|output| self.perform_rights(output));
+        outputs.into_iter().for_each(|output| self.perform_escrow(output));
     }
 
-    fn perform_rights(&self, output: rights::RightsOutput) {
+    fn perform_escrow(&self, output: escrow::EscrowOutput) {
         match output {
-            rights::RightsOutput::Send { peer, frame } => {
+            escrow::EscrowOutput::Send { peer, frame } => {
                 // If the send queue is full, the frame is dropped; the state machines tolerate the loss.
                 self.mesh().send(&peer, &frame);
             }
-            rights::RightsOutput::Persist(persisted) => {
+            escrow::EscrowOutput::Persist(persisted) => {
                 let sender = self.persist_results.0.clone();
                 let file = self.strict.file.clone();
                 tokio::spawn(async move {
                     let _ = sender.send(strict::persist(file, persisted).await).await;
                 });
             }
-            rights::RightsOutput::Promise(promise) => {
+            escrow::EscrowOutput::Promise(promise) => {
                 let now_ms = self.handle.now_ms();
                 self.handle.with_state(|state| state.members.on(MemberEvent::Promise(promise), now_ms));
                 self.handle.notify_members_changed();
             }
-            rights::RightsOutput::Status(status) => {
+            escrow::EscrowOutput::Status(status) => {
                 strict::log_status(&status, self.in_use);
                 self.handle.notify_members_changed();
             }
@@ -209,20 +207,20 @@ impl LimitSyncTask {
                 self.peers.insert(hello.node_id.clone(), true);
                 let peer = hello.node_id.clone();
                 let incarnation = hello.incarnation;
-                self.step_rights(rights::RightsInput::Connected { peer, incarnation });
-                self.step_tally(TallyInput::Connected { peer: hello.node_id.clone(), incarnation: hello.incarnation });
+                self.step_escrow(escrow::EscrowInput::Connected { peer, incarnation });
+                self.step_sync(SyncInput::Connected { peer: hello.node_id.clone(), incarnation: hello.incarnation });
                 self.report_rtt(&hello.node_id);
             }
             MeshEvent::Closed { peer, .. } => {
                 self.peers.insert(peer.clone(), false);
-                self.step_rights(rights::RightsInput::Disconnected { peer: peer.clone() });
-                self.step_tally(TallyInput::Disconnected { peer });
+                self.step_escrow(escrow::EscrowInput::Disconnected { peer: peer.clone() });
+                self.step_sync(SyncInput::Disconnected { peer });
             }
             MeshEvent::Frame { peer, frame } => match frame {
-                Frame::Counts(counts) => self.step_tally(TallyInput::Counts { peer, counts }),
-                Frame::CountsPull(_) => self.step_tally(TallyInput::CountsPull { peer }),
-                Frame::RightsRequest(request) => self.step_rights(rights::RightsInput::RightsRequest { peer, request }),
-                Frame::RightsGrant(grant) => self.step_rights(rights::RightsInput::RightsGrant { peer, grant }),
+                Frame::Counts(counts) => self.step_sync(SyncInput::Counts { peer, counts }),
+                Frame::CountsPull(_) => self.step_sync(SyncInput::CountsPull { peer }),
+                Frame::RightsRequest(request) => self.step_escrow(escrow::EscrowInput::RightsRequest { peer, request }),
+                Frame::RightsGrant(grant) => self.step_escrow(escrow::EscrowInput::RightsGrant { peer, grant }),
                 Frame::Hello(_)
                 | Frame::Heartbeat(_)
                 | Frame::Spans(_)
@@ -250,7 +248,7 @@ impl LimitSyncTask {
         if std::mem::replace(&mut self.clock_problem, problem.clone()) == problem {
             self.handle.problems.update(problem_codes::CLOCK_SKEW, problem);
         }
-        if self.in_use || self.tally_wake_ms() != u64::MAX || self.rtts_updated.elapsed() >= IDLE_RTT_INTERVAL {
+        if self.in_use || self.sync_wake_ms() != u64::MAX || self.rtts_updated.elapsed() >= IDLE_RTT_INTERVAL {
             self.rtts_updated = Instant::now();
             self.peers.iter().filter(|(_, connected)| **connected).for_each(|(peer, _)| self.report_rtt(peer));
         }
@@ -264,7 +262,7 @@ impl LimitSyncTask {
         });
         self.limit_sync.set_clock(mono_ms, unix_ms, offset_ms);
         if std::mem::replace(&mut self.skewed, skewed) != skewed {
-            self.step_rights(rights::RightsInput::Skewed(skewed));
+            self.step_escrow(escrow::EscrowInput::Skewed(skewed));
             self.poll();
         }
     }
@@ -273,12 +271,12 @@ impl LimitSyncTask {
         if let Some(rtt) = self.mesh().rtt(peer) {
             let rtt_ms = u64::try_from(rtt.as_millis()).unwrap_or(u64::MAX);
             let exact_ms = rtt.as_secs_f64() * 1000.0;
-            self.step_rights(rights::RightsInput::Rtt { peer: peer.to_owned(), rtt_ms: exact_ms });
-            self.step_tally(TallyInput::Rtt { peer: peer.to_owned(), rtt_ms });
+            self.step_escrow(escrow::EscrowInput::Rtt { peer: peer.to_owned(), rtt_ms: exact_ms });
+            self.step_sync(SyncInput::Rtt { peer: peer.to_owned(), rtt_ms });
         }
     }
 
-    /// Removes disconnected peers that are dead, have left, or are no longer members, and reports them to `Tally`.
+    /// Removes disconnected peers that are dead, have left, or are no longer members, and reports them to `CounterSync`.
     fn remove_departed_peers(&mut self) {
         let lost: Vec<String> = self.peers.iter().filter(|(_, up)| !**up).map(|(peer, _)| peer.clone()).collect();
         if lost.is_empty() {
@@ -289,9 +287,9 @@ impl LimitSyncTask {
             match view.nodes.iter().find(|node| node.node_id == peer).map(|node| node.state) {
                 Some(MemberState::Alive | MemberState::Suspect) => continue,
                 Some(MemberState::Left) => {
-                    self.limit_sync.with_tally(|tally| tally.on_left(&peer, self.limit_sync.now_ms()));
+                    self.limit_sync.with_sync(|sync| sync.on_left(&peer, self.limit_sync.now_ms()));
                 }
-                Some(MemberState::Dead) | None => self.step_tally(TallyInput::Departed { peer: peer.clone() }),
+                Some(MemberState::Dead) | None => self.step_sync(SyncInput::Departed { peer: peer.clone() }),
             }
             self.peers.remove(&peer);
         }
@@ -299,14 +297,14 @@ impl LimitSyncTask {
 
     /// Sends all counts to the peers, and hands over the rights of strict limits.
     fn drain(&mut self, drained: oneshot::Sender<()>) {
-        self.step_tally(TallyInput::Drain);
+        self.step_sync(SyncInput::Drain);
         self.poll();
-        self.step_rights(rights::RightsInput::Leaving);
+        self.step_escrow(escrow::EscrowInput::Leaving);
         let _ = drained.send(());
     }
 
-    fn step_tally(&self, input: TallyInput) {
-        self.limit_sync.with_tally(|tally| tally.on(input, self.limit_sync.now_ms()));
+    fn step_sync(&self, input: SyncInput) {
+        self.limit_sync.with_sync(|sync| sync.on(input, self.limit_sync.now_ms()));
     }
 
     fn mesh(&self) -> &Mesh {

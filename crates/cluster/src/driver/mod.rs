@@ -48,7 +48,7 @@ use crate::driver::announced_vector::AnnouncedVector;
 use crate::driver::cluster_task::{ClusterTask, ClusterTaskInputs};
 use crate::driver::config_transfer::ConfigTransfers;
 use crate::driver::database_watch::DatabaseWatch;
-use crate::driver::escrow_handle::RightsHandle;
+use crate::driver::escrow_handle::EscrowHandle;
 use crate::driver::handle::{ClusterHandle, ClusterState, ShutdownSenders};
 use crate::driver::limit_sync::LimitSync;
 use crate::driver::peer_positions::PeerPositions;
@@ -80,7 +80,7 @@ pub struct DriverOptions<Live> {
     /// Rate-limit counters of this node.
     pub counters: Arc<Counters>,
     /// Options for the exchange of counts with peers.
-    pub limits: tally::TallyOptions,
+    pub limits: sync::SyncOptions,
     pub strict: strict::StrictOptions,
     /// The revision that heartbeats announce, and the upstreams whose health is exchanged with peers.
     pub live: Arc<Live>,
@@ -100,7 +100,7 @@ pub fn spawn(
     storage: Arc<dyn ReplicaStorage>,
     spans: broadcast::Receiver<Arc<Span>>,
     supervisor: &Supervisor,
-) -> std::io::Result<(Arc<dyn Cluster>, RightsHandle)> {
+) -> std::io::Result<(Arc<dyn Cluster>, EscrowHandle)> {
     let DriverOptions {
         mut transport,
         seeds,
@@ -134,7 +134,7 @@ pub fn spawn(
         databases,
     };
     let limit_sync = {
-        let me = tally::TallyIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation };
+        let me = sync::SyncIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation };
         Arc::new(LimitSync::new(me, counters, limits, &strict.file))
     };
     let (leave_sender, leave) = mpsc::channel(1);
@@ -184,6 +184,6 @@ pub fn spawn(
             supervisor.stop();
         })
     });
-    let rights = RightsHandle::of_cluster(handle.limit_sync.clone());
+    let rights = EscrowHandle::of_cluster(handle.limit_sync.clone());
     Ok((handle, rights))
 }

@@ -1,5 +1,5 @@
 //! IO for strict limits: reads and writes the file with this node's shares of the limits, passes the configured weights
-//! to `Rights`, and polls the rights of a node without peers.
+//! to `Escrow`, and polls the rights of a node without peers.
 
 use std::fs;
 use std::io;
@@ -12,12 +12,15 @@ use tidegate_base::durable_file;
 use tidegate_base::lock::Lock;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::escrow::{
-    Now, PersistedShares, Rights, RightsIdentity, RightsInput, RightsOutput, ShareAssignment, StrictStatus,
+    Escrow, EscrowIdentity, EscrowInput, EscrowOutput, Now, PersistedShares, ShareAssignment, StrictStatus,
 };
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::driver::lease_file;
+
+#[doc(hidden)]
+pub use crate::driver::strict::StandaloneEscrow as StandaloneRights;
 
 /// Interval at which a node without peers checks whether it has to renew its rights to admit requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,8 +38,8 @@ pub struct StrictOptions {
 }
 
 /// The rights of a node without peers, which may use every limit completely.
-pub struct StandaloneRights {
-    rights: Mutex<Rights>,
+pub struct StandaloneEscrow {
+    rights: Mutex<Escrow>,
     started: Instant,
     /// Makes `run` poll at once.
     pub(super) changed: Notify,
@@ -66,9 +69,9 @@ fn load_at_start(file: &Path) -> Option<PersistedShares> {
 }
 
 /// Returns the rights with which a process starts, from the file and the leases beside it.
-pub(super) fn load_rights(me: RightsIdentity, counters: Arc<Counters>, file: &Path) -> Rights {
+pub(super) fn load_escrow(me: EscrowIdentity, counters: Arc<Counters>, file: &Path) -> Escrow {
     let now = Now { mono_ms: 0, cluster_ms: unix_ms() };
-    Rights::with_leases(me, counters, load_at_start(file), lease_file::load(file), now)
+    Escrow::with_leases(me, counters, load_at_start(file), lease_file::load(file), now)
 }
 
 /// Replaces the content of the file and syncs it to the disk.
@@ -76,19 +79,19 @@ pub fn write_file(file: &Path, shares: &PersistedShares) -> io::Result<()> {
     durable_file::replace(file, shares.to_text().as_bytes())
 }
 
-/// Writes the file on a thread for blocking operations. Returns the result as an input for `Rights`.
-pub async fn persist(file: PathBuf, shares: PersistedShares) -> RightsInput {
+/// Writes the file on a thread for blocking operations. Returns the result as an input for `Escrow`.
+pub async fn persist(file: PathBuf, shares: PersistedShares) -> EscrowInput {
     match tokio::task::spawn_blocking(move || write_file(&file, &shares)).await {
-        Ok(Ok(())) => RightsInput::Persisted,
-        Ok(Err(_)) | Err(_) => RightsInput::PersistFailed,
+        Ok(Ok(())) => EscrowInput::Persisted,
+        Ok(Err(_)) | Err(_) => EscrowInput::PersistFailed,
     }
 }
 
-/// Returns the inputs for `Rights` that follow from the configuration.
-pub fn config_inputs(config: &StrictConfig) -> Vec<RightsInput> {
+/// Returns the inputs for `Escrow` that follow from the configuration.
+pub fn config_inputs(config: &StrictConfig) -> Vec<EscrowInput> {
     match config {
         None => Vec::new(),
-        Some((assignment, in_use)) => vec![RightsInput::Assignment(assignment.clone()), RightsInput::InUse(*in_use)],
+        Some((assignment, in_use)) => vec![EscrowInput::Assignment(assignment.clone()), EscrowInput::InUse(*in_use)],
     }
 }
 
@@ -101,14 +104,14 @@ pub fn log_status(status: &StrictStatus, in_use: bool) {
 
 /// Runs the strict limits of a node without peers, which may use every limit completely. Never returns.
 pub async fn run_standalone(node_id: String, incarnation: u64, counters: Arc<Counters>, mut options: StrictOptions) {
-    StandaloneRights::new(node_id, incarnation, counters, &options.file).run(&mut options).await;
+    StandaloneEscrow::new(node_id, incarnation, counters, &options.file).run(&mut options).await;
 }
 
-impl StandaloneRights {
-    pub fn new(node_id: String, incarnation: u64, counters: Arc<Counters>, file: &Path) -> Arc<StandaloneRights> {
-        let me = RightsIdentity { node_id, incarnation, standalone: true };
-        let rights = load_rights(me, counters, file);
-        Arc::new(StandaloneRights { rights: Mutex::new(rights), started: Instant::now(), changed: Notify::new() })
+impl StandaloneEscrow {
+    pub fn new(node_id: String, incarnation: u64, counters: Arc<Counters>, file: &Path) -> Arc<StandaloneEscrow> {
+        let me = EscrowIdentity { node_id, incarnation, standalone: true };
+        let rights = load_escrow(me, counters, file);
+        Arc::new(StandaloneEscrow { rights: Mutex::new(rights), started: Instant::now(), changed: Notify::new() })
     }
 
     /// Polls the rights and writes their files. Never returns.
@@ -119,10 +122,10 @@ impl StandaloneRights {
 
     async fn poll(&self, options: &mut StrictOptions) {
         loop {
-            let outputs = self.with(Rights::poll);
+            let outputs = self.with(Escrow::poll);
             let content = outputs.into_iter().find_map(|output| match output {
-                RightsOutput::Persist(content) => Some(content),
-                RightsOutput::Send { .. } | RightsOutput::Promise(_) | RightsOutput::Status(_) => None,
+                EscrowOutput::Persist(content) => Some(content),
+                EscrowOutput::Send { .. } | EscrowOutput::Promise(_) | EscrowOutput::Status(_) => None,
             });
             let inputs = match content {
                 Some(content) => vec![persist(options.file.clone(), content).await],
@@ -138,7 +141,7 @@ impl StandaloneRights {
         }
     }
 
-    pub(super) fn with<T>(&self, f: impl FnOnce(&mut Rights, Now) -> T) -> T {
+    pub(super) fn with<T>(&self, f: impl FnOnce(&mut Escrow, Now) -> T) -> T {
         f(&mut self.rights.locked(), self.now())
     }
 

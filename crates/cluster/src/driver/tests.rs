@@ -182,7 +182,7 @@ impl Node {
                 file: std::env::temp_dir().join("none/strict.json"),
                 config: tokio::sync::watch::channel(None).1,
             },
-            limits: tally::TallyOptions { budget_per_s: 1_000_000, partition: tally::PartitionPolicy::Redistribute },
+            limits: sync::SyncOptions { budget_per_s: 1_000_000, partition: sync::PartitionPolicy::Redistribute },
         };
         let supervisor = Supervisor::new(storage.problems());
         let (cluster, _) = spawn(options, storage.clone(), storage.spans.subscribe(), &supervisor).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! **Waiting.** If only the forecast or a cap refuses a request, the counts may well have room for it. The counter
 //! records it like a refused one, so the node tells its peers, receives their counts, and takes its part of the rest
-//! (`tally::caps`). Meanwhile the request waits (`reserved::wait`), as it does if other requests hold the rest.
+//! (`sync::caps`). Meanwhile the request waits (`reserved::wait`), as it does if other requests hold the rest.
 //!
 //! **Holding.** A request that may still be refused holds its unit, or its right of a strict limit (`reserved::hold`).
 
@@ -20,7 +20,7 @@ use crate::counter::estimated::{RefusingLimit, RefusingLimits};
 use crate::counter::limit::{AnyLimit, Charge, Limit, LimitHit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::reserved::hold::{Hold, HoldClaim};
-use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingPlace};
+use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot};
 
 /// Time in ms at the start of a fixed window in which requests of the previous one are not tried. A flood fills the window
 /// meanwhile, and they are refused without making the node divide it by quotas.
@@ -51,7 +51,7 @@ pub struct ReportWait {
     kind: HitKind,
     hit: LimitHit,
     limits: SmallVec<[AnyLimit; 2]>,
-    place: WaitingPlace,
+    place: WaitingSlot,
 }
 
 /// An admitted request that is not counted yet. Dropping the value gives its part of the limits back.
@@ -72,7 +72,7 @@ impl Counters {
     /// cover such units, so a request has to be `is_held`, which lets `hold_rights` refuse it.
     pub fn has_holds_without_rights(&self, subject: u64, limits: &[AnyLimit], unix_ms: u64) -> bool {
         let shard = self.reservations.of(subject);
-        limits.iter().any(|limit| self.held_without_rights(&shard.held, subject, limit.period, unix_ms) > 0)
+        limits.iter().any(|limit| self.held_without_permits(&shard.held, subject, limit.period, unix_ms) > 0)
     }
 
     /// Returns the ruling for a verdict of `StrictCounters::try_hit`.
@@ -83,7 +83,7 @@ impl Counters {
 
         let strict = LimitHit { consistency: Consistency::Strict, charge: Charge::ONE, ..*hit };
         let mut shard = self.reservations.of(hit.subject);
-        let has_rights = verdict.admitted;
+        let has_permits = verdict.admitted;
         let mut is_provisional = true;
         for (limit, usage) in limits.iter().zip(&mut verdict.usage) {
             let window = Window::at(limit.period, verdict.at_ms / 1_000);
@@ -95,7 +95,7 @@ impl Counters {
                 is_provisional &= usage.saturating_sub(held.in_window(window)) < limit.max_requests();
             }
         }
-        let hold = has_rights.then(|| self.hold_request(&mut shard.held, &strict, limits, verdict.at_ms));
+        let hold = has_permits.then(|| self.hold_request(&mut shard.held, &strict, limits, verdict.at_ms));
         drop(shard);
 
         Ruling { is_provisional: is_provisional && !verdict.admitted, hold: hold.filter(|_| verdict.admitted), verdict }
@@ -227,7 +227,7 @@ impl Counters {
         let rooms = refusing.iter().map(|it| it.outcome.room + self.displaced(hit, it, left_ms, unix_ms));
         let room = rooms.min().unwrap_or(u64::MAX);
         let may_wait = room > 0 && !hit.charge.is_shadow;
-        let place = if may_wait { WaitingPlace::take(self, hit.subject, 1, room, left_ms) } else { Err(0) };
+        let place = if may_wait { WaitingSlot::take(self, hit.subject, 1, room, left_ms) } else { Err(0) };
 
         match place {
             Ok(place) => {

@@ -106,14 +106,14 @@ impl Counters {
         self.reservations.open.load(Ordering::Relaxed)
     }
 
-    /// Adds a claim to a hold. The result is as that of `Hold::take_rights`.
+    /// Adds a claim to a hold. The result is as that of `Hold::take_permits`.
     fn hold_budget(&self, hold: &mut Hold, claim: &BudgetClaim, unix_ms: u64) -> Result<bool, Option<ReservationWait>> {
         let Budget { subject, family, consistency, limit } = claim.budget;
         let units = HoldClaim { owner: subject, subject, consistency, limit, units: claim.amount };
         let mut shard = self.reservations.of(subject);
         self.estimated.close_gate(subject, limit.period);
         if consistency == Consistency::Strict {
-            return hold.take_rights(&mut shard.held, units, family, unix_ms);
+            return hold.take_permits(&mut shard.held, units, family, unix_ms);
         }
 
         if self.balance_with(&shard.held, &claim.budget, unix_ms).free < claim.needed {

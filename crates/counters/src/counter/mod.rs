@@ -301,7 +301,7 @@ impl Counters {
     }
 
     /// Appends the counters of `Consistency::Cluster` that were hit since the last call, at most `max`; the next call
-    /// appends the others. Read their numbers after this call: a later hit queues the counter again. With a `Tally`, hits
+    /// appends the others. Read their numbers after this call: a later hit queues the counter again. With a `CounterSync`, hits
     /// on cold counters are left out.
     pub fn drain(&self, into: &mut Vec<CounterHandle>, max: usize) -> DrainStatus {
         let take = |entry| into.extend(self.estimated.table.take(entry));

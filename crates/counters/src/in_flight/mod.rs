@@ -5,7 +5,7 @@
 //!
 //! For limits of the whole cluster, each node reports how many places it holds and wants ([`InProgress::report`]), and
 //! computes its own part from the reports of its peers (`share`). No request waits for a peer. The reports of a peer
-//! count until its [`PeerPlaces`] is dropped.
+//! count until its [`PeerSlots`] is dropped.
 //!
 //! A subject is in the table only while a node holds or wants one of its places, so the number of own subjects is
 //! bounded by the number of open requests.
@@ -21,12 +21,18 @@ use foldhash::fast::FixedState;
 use tokio::sync::{Notify, oneshot};
 use xxhash_rust::xxh3::xxh3_64;
 
-pub use crate::in_flight::share::PlaceReport;
+pub use crate::in_flight::share::SlotReport;
 
 use tidegate_base::lock::Lock;
 
 use crate::in_flight::share::Lottery;
-use crate::in_flight::subject::SubjectPlaces;
+use crate::in_flight::subject::SubjectSlots;
+
+#[doc(hidden)]
+pub use crate::in_flight::{
+    PeerSlots as PeerPlaces, QueuedSlot as QueuedPlace, SlotLimit as PlaceLimit, SlotOutcome as PlaceOutcome,
+    SlotReport as PlaceReport, SlotStats as PlaceStats,
+};
 
 const SHARDS: usize = 32;
 /// Maximum number of reports of peers in a shard, about 500,000 in all. Reports about further subjects are ignored.
@@ -44,7 +50,7 @@ pub struct InProgress {
 
 /// Maximum number of requests in progress of one subject.
 #[derive(Clone, Copy, Debug)]
-pub struct PlaceLimit {
+pub struct SlotLimit {
     pub places: u32,
     /// Maximum number of requests that wait on this node.
     pub queue_len: usize,
@@ -53,10 +59,10 @@ pub struct PlaceLimit {
 }
 
 /// The decision about one request.
-pub enum PlaceOutcome {
+pub enum SlotOutcome {
     /// The request may start. The number is that of the places which this node may still fill.
     Taken(Place, u32),
-    Queued(QueuedPlace),
+    Queued(QueuedSlot),
     Refused,
 }
 
@@ -69,13 +75,13 @@ pub struct Place {
 }
 
 /// A request in the queue. Dropping it leaves the queue.
-pub struct QueuedPlace {
+pub struct QueuedSlot {
     place: Place,
     turn: oneshot::Receiver<()>,
 }
 
 /// The reports of one peer. Dropping it frees the places of the peer.
-pub struct PeerPlaces {
+pub struct PeerSlots {
     table: Arc<InProgress>,
     peer: u64,
     /// The subjects for which the peer wants places.
@@ -84,7 +90,7 @@ pub struct PeerPlaces {
 
 /// The requests of this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PlaceStats {
+pub struct SlotStats {
     pub held: u64,
     pub waiting: u64,
     /// Requests refused since the start of the process, at once or after waiting.
@@ -94,7 +100,7 @@ pub struct PlaceStats {
 #[derive(Default)]
 struct Shard {
     /// Subjects are keyed hashes, so clients cannot cause collisions.
-    subjects: HashMap<u64, SubjectPlaces, FixedState>,
+    subjects: HashMap<u64, SubjectSlots, FixedState>,
     /// The subjects that the next `report` looks at.
     pending: HashSet<u64, FixedState>,
     /// `None`: the node has no peers.
@@ -106,7 +112,7 @@ struct Shard {
 
 impl InProgress {
     /// Gives a request a place, or puts it into the queue, or refuses it. `subject` is from `Counters::subject`.
-    pub fn take(self: &Arc<Self>, subject: u64, limit: PlaceLimit) -> PlaceOutcome {
+    pub fn take(self: &Arc<Self>, subject: u64, limit: SlotLimit) -> SlotOutcome {
         let mut guard = self.shard(subject);
         let shard = &mut *guard;
         let is_shared = limit.is_shared && shard.lottery.is_some();
@@ -119,16 +125,16 @@ impl InProgress {
         let place = |ticket| Place { table: Arc::clone(self), subject, ticket };
         let outcome = if places.free() > 0 {
             places.held += 1;
-            PlaceOutcome::Taken(place(None), places.free())
+            SlotOutcome::Taken(place(None), places.free())
         } else if places.waiting.len() < limit.queue_len {
             let (sender, turn) = oneshot::channel();
             shard.next_ticket += 1;
             places.waiting.insert(shard.next_ticket, sender);
-            PlaceOutcome::Queued(QueuedPlace { place: place(Some(shard.next_ticket)), turn })
+            SlotOutcome::Queued(QueuedSlot { place: place(Some(shard.next_ticket)), turn })
         } else {
             places.record_refusal();
             shard.refused += 1;
-            PlaceOutcome::Refused
+            SlotOutcome::Refused
         };
         self.after_change(shard, subject);
         outcome
@@ -140,8 +146,8 @@ impl InProgress {
         shard.subjects.get(&subject).map_or((0, 0), |places| (places.held.into(), places.waiting.len() as u64))
     }
 
-    pub fn stats(&self) -> PlaceStats {
-        let mut stats = PlaceStats::default();
+    pub fn stats(&self) -> SlotStats {
+        let mut stats = SlotStats::default();
         for shard in &self.shards {
             let shard = shard.locked();
             stats.refused += shard.refused;
@@ -165,7 +171,7 @@ impl InProgress {
     }
 
     /// Returns the reports that differ from the previous ones, by subject. `now_ms` is cluster time.
-    pub fn report(&self, now_ms: u64) -> Vec<(u64, PlaceReport)> {
+    pub fn report(&self, now_ms: u64) -> Vec<(u64, SlotReport)> {
         let mut changes = Vec::new();
         for shard in &self.shards {
             let Shard { subjects, pending, lottery: Some(lottery), .. } = &mut *shard.locked() else { continue };
@@ -191,7 +197,7 @@ impl InProgress {
     }
 
     /// Returns the latest report about each subject for which this node wants places.
-    pub fn reported(&self) -> Vec<(u64, PlaceReport)> {
+    pub fn reported(&self) -> Vec<(u64, SlotReport)> {
         let mut reports = Vec::new();
         for shard in &self.shards {
             let shard = shard.locked();
@@ -202,12 +208,12 @@ impl InProgress {
     }
 
     /// Returns the receiver for the reports of a peer. There must be at most one for each peer at a time.
-    pub fn peer(self: &Arc<Self>, node_id: &str) -> PeerPlaces {
-        PeerPlaces { table: Arc::clone(self), peer: xxh3_64(node_id.as_bytes()), subjects: HashSet::new() }
+    pub fn peer(self: &Arc<Self>, node_id: &str) -> PeerSlots {
+        PeerSlots { table: Arc::clone(self), peer: xxh3_64(node_id.as_bytes()), subjects: HashSet::new() }
     }
 
     /// Replaces the report of a peer about a subject. Returns whether a report is stored now.
-    fn store(&self, peer: u64, subject: u64, report: PlaceReport) -> bool {
+    fn store(&self, peer: u64, subject: u64, report: SlotReport) -> bool {
         let mut guard = self.shard(subject);
         let shard = &mut *guard;
         let places = shard.subjects.entry(subject).or_default();
@@ -240,7 +246,7 @@ impl InProgress {
     }
 }
 
-impl QueuedPlace {
+impl QueuedSlot {
     /// Waits for a place; `None` if there is none within `timeout`.
     pub async fn wait(self, timeout: Duration) -> Option<Place> {
         let Self { place, turn } = self;
@@ -264,10 +270,10 @@ impl Drop for Place {
     }
 }
 
-impl PeerPlaces {
+impl PeerSlots {
     /// Replaces the peer's report about a subject.
-    pub fn receive(&mut self, subject: u64, report: PlaceReport) {
-        let report = PlaceReport { wanted: report.wanted.max(report.held), ..report };
+    pub fn receive(&mut self, subject: u64, report: SlotReport) {
+        let report = SlotReport { wanted: report.wanted.max(report.held), ..report };
         if self.table.store(self.peer, subject, report) {
             self.subjects.insert(subject);
         } else {
@@ -276,10 +282,10 @@ impl PeerPlaces {
     }
 }
 
-impl Drop for PeerPlaces {
+impl Drop for PeerSlots {
     fn drop(&mut self) {
         for subject in &self.subjects {
-            self.table.store(self.peer, *subject, PlaceReport::default());
+            self.table.store(self.peer, *subject, SlotReport::default());
         }
     }
 }

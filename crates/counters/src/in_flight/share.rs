@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// What a node reports about one subject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PlaceReport {
+pub struct SlotReport {
     /// Number of requests in progress: those that started minus those that finished.
     pub held: u32,
     /// Number of places that the node would fill; more than `held` while it refuses or queues requests.
@@ -27,13 +27,13 @@ pub(crate) struct Lottery {
 }
 
 /// Returns how many requests this node may have in progress. `peers`: the hash of each peer's id, and its report.
-pub(crate) fn allowance(limit: u32, peers: &[(u64, PlaceReport)], lottery: Lottery) -> u32 {
+pub(crate) fn allowance(limit: u32, peers: &[(u64, SlotReport)], lottery: Lottery) -> u32 {
     let held = peers.iter().fold(0_u32, |sum, (_, report)| sum.saturating_add(report.held));
     fair_part(limit, peers, lottery).min(limit.saturating_sub(held))
 }
 
 /// Returns the part that this node gets if it wants all places.
-fn fair_part(limit: u32, peers: &[(u64, PlaceReport)], lottery: Lottery) -> u32 {
+fn fair_part(limit: u32, peers: &[(u64, SlotReport)], lottery: Lottery) -> u32 {
     let mut rivals: SmallVec<[(u32, u64); 8]> = peers.iter().map(|(peer, report)| (report.wanted, *peer)).collect();
     rivals.sort_unstable_by(|a, b| b.cmp(a));
     let nodes = |rivals: &[(u32, u64)]| rivals.len() as u32 + 1;
@@ -55,8 +55,8 @@ mod tests {
 
     use super::*;
 
-    fn numbered(reports: &[(u32, u32)]) -> Vec<(u64, PlaceReport)> {
-        (1..).zip(reports.iter().map(|&(held, wanted)| PlaceReport { held, wanted })).collect()
+    fn numbered(reports: &[(u32, u32)]) -> Vec<(u64, SlotReport)> {
+        (1..).zip(reports.iter().map(|&(held, wanted)| SlotReport { held, wanted })).collect()
     }
 
     #[test]
@@ -76,7 +76,7 @@ mod tests {
         #[test]
         fn the_parts_of_overloaded_nodes_add_up_to_the_limit(limit in 1_u32..500, nodes in 1_u64..40, round: u64) {
             let part = |me: u64| {
-                let hungry = PlaceReport { held: 0, wanted: limit };
+                let hungry = SlotReport { held: 0, wanted: limit };
                 let peers: Vec<_> = (0..nodes).filter(|node| *node != me).map(|node| (node, hungry)).collect();
                 allowance(limit, &peers, Lottery { me, round })
             };

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
-use crate::in_flight::share::{Lottery, PlaceReport, allowance};
+use crate::in_flight::share::{Lottery, SlotReport, allowance};
 
 /// Refusals raise the number of wanted places for one to two times this many ms. That is longer than a round trip, so
 /// a node keeps its part while all its requests end at once.
 const REFUSAL_PERIOD_MS: u64 = 500;
 
 #[derive(Default)]
-pub(crate) struct SubjectPlaces {
+pub(crate) struct SubjectSlots {
     /// The limit of the latest request; 0 if only peers have requests.
     pub limit: u32,
     /// Whether the limit applies to all nodes together.
@@ -22,9 +22,9 @@ pub(crate) struct SubjectPlaces {
     /// The waiting requests by ticket; the lowest ticket is the oldest. Empty while a place is free.
     pub waiting: BTreeMap<u64, oneshot::Sender<()>>,
     /// The latest report of each peer that wants places, with the hash of the peer's id.
-    pub peers: SmallVec<[(u64, PlaceReport); 2]>,
+    pub peers: SmallVec<[(u64, SlotReport); 2]>,
     /// The latest report of this node.
-    pub reported: PlaceReport,
+    pub reported: SlotReport,
     /// Maximum of `held`, which follows from `limit` and `peers`.
     allowance: u32,
     /// The refusals of the current and of the previous period.
@@ -40,7 +40,7 @@ struct Refusals {
     held_max: u32,
 }
 
-impl SubjectPlaces {
+impl SubjectSlots {
     /// Returns the number of places that this node may still fill.
     pub(crate) fn free(&self) -> u32 {
         self.allowance.saturating_sub(self.held)
@@ -74,18 +74,18 @@ impl SubjectPlaces {
     ///
     /// A node that refuses requests wants about a quarter more places than it had. It so reaches its fair part within a
     /// few round trips, and a node with little traffic reserves few places. A single refusal reserves none.
-    pub(crate) fn report(&mut self, now_ms: u64) -> PlaceReport {
+    pub(crate) fn report(&mut self, now_ms: u64) -> SlotReport {
         if std::mem::replace(&mut self.period, now_ms / REFUSAL_PERIOD_MS) != self.period {
             self.refusals = [Refusals::default(), self.refusals[0]];
         }
         if !self.is_shared {
-            return PlaceReport::default();
+            return SlotReport::default();
         }
         let [current, previous] = self.refusals;
         let held_max = current.held_max.max(previous.held_max);
         let more = current.count.saturating_add(previous.count).saturating_sub(1).min(1 + held_max / 4);
         let for_refused = if more > 0 { held_max + more } else { 0 };
-        PlaceReport { held: self.held, wanted: for_refused.max(self.held + self.waiting.len() as u32) }
+        SlotReport { held: self.held, wanted: for_refused.max(self.held + self.waiting.len() as u32) }
     }
 
     /// Whether the report or this node's part can change without a request or a report of a peer.
@@ -98,7 +98,7 @@ impl SubjectPlaces {
         self.held == 0
             && self.waiting.is_empty()
             && self.peers.is_empty()
-            && self.reported == PlaceReport::default()
+            && self.reported == SlotReport::default()
             && !self.changes_with_time()
     }
 }

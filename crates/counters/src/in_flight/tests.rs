@@ -6,16 +6,16 @@ use futures_util::FutureExt;
 
 use super::*;
 
-const ONE: PlaceLimit = PlaceLimit { places: 1, queue_len: 2, is_shared: true };
+const ONE: SlotLimit = SlotLimit { places: 1, queue_len: 2, is_shared: true };
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn taken(outcome: PlaceOutcome) -> Place {
-    let PlaceOutcome::Taken(place, _) = outcome else { panic!("the request got no place") };
+fn taken(outcome: SlotOutcome) -> Place {
+    let SlotOutcome::Taken(place, _) = outcome else { panic!("the request got no place") };
     place
 }
 
-fn queued(outcome: PlaceOutcome) -> QueuedPlace {
-    let PlaceOutcome::Queued(place) = outcome else { panic!("the request was not queued") };
+fn queued(outcome: SlotOutcome) -> QueuedSlot {
+    let SlotOutcome::Queued(place) = outcome else { panic!("the request was not queued") };
     place
 }
 
@@ -35,13 +35,13 @@ async fn waiting_requests_get_places_in_order_and_leave_nothing_behind() {
     let table = Arc::<InProgress>::default();
     let first = taken(table.take(7, ONE));
     let (second, third) = (queued(table.take(7, ONE)), queued(table.take(7, ONE)));
-    assert!(matches!(table.take(7, ONE), PlaceOutcome::Refused));
+    assert!(matches!(table.take(7, ONE), SlotOutcome::Refused));
     drop(taken(table.take(8, ONE)));
     drop(first);
     let second = second.wait(PATIENCE).now_or_never().unwrap().unwrap();
     assert_eq!(table.read(7), (1, 1));
     assert!(third.wait(PATIENCE).await.is_none());
-    assert_eq!(table.stats(), PlaceStats { held: 1, waiting: 0, refused: 2 });
+    assert_eq!(table.stats(), SlotStats { held: 1, waiting: 0, refused: 2 });
     drop(second);
     assert_eq!(entries(&table), 0);
 }
@@ -60,7 +60,7 @@ fn a_request_that_leaves_just_after_its_turn_passes_the_place_on() {
 #[test]
 fn a_changed_limit_applies_to_the_places_that_are_held() {
     let table = Arc::<InProgress>::default();
-    let limit = |places| PlaceLimit { places, ..ONE };
+    let limit = |places| SlotLimit { places, ..ONE };
     let _held = (taken(table.take(7, limit(2))), taken(table.take(7, limit(2))), queued(table.take(7, limit(1))));
     let _fourth = taken(table.take(7, limit(4)));
     assert_eq!(table.read(7), (4, 0));
@@ -70,15 +70,15 @@ fn a_changed_limit_applies_to_the_places_that_are_held() {
 fn the_places_of_a_peer_count_until_it_is_dropped_and_only_for_shared_limits() {
     let table = member("a");
     let mut peer = table.peer("b");
-    (7..9).for_each(|subject| peer.receive(subject, PlaceReport { held: 1, wanted: 0 }));
-    drop(taken(table.take(8, PlaceLimit { is_shared: false, ..ONE })));
+    (7..9).for_each(|subject| peer.receive(subject, SlotReport { held: 1, wanted: 0 }));
+    drop(taken(table.take(8, SlotLimit { is_shared: false, ..ONE })));
     let waiting = queued(table.take(7, ONE));
-    assert_eq!(table.report(0), [(7, PlaceReport { held: 0, wanted: 1 })]);
+    assert_eq!(table.report(0), [(7, SlotReport { held: 0, wanted: 1 })]);
     drop(peer);
-    assert_eq!(table.report(1), [(7, PlaceReport { held: 1, wanted: 1 })]);
+    assert_eq!(table.report(1), [(7, SlotReport { held: 1, wanted: 1 })]);
     assert_eq!((table.report(2).len(), table.reported().len()), (0, 1));
     drop(waiting);
-    assert_eq!(table.report(3), [(7, PlaceReport::default())]);
+    assert_eq!(table.report(3), [(7, SlotReport::default())]);
     assert_eq!(entries(&table), 0);
 }
 
@@ -87,7 +87,7 @@ fn the_reports_of_peers_are_bounded() {
     let table = member("a");
     let mut peer = table.peer("b");
     let subjects = (0..PEER_REPORTS_MAX + 10).map(|number| (number * SHARDS) as u64);
-    subjects.for_each(|subject| peer.receive(subject, PlaceReport { held: 1, wanted: 1 }));
+    subjects.for_each(|subject| peer.receive(subject, SlotReport { held: 1, wanted: 1 }));
     assert_eq!((peer.subjects.len(), table.shard(0).subjects.len()), (PEER_REPORTS_MAX, PEER_REPORTS_MAX));
     drop(peer);
     assert_eq!(entries(&table), 0);
@@ -96,7 +96,7 @@ fn the_reports_of_peers_are_bounded() {
 /// Runs nodes with a round trip of 150 ms for 20 s. `offered`: the requests in progress that each node would have
 /// without a limit. Returns the mean number in progress on each node after the first 6 s.
 fn simulate(places: u32, duration_ms: u64, offered: &[f64]) -> Vec<f64> {
-    let (limit, measured_ms) = (PlaceLimit { places, queue_len: 0, is_shared: true }, 6_000..20_000_u64);
+    let (limit, measured_ms) = (SlotLimit { places, queue_len: 0, is_shared: true }, 6_000..20_000_u64);
     let tables: Vec<_> = (0..offered.len()).map(|node| member(&node.to_string())).collect();
     let receivers = |from: usize| {
         let others = tables.iter().enumerate().filter(|(node, _)| *node != from);
@@ -117,7 +117,7 @@ fn simulate(places: u32, duration_ms: u64, offered: &[f64]) -> Vec<f64> {
             draws += 1;
             let random = xxh3_64(&draws.to_le_bytes()) as f64 / u64::MAX as f64;
             for _ in 0..(offered[node] / duration_ms as f64 + random) as u32 {
-                if let PlaceOutcome::Taken(place, _) = table.take(7, limit) {
+                if let SlotOutcome::Taken(place, _) = table.take(7, limit) {
                     running.push_back((now_ms + duration_ms, place));
                 }
             }

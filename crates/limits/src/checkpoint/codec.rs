@@ -10,12 +10,12 @@ use tidegate_proto::frame::COUNT_MAX;
 use crate::checkpoint::processes::{CountingProcess, FOLDED, ProcessId, ProcessTable};
 use crate::checkpoint::run::RunBuilder;
 use crate::checkpoint::total::TotalGroup;
-use crate::checkpoint::{CountBook, HashKey};
+use crate::checkpoint::{Checkpoint, HashKey};
 use crate::counter::{AnyPeriod, Window};
 use crate::node_name;
 
 #[derive(Clone, PartialEq, Message)]
-struct BookMessage {
+struct CheckpointMessage {
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
     #[prost(uint64, tag = "2")]
@@ -43,7 +43,7 @@ struct ProcessMessage {
 /// The totals of one process in one window, with one limit.
 #[derive(Clone, PartialEq, Message)]
 struct GroupMessage {
-    /// Position in `BookMessage::processes`, from 1; 0 for the folded totals.
+    /// Position in `CheckpointMessage::processes`, from 1; 0 for the folded totals.
     #[prost(uint32, tag = "1")]
     process: u32,
     #[prost(uint32, tag = "2")]
@@ -64,7 +64,7 @@ struct GroupMessage {
 /// The keys and the counts of each group, as in `GroupMessage`.
 type Columns = BTreeMap<TotalGroup, [Vec<u8>; 2]>;
 
-impl CountBook {
+impl Checkpoint {
     /// Returns the book as a record: the length and the checksum of its message, and the message.
     pub fn encode(&self) -> Vec<u8> {
         encode(self.key, &self.processes, self.columns(|_| true))
@@ -90,9 +90,9 @@ impl CountBook {
     /// Like `decode`. Also returns whether that is all, because a later version may have further fields and periods.
     pub(crate) fn decode_known(bytes: &mut &[u8]) -> Result<(Self, bool), &'static str> {
         let message = record::take(bytes).map_err(RecordDefect::as_str)?;
-        let known = BookMessage::decode(message).map_err(|_| "the message is malformed")?;
+        let known = CheckpointMessage::decode(message).map_err(|_| "the message is malformed")?;
         let mut is_whole = known.encoded_len() >= message.len();
-        let BookMessage { key, key_created_ms, processes, groups } = known;
+        let CheckpointMessage { key, key_created_ms, processes, groups } = known;
         let mut table = ProcessTable::default();
         let mut ids = vec![FOLDED];
         for ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms } in processes {
@@ -142,7 +142,7 @@ fn encode(key: Option<HashKey>, processes: &ProcessTable, columns: Columns) -> V
         let CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms } = process.clone();
         ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms }
     });
-    let message = BookMessage {
+    let message = CheckpointMessage {
         key: key.map(|key| key.bytes.to_vec()).unwrap_or_default(),
         key_created_ms: key.map_or(0, |key| key.created_ms),
         processes: processes.collect(),

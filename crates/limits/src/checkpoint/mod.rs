@@ -35,6 +35,9 @@ use std::sync::{Arc, OnceLock};
 use crate::checkpoint::merge::MergeInput;
 use crate::checkpoint::run::{Run, RunBuilder, RunReader};
 
+#[doc(hidden)]
+pub use crate::checkpoint::Checkpoint as CountBook;
+
 /// Maximum number of totals of a book, per counter of its capacity.
 const TOTALS_PER_COUNTER: usize = 4;
 /// A full book frees one in this many totals, and may exceed its bound by as many. So not every change has to trim it.
@@ -53,7 +56,7 @@ pub struct HashKey {
 
 /// Totals by counter and process.
 #[derive(Clone, Debug, Default)]
-pub struct CountBook {
+pub struct Checkpoint {
     pub key: Option<HashKey>,
     /// Has the process of each total.
     pub processes: ProcessTable,
@@ -77,7 +80,7 @@ pub struct MergeRules {
     pub is_informed: bool,
 }
 
-impl CountBook {
+impl Checkpoint {
     /// Creates a book from totals in any order. Of several for the same counter and process, the greatest is kept.
     pub fn new(key: Option<HashKey>, processes: ProcessTable, totals: Vec<Total>) -> Self {
         let mut builder = RunBuilder::with_capacity(totals.len());
@@ -88,14 +91,14 @@ impl CountBook {
     }
 
     /// Merges books into one. Later books have the more recent limits.
-    pub fn merge<'a>(books: impl IntoIterator<Item = &'a CountBook>, rules: MergeRules) -> Self {
-        let books: Vec<&CountBook> = books.into_iter().collect();
+    pub fn merge<'a>(books: impl IntoIterator<Item = &'a Checkpoint>, rules: MergeRules) -> Self {
+        let books: Vec<&Checkpoint> = books.into_iter().collect();
         Self::merge_after(&books, 0, union(&books, rules), rules)
     }
 
     /// Like `merge` of this book and its changes. It reads all totals only if some have to be folded or removed.
-    pub(crate) fn extended(&self, changes: &[CountBook], rules: MergeRules) -> Self {
-        let books: Vec<&CountBook> = std::iter::once(self).chain(changes).collect();
+    pub(crate) fn extended(&self, changes: &[Checkpoint], rules: MergeRules) -> Self {
+        let books: Vec<&Checkpoint> = std::iter::once(self).chain(changes).collect();
         let processes = union(&books, rules);
         let mut len: usize = changes.iter().map(Self::len).sum();
 
@@ -198,7 +201,7 @@ impl CountBook {
     }
 
     /// Merges all runs of `books`, except the first `kept` runs of the first book.
-    fn merge_after(books: &[&CountBook], kept: usize, processes: ProcessTable, rules: MergeRules) -> Self {
+    fn merge_after(books: &[&Checkpoint], kept: usize, processes: ProcessTable, rules: MergeRules) -> Self {
         let runs = books.iter().enumerate().flat_map(|(book, it)| it.runs.iter().map(move |run| (book, run)));
         let inputs: Vec<MergeInput<'_>> = runs.clone().skip(kept).map(|(book, run)| MergeInput { run, book }).collect();
         let tables: Vec<&ProcessTable> = books.iter().map(|book| &book.processes).collect();
@@ -239,13 +242,13 @@ impl CountBook {
     }
 }
 
-impl PartialEq for CountBook {
+impl PartialEq for Checkpoint {
     fn eq(&self, other: &Self) -> bool {
         self.key == other.key && self.processes == other.processes && self.iter().eq(other.iter())
     }
 }
 
-impl Eq for CountBook {}
+impl Eq for Checkpoint {}
 
 impl MergeRules {
     fn totals_max(self) -> usize {
@@ -260,7 +263,7 @@ impl std::fmt::Debug for HashKey {
 }
 
 /// Returns the processes of all books, of which those that are due are marked as folded.
-fn union(books: &[&CountBook], rules: MergeRules) -> ProcessTable {
+fn union(books: &[&Checkpoint], rules: MergeRules) -> ProcessTable {
     let mut processes = ProcessTable::default();
     for (_, process) in books.iter().flat_map(|book| book.processes.iter()) {
         processes.insert(process.clone());

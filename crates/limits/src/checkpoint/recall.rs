@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use crate::checkpoint::CountBook;
+use crate::checkpoint::Checkpoint;
 use crate::checkpoint::processes::ProcessId;
 use crate::checkpoint::total::{CounterId, KeyTotals, Total};
 use crate::counter::{AnyWindow, Counters, ReceivedCount, StoredCount, Window};
 
-impl CountBook {
+impl Checkpoint {
     /// Adds the greatest local count among the `totals` of one key to `counters`.
     pub fn restore_local(totals: &[Total], counters: &Counters, now_ms: u64) {
         let local = totals.iter().filter(|total| total.counter.is_local);

@@ -9,7 +9,7 @@ use tidegate_proto::frame::{Counts, Slot, SlotGroup};
 
 use super::*;
 use crate::counter::{AnyPeriod, AnyWindow, Consistency, CounterOptions, Counters, Period, Window};
-use crate::sync::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput};
+use crate::sync::{CounterSync, PartitionPolicy, SyncIdentity, SyncInput, SyncOptions, SyncOutput};
 
 const NOW_MS: u64 = 1_795_519_399_000;
 const HOUR_MS: u64 = 3_600_000;
@@ -29,16 +29,16 @@ fn ended(node: usize) -> CountingProcess {
     CountingProcess { seen_ms: NOW_MS - 2 * HOUR_MS, ended_ms: NOW_MS - 2 * HOUR_MS, ..running(node) }
 }
 
-fn book_of(rows: impl IntoIterator<Item = (CountingProcess, u64, u64)>) -> CountBook {
-    book_in(year(), false, rows)
+fn checkpoint_of(rows: impl IntoIterator<Item = (CountingProcess, u64, u64)>) -> Checkpoint {
+    checkpoint_in(year(), false, rows)
 }
 
 /// Returns a book with a total for each process, key and count.
-fn book_in(
+fn checkpoint_in(
     window: AnyWindow,
     is_local: bool,
     rows: impl IntoIterator<Item = (CountingProcess, u64, u64)>,
-) -> CountBook {
+) -> Checkpoint {
     let mut processes = ProcessTable::default();
     let total = |(process, key, count)| Total {
         counter: CounterId { key, window, is_local },
@@ -47,10 +47,10 @@ fn book_in(
         limit: LIMIT,
     };
     let totals = rows.into_iter().map(total).collect();
-    CountBook::new(None, processes, totals)
+    Checkpoint::new(None, processes, totals)
 }
 
-fn sum(book: &CountBook, key: u64) -> u64 {
+fn sum(book: &Checkpoint, key: u64) -> u64 {
     book.totals_of(key).iter().map(|total| total.count).sum()
 }
 
@@ -64,17 +64,17 @@ fn cached(counters: &Counters, key: u64) -> u64 {
 }
 
 /// Returns a tally that is connected to the node `peer`.
-fn tally(counters: &Arc<Counters>) -> Tally {
-    let me = TallyIdentity { node_id: "me".to_owned(), incarnation: 1 };
-    let options = TallyOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
-    let mut tally = Tally::new(me, counters.clone(), options, NOW_MS);
-    tally.on(TallyInput::Connected { peer: "peer".to_owned(), incarnation: 1 }, NOW_MS);
-    tally.use_book(Arc::default(), &CountBook::default(), NOW_MS);
-    tally
+fn sync(counters: &Arc<Counters>) -> CounterSync {
+    let me = SyncIdentity { node_id: "me".to_owned(), incarnation: 1 };
+    let options = SyncOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
+    let mut sync = CounterSync::new(me, counters.clone(), options, NOW_MS);
+    sync.on(SyncInput::Connected { peer: "peer".to_owned(), incarnation: 1 }, NOW_MS);
+    sync.use_book(Arc::default(), &Checkpoint::default(), NOW_MS);
+    sync
 }
 
 /// Lets the peer relay the slot of a process.
-fn relay(tally: &mut Tally, process: CountingProcess, key: u64, count: u64) {
+fn relay(sync: &mut CounterSync, process: CountingProcess, key: u64, count: u64) {
     let group = SlotGroup {
         source: Some((process.node_id, process.incarnation)),
         period: Period::Year as u8,
@@ -83,15 +83,15 @@ fn relay(tally: &mut Tally, process: CountingProcess, key: u64, count: u64) {
         slots: vec![Slot { key, count, demand: 0, stopped: false }],
     };
     let counts = Counts { time_ms: NOW_MS, complete_periods: 0, groups: vec![group] };
-    tally.on(TallyInput::Counts { peer: "peer".to_owned(), counts }, NOW_MS);
+    sync.on(SyncInput::Counts { peer: "peer".to_owned(), counts }, NOW_MS);
 }
 
 /// Merges `new` into `book` and passes the result to the request path, as a node does.
-fn learn(book: &mut Arc<CountBook>, new: &CountBook, tally: &mut Tally, counters: &Counters) {
-    let (processes, received) = tally.take_received();
-    *book = Arc::new(CountBook::merge([&**book, &CountBook::new(None, processes, received), new], RULES));
-    book.by_key().for_each(|totals| CountBook::restore_shared(totals, None, counters, NOW_MS));
-    tally.use_book(book.clone(), book, NOW_MS);
+fn learn(book: &mut Arc<Checkpoint>, new: &Checkpoint, sync: &mut CounterSync, counters: &Counters) {
+    let (processes, received) = sync.take_received();
+    *book = Arc::new(Checkpoint::merge([&**book, &Checkpoint::new(None, processes, received), new], RULES));
+    book.by_key().for_each(|totals| Checkpoint::restore_shared(totals, None, counters, NOW_MS));
+    sync.use_book(book.clone(), book, NOW_MS);
 }
 
 proptest! {
@@ -100,20 +100,20 @@ proptest! {
     fn the_packed_cell_and_the_book_merge_like_a_gcounter(
         reports in prop::collection::vec((0..5_usize, 1..4_u64, 1..500_u64, any::<bool>()), 1..40),
     ) {
-        let (counters, mut book) = (counters(), Arc::<CountBook>::default());
-        let (mut tally, mut expected) = (tally(&counters), BTreeMap::<u64, GCounter<usize>>::new());
+        let (counters, mut book) = (counters(), Arc::<Checkpoint>::default());
+        let (mut sync, mut expected) = (sync(&counters), BTreeMap::<u64, GCounter<usize>>::new());
         for (node, key, count, is_stored) in reports {
             if is_stored {
-                learn(&mut book, &book_of([(running(node), key, count)]), &mut tally, &counters);
+                learn(&mut book, &checkpoint_of([(running(node), key, count)]), &mut sync, &counters);
             } else {
-                relay(&mut tally, running(node), key, count);
+                relay(&mut sync, running(node), key, count);
             }
             let mut reported = GCounter::new();
             reported.apply(Dot::new(node, count));
             expected.entry(key).or_default().merge(reported);
             prop_assert_eq!(cached(&counters, key), u64::try_from(expected[&key].read()).unwrap());
         }
-        learn(&mut book, &CountBook::default(), &mut tally, &counters);
+        learn(&mut book, &Checkpoint::default(), &mut sync, &counters);
         for (key, counter) in expected {
             prop_assert_eq!(sum(&book, key), u64::try_from(counter.read()).unwrap());
         }
@@ -124,10 +124,10 @@ proptest! {
         steps in prop::collection::vec(prop::collection::vec((0..4_usize, 1..60_u64, 1..50_u64), 0..12), 1..60),
     ) {
         let process = |node: usize| if node == 0 { ended(node) } else { running(node) };
-        let changes = steps.into_iter().map(|rows| book_of(rows.into_iter().map(|(n, key, count)| (process(n), key, count))));
-        let (mut extended, mut merged) = (CountBook::default(), CountBook::default());
+        let changes = steps.into_iter().map(|rows| checkpoint_of(rows.into_iter().map(|(n, key, count)| (process(n), key, count))));
+        let (mut extended, mut merged) = (Checkpoint::default(), Checkpoint::default());
         for changes in changes {
-            merged = CountBook::merge([&merged, &changes], RULES);
+            merged = Checkpoint::merge([&merged, &changes], RULES);
             extended = extended.extended(&[changes], RULES);
             prop_assert_eq!(extended.digests(), merged.digests());
             prop_assert_eq!(&extended, &merged);
@@ -143,9 +143,9 @@ proptest! {
         let [own, other] = [0, 1].map(|book| {
             let process = |node: usize| if have_ended[book] >> node & 1 == 1 { ended(node) } else { running(node) };
             let rows = rows.iter().filter(|(of, ..)| *of == book).map(|(_, node, key, count)| (process(*node), *key, *count));
-            CountBook::merge([&book_of(rows)], RULES)
+            Checkpoint::merge([&checkpoint_of(rows)], RULES)
         });
-        prop_assert_eq!(CountBook::merge([&other.news_for(&own), &own], RULES), CountBook::merge([&other, &own], RULES));
+        prop_assert_eq!(Checkpoint::merge([&other.news_for(&own), &own], RULES), Checkpoint::merge([&other, &own], RULES));
     }
 
     /// Each book has a part of the hits of some processes, and has folded some of them.
@@ -161,17 +161,17 @@ proptest! {
                 let process = if *folds { ended(node) } else { running(node) };
                 (process, 1, truth[node].min(*count))
             };
-            CountBook::merge([&book_of(of_nodes.iter().enumerate().map(row))], RULES)
+            Checkpoint::merge([&checkpoint_of(of_nodes.iter().enumerate().map(row))], RULES)
         };
-        let mut books: Vec<CountBook> = views.iter().map(|of_nodes| view(of_nodes)).collect();
-        let merged = CountBook::merge(books.iter().chain(&books), RULES);
+        let mut books: Vec<Checkpoint> = views.iter().map(|of_nodes| view(of_nodes)).collect();
+        let merged = Checkpoint::merge(books.iter().chain(&books), RULES);
         prop_assert!(sum(&merged, 1) <= truth.iter().sum());
         prop_assert!(books.iter().all(|book| sum(book, 1) <= sum(&merged, 1)));
-        prop_assert_eq!(&CountBook::merge(books.iter().rev(), RULES), &merged);
+        prop_assert_eq!(&Checkpoint::merge(books.iter().rev(), RULES), &merged);
 
         let complete: Vec<(u64, bool)> = complete_folds.into_iter().map(|folds| (u64::MAX, folds)).collect();
         books.insert(complete_at.min(books.len()), view(&complete));
-        let one_by_one = books.iter().fold(CountBook::default(), |merged, book| CountBook::merge([&merged, book], RULES));
+        let one_by_one = books.iter().fold(Checkpoint::default(), |merged, book| Checkpoint::merge([&merged, book], RULES));
         prop_assert_eq!(sum(&one_by_one, 1), truth.iter().sum::<u64>());
     }
 
@@ -180,29 +180,29 @@ proptest! {
         let process = |node| if node < 2 { ended(node) } else { running(node) };
         let rows = rows.into_iter().map(|(node, key, count)| (process(node), key, count));
         let window = Window::at(AnyPeriod::sliding(400 * 86_400).unwrap(), NOW_MS / 1_000);
-        let mut book = CountBook::merge([&book_in(window, is_local, rows)], RULES);
+        let mut book = Checkpoint::merge([&checkpoint_in(window, is_local, rows)], RULES);
         book.key = Some(HashKey { created_ms: 5, bytes: [9; 16] });
-        prop_assert_eq!(CountBook::decode(&mut &book.encode()[..]), Ok(book));
+        prop_assert_eq!(Checkpoint::decode(&mut &book.encode()[..]), Ok(book));
     }
 
     /// The checksum is right, so the bytes reach the decoder of the message.
     #[test]
     fn whatever_decodes_can_be_merged_and_restored(changes in prop::collection::vec((any::<usize>(), any::<u8>()), 1..6)) {
-        let mut message = CountBook::merge([&book_of([(ended(0), 1, 5), (running(1), 1, 6)])], RULES).encode().split_off(8);
+        let mut message = Checkpoint::merge([&checkpoint_of([(ended(0), 1, 5), (running(1), 1, 6)])], RULES).encode().split_off(8);
         let len = message.len();
         changes.into_iter().for_each(|(at, byte)| message[at % len] = byte);
         let record = [&(len as u32).to_le_bytes()[..], &crc32fast::hash(&message).to_le_bytes(), &message].concat();
-        if let Ok(book) = CountBook::decode(&mut &record[..]) {
+        if let Ok(book) = Checkpoint::decode(&mut &record[..]) {
             let (counters, mut merged) = (counters(), Arc::default());
-            learn(&mut merged, &book, &mut tally(&counters), &counters);
-            prop_assert!(CountBook::decode(&mut &merged.encode()[..]).is_ok());
+            learn(&mut merged, &book, &mut sync(&counters), &counters);
+            prop_assert!(Checkpoint::decode(&mut &merged.encode()[..]).is_ok());
         }
     }
 }
 
 #[test]
 fn a_yearly_counter_does_not_grow_with_deployments() {
-    let (mut book, start_ms) = (CountBook::default(), year().start_s() * 1_000);
+    let (mut book, start_ms) = (Checkpoint::default(), year().start_s() * 1_000);
     for deployment in 1..=300 {
         // Each day, a deployment replaces the three nodes by ones with new ids.
         let now_ms = start_ms + deployment * 24 * HOUR_MS;
@@ -210,48 +210,48 @@ fn a_yearly_counter_does_not_grow_with_deployments() {
             let process = CountingProcess::new(&format!("{deployment}-{node}"), now_ms - HOUR_MS, now_ms);
             (CountingProcess { ended_ms: now_ms, ..process }, 1, 2)
         };
-        book = CountBook::merge([&book, &book_of((0..3).map(process))], MergeRules { now_ms, ..RULES });
+        book = Checkpoint::merge([&book, &checkpoint_of((0..3).map(process))], MergeRules { now_ms, ..RULES });
         assert!(book.len() <= 4, "{book:?}");
         assert_eq!(sum(&book, 1), deployment * 6);
     }
     let next_year = MergeRules { now_ms: year().end_s() * 1_000 + HOUR_MS, ..RULES };
-    assert_eq!(CountBook::merge([&book], next_year), CountBook::default());
+    assert_eq!(Checkpoint::merge([&book], next_year), Checkpoint::default());
 }
 
 #[test]
 fn a_crash_loop_is_folded_at_once() {
-    let mut book = CountBook::default();
+    let mut book = Checkpoint::default();
     for start in 1..=50 {
         let now_ms = NOW_MS + start * 1_000;
         let rules = MergeRules { now_ms, is_informed: false, ..RULES };
-        book = CountBook::merge([&book, &book_of([(CountingProcess::new("a", now_ms, now_ms), 1, 1)])], rules);
+        book = Checkpoint::merge([&book, &checkpoint_of([(CountingProcess::new("a", now_ms, now_ms), 1, 1)])], rules);
     }
     assert_eq!((book.len(), sum(&book, 1)), (4, 50));
 }
 
 #[test]
 fn a_silent_process_is_folded_after_a_week_and_counts_again_in_later_windows() {
-    let book = book_of([(running(0), 1, 5)]);
+    let book = checkpoint_of([(running(0), 1, 5)]);
     let after_days = |days: u64| MergeRules { now_ms: NOW_MS + days * 24 * HOUR_MS, ..RULES };
-    assert_eq!(CountBook::merge([&book], after_days(6)), book);
-    let folded = CountBook::merge([&book], after_days(7));
+    assert_eq!(Checkpoint::merge([&book], after_days(6)), book);
+    let folded = Checkpoint::merge([&book], after_days(7));
     assert_eq!(folded.totals()[0].process, FOLDED);
     let later = Window::at(Period::Day.into(), after_days(9).now_ms / 1_000);
-    let merged = CountBook::merge([&folded, &book_in(later, false, [(running(0), 2, 3)])], after_days(9));
+    let merged = Checkpoint::merge([&folded, &checkpoint_in(later, false, [(running(0), 2, 3)])], after_days(9));
     assert_eq!((sum(&merged, 1), merged.totals_of(2)[0].process), (5, running(0).id()));
 }
 
 #[test]
 fn slots_of_folded_processes_count_once_and_the_fold_is_not_relayed() {
-    let (counters, mut book) = (counters(), Arc::<CountBook>::default());
-    let mut tally = tally(&counters);
-    relay(&mut tally, ended(0), 1, 30);
-    learn(&mut book, &book_of([(ended(0), 1, 30), (ended(1), 1, 12), (running(2), 1, 5)]), &mut tally, &counters);
-    relay(&mut tally, ended(1), 1, 12);
-    relay(&mut tally, running(2), 1, 6);
+    let (counters, mut book) = (counters(), Arc::<Checkpoint>::default());
+    let mut sync = sync(&counters);
+    relay(&mut sync, ended(0), 1, 30);
+    learn(&mut book, &checkpoint_of([(ended(0), 1, 30), (ended(1), 1, 12), (running(2), 1, 5)]), &mut sync, &counters);
+    relay(&mut sync, ended(1), 1, 12);
+    relay(&mut sync, running(2), 1, 6);
     assert_eq!((book.len(), cached(&counters, 1)), (2, 48));
-    tally.on(TallyInput::CountsPull { peer: "peer".to_owned() }, NOW_MS);
-    let sent = tally.poll(NOW_MS).into_iter().filter_map(|TallyOutput::Send { frame, .. }| match frame {
+    sync.on(SyncInput::CountsPull { peer: "peer".to_owned() }, NOW_MS);
+    let sent = sync.poll(NOW_MS).into_iter().filter_map(|SyncOutput::Send { frame, .. }| match frame {
         tidegate_proto::frame::Frame::Counts(counts) => Some(counts.groups),
         _ => None,
     });
@@ -261,7 +261,7 @@ fn slots_of_folded_processes_count_once_and_the_fold_is_not_relayed() {
 
 #[test]
 fn local_totals_fold_into_the_greatest() {
-    let book = CountBook::merge([&book_in(year(), true, [(ended(0), 1, 30), (ended(1), 1, 12)])], RULES);
+    let book = Checkpoint::merge([&checkpoint_in(year(), true, [(ended(0), 1, 30), (ended(1), 1, 12)])], RULES);
     assert_eq!((book.len(), sum(&book, 1)), (1, 30));
 }
 
@@ -271,10 +271,10 @@ fn a_sliding_counter_is_restored_with_its_previous_window() {
     let (window, key) = (Window::at(period, NOW_MS / 1_000), Counters::key(77, period));
     for (is_local, consistency) in [(true, Consistency::Local), (false, Consistency::Cluster)] {
         let books = [(window.previous().previous(), 1), (window.previous(), 40), (window, 9)]
-            .map(|(window, count)| book_in(window, is_local, [(running(0), key, count)]));
-        let (book, counters) = (CountBook::merge(&books, RULES), counters());
-        CountBook::restore_local(book.totals(), &counters, NOW_MS);
-        CountBook::restore_shared(book.totals(), None, &counters, NOW_MS);
+            .map(|(window, count)| checkpoint_in(window, is_local, [(running(0), key, count)]));
+        let (book, counters) = (Checkpoint::merge(&books, RULES), counters());
+        Checkpoint::restore_local(book.totals(), &counters, NOW_MS);
+        Checkpoint::restore_shared(book.totals(), None, &counters, NOW_MS);
         let counts = counters.window_counts(77, consistency, period, NOW_MS);
         assert_eq!((counts.previous, counts.current), (40, 9), "{consistency:?}");
     }
@@ -282,16 +282,16 @@ fn a_sliding_counter_is_restored_with_its_previous_window() {
 
 #[test]
 fn a_flood_of_keys_does_not_displace_the_most_used() {
-    let flood = book_of((1..=5_000).map(|key| (running(0), key, if key % 1_000 == 0 { 900 } else { 1 })));
-    let book = CountBook::merge([&flood], RULES);
+    let flood = checkpoint_of((1..=5_000).map(|key| (running(0), key, if key % 1_000 == 0 { 900 } else { 1 })));
+    let book = Checkpoint::merge([&flood], RULES);
     assert_eq!((book.len(), book.dropped()), (3_500, 1_500));
     assert!((1..=5).all(|thousand| sum(&book, thousand * 1_000) == 900));
 }
 
 #[test]
 fn a_small_change_of_a_large_book_copies_none_of_its_totals() {
-    let large = book_of((1..=3_000).map(|key| (running(0), key, 1)));
-    let changed = large.extended(&[book_of([(running(0), 7, 2)])], RULES);
+    let large = checkpoint_of((1..=3_000).map(|key| (running(0), key, 1)));
+    let changed = large.extended(&[checkpoint_of([(running(0), 7, 2)])], RULES);
     assert!(Arc::ptr_eq(&large.runs[0], &changed.runs[0]));
     assert_eq!(sum(&changed, 7), 2);
 }
@@ -299,7 +299,7 @@ fn a_small_change_of_a_large_book_copies_none_of_its_totals() {
 #[test]
 fn the_oldest_key_wins() {
     let with_key =
-        |created_ms, byte| CountBook { key: Some(HashKey { created_ms, bytes: [byte; 16] }), ..CountBook::default() };
-    let books = [with_key(7, 1), CountBook::default(), with_key(5, 2), with_key(6, 0)];
-    assert_eq!(CountBook::merge(&books, RULES), with_key(5, 2));
+        |created_ms, byte| Checkpoint { key: Some(HashKey { created_ms, bytes: [byte; 16] }), ..Checkpoint::default() };
+    let books = [with_key(7, 1), Checkpoint::default(), with_key(5, 2), with_key(6, 0)];
+    assert_eq!(Checkpoint::merge(&books, RULES), with_key(5, 2));
 }

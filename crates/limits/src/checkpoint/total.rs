@@ -44,7 +44,7 @@ pub(crate) struct TotalGroup {
 pub(crate) struct KeyTotals(SmallVec<[Total; 2]>);
 
 /// While books are merged, the process of a folded total is the position of its book. No `ProcessId` is that small.
-const BOOK_POSITIONS: Range<ProcessId> = 0..1 << 63;
+const CHECKPOINT_POSITIONS: Range<ProcessId> = 0..1 << 63;
 
 impl CounterId {
     /// Whether no decision needs the counter any more.
@@ -118,7 +118,7 @@ pub(super) fn merge(
 ) -> SmallVec<[Total; 4]> {
     let Some(last) = totals.last() else { return SmallVec::new() };
     let CounterId { window, is_local, .. } = last.counter;
-    let is_fold = |total: &&Total| BOOK_POSITIONS.contains(&total.process);
+    let is_fold = |total: &&Total| CHECKPOINT_POSITIONS.contains(&total.process);
 
     // A counter with one actor is its greatest total.
     if totals.iter().all(|total| total.process == last.process) {

@@ -1,4 +1,4 @@
-//! Events and actions of the `Rights` state machine. A right permits one request in one window of a strict limit.
+//! Events and actions of the `Escrow` state machine. A right permits one request in one window of a strict limit.
 
 use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
 
@@ -8,7 +8,7 @@ use crate::escrow::status::StrictStatus;
 
 /// Identity of this process.
 #[derive(Clone, Debug)]
-pub struct RightsIdentity {
+pub struct EscrowIdentity {
     pub node_id: String,
     /// Number of the process: greater after each restart of the node.
     pub incarnation: u64,
@@ -25,9 +25,9 @@ pub struct Now {
     pub cluster_ms: u64,
 }
 
-/// Event that the caller reports with `Rights::on`.
+/// Event that the caller reports with `Escrow::on`.
 #[derive(Clone, Debug)]
-pub enum RightsInput {
+pub enum EscrowInput {
     Connected {
         peer: String,
         incarnation: u64,
@@ -70,7 +70,7 @@ pub enum RightsInput {
 /// Action that the caller has to perform.
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "released without a box, and never stored")]
-pub enum RightsOutput {
+pub enum EscrowOutput {
     Send {
         peer: String,
         frame: Frame,

@@ -5,7 +5,7 @@ use std::io::Read;
 
 use serde::{Deserialize, Serialize};
 
-use crate::counter::strict::{InheritedShare, SavedRights};
+use crate::counter::strict::{InheritedShare, SavedPermits};
 use crate::escrow::assignment::{AssignmentVersion, Promise};
 use crate::escrow::weights::AutomaticWeights;
 
@@ -14,25 +14,25 @@ const TEXT_LEN_MAX: u64 = 128 << 20;
 
 /// All rights of a process that has stopped.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Estate {
+pub struct Handoff {
     /// Fingerprint of the key with which the subjects of the counters were hashed.
     pub key_id: u64,
-    pub rights: SavedRights,
+    pub rights: SavedPermits,
 }
 
-/// Rights on their way to a peer, or in the database. Release 0.2.0 reads and writes the first two fields, as an `Estate`.
+/// Rights on their way to a peer, or in the database. Release 0.2.0 reads and writes the first two fields, as an `Handoff`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Parcel {
     pub(super) key_id: u64,
-    pub(super) rights: SavedRights,
+    pub(super) rights: SavedPermits,
     /// The latest reclaim that the sender has applied.
     pub(super) reclaimed_s: Option<u64>,
     #[serde(default)]
     pub(super) seats: Vec<Seat>,
     #[serde(default)]
-    pub(super) found: Vec<FoundRights>,
+    pub(super) found: Vec<FoundPermits>,
     /// Set if the parcel may arrive more than once.
-    pub(super) label: Option<GiftLabel>,
+    pub(super) label: Option<RebalanceLabel>,
     /// Set by a node without peers: nobody has opened the windows that start at this Unix time or later.
     pub(super) unused_from_s: Option<u64>,
     /// `DiskHistory::settled` of a node that stops. Without it, nodes on new disks could not freeze a dead one's share.
@@ -58,14 +58,14 @@ pub(super) struct Seat {
 
 /// The rights that a killed node has left on a disk with which another node has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct FoundRights {
+pub(super) struct FoundPermits {
     pub node_id: String,
-    pub estate: Estate,
+    pub estate: Handoff,
 }
 
 /// Names a gift, and the only file `leases` that may record it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct GiftLabel {
+pub(super) struct RebalanceLabel {
     pub id: String,
     pub node_id: String,
     pub lease_id: u64,
@@ -75,7 +75,7 @@ pub(super) struct GiftLabel {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Custody {
-    pub found: Vec<FoundRights>,
+    pub found: Vec<FoundPermits>,
     /// The gift that its receiver has not confirmed.
     pub gift: Option<Parcel>,
     /// Whether `gift` has certainly not arrived, so that it can be taken back.

@@ -1,11 +1,11 @@
 //! Adds the rights of other processes: from a peer, from the database, or from a disk that another node has used.
 
 use crate::counter::strict::share::{SHARE_PLACES, Share};
-use crate::counter::strict::{InheritedShare, LostWindows, SavedRights};
+use crate::counter::strict::{InheritedShare, LostWindows, SavedPermits};
 use crate::counter::{AnyPeriod, Window};
-use crate::escrow::Rights;
+use crate::escrow::Escrow;
 use crate::escrow::events::Now;
-use crate::escrow::handoff::{Estate, FoundRights, Parcel};
+use crate::escrow::handoff::{FoundPermits, Handoff, Parcel};
 use crate::escrow::transfer::key_id;
 use crate::escrow::weights::NODES_MAX;
 
@@ -16,9 +16,9 @@ const FOUND_MAX: usize = 32;
 /// Number of received gifts whose ids are kept. Each peer repeats at most one.
 const RECEIVED_MAX: usize = 256;
 
-impl Rights {
+impl Escrow {
     /// Adds the bequest of a peer to this node's rights. Returns `false`, and adds nothing, if it cannot use them.
-    pub fn inherit(&mut self, estate: &Estate) -> bool {
+    pub fn inherit(&mut self, estate: &Handoff) -> bool {
         self.can_add(estate.key_id, &estate.rights) && self.add(&estate.rights)
     }
 
@@ -50,7 +50,7 @@ impl Rights {
     pub fn prepare_claim(&self, deposit: &mut Parcel) -> bool {
         if deposit.reclaimed_s.is_some_and(|reclaimed_s| reclaimed_s < self.shares.reclaimed_s) {
             // A reclaim has replaced the rights.
-            *deposit = Parcel { seats: std::mem::take(&mut deposit.seats), ..self.parcel_of(SavedRights::default()) };
+            *deposit = Parcel { seats: std::mem::take(&mut deposit.seats), ..self.parcel_of(SavedPermits::default()) };
         }
 
         let rights = &mut deposit.rights;
@@ -88,7 +88,7 @@ impl Rights {
             copied.fold(0, u32::saturating_add) <= own.saturating_add(at_peers)
         };
         if places.iter().any(|(_, own, at_peers)| *own > 0 || *at_peers > 0) && places.iter().all(is_held) {
-            *deposit = self.parcel_of(SavedRights::default());
+            *deposit = self.parcel_of(SavedPermits::default());
         }
         true
     }
@@ -99,14 +99,14 @@ impl Rights {
     }
 
     /// Returns a parcel of this process with these rights.
-    pub(super) fn parcel_of(&self, rights: SavedRights) -> Parcel {
+    pub(super) fn parcel_of(&self, rights: SavedPermits) -> Parcel {
         let reclaimed_s = Some(self.shares.reclaimed_s);
         Parcel { key_id: key_id(&self.counters), rights, reclaimed_s, ..Parcel::default() }
     }
 
     /// Adds the found rights of a node that has been removed. If that node runs, the disk was a copy.
     pub(super) fn continue_found(&mut self, now: Now) {
-        let is_copy = |found: &FoundRights| self.peers.iter().any(|it| it.node_id == found.node_id && it.is_direct);
+        let is_copy = |found: &FoundPermits| self.peers.iter().any(|it| it.node_id == found.node_id && it.is_direct);
         if let Some(at) = self.custody.found.iter().position(is_copy) {
             self.custody.found.remove(at);
             self.rewrite_leases();
@@ -121,7 +121,7 @@ impl Rights {
         }
     }
 
-    pub(super) fn add(&mut self, rights: &SavedRights) -> bool {
+    pub(super) fn add(&mut self, rights: &SavedPermits) -> bool {
         let is_added = self.counters.strict().inherit(rights);
         if is_added {
             self.is_balanced = false;
@@ -141,7 +141,7 @@ impl Rights {
         is_for_this_disk && is_current && self.can_add(parcel.key_id, &parcel.rights)
     }
 
-    fn can_add(&self, their_key_id: u64, rights: &SavedRights) -> bool {
+    fn can_add(&self, their_key_id: u64, rights: &SavedPermits) -> bool {
         self.is_holding()
             && their_key_id == key_id(&self.counters)
             && !rights.open_windows().any(|window| self.shares.is_too_early_for(window))
@@ -150,7 +150,7 @@ impl Rights {
 
     /// Whether the weights no longer list the node, and the cluster lacks as much as the node has left. It does not if
     /// the disk is a copy, and the original has passed the rights on.
-    fn may_continue(&self, found: &FoundRights, now: Now) -> bool {
+    fn may_continue(&self, found: &FoundPermits, now: Now) -> bool {
         let Some(assignment) = self.shares.assignment() else { return false };
         let is_gone = found.node_id == self.me || !assignment.has_share(&found.node_id);
         let donors = self.donors();

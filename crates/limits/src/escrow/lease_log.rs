@@ -9,10 +9,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::counter::strict::{LostWindows, SavedRights, SavedWindow};
+use crate::counter::strict::{LostWindows, SavedPermits, SavedWindow};
 use crate::counter::{AnyWindow, Period};
-use crate::escrow::events::RightsOutput;
-use crate::escrow::handoff::{Custody, Estate};
+use crate::escrow::events::EscrowOutput;
+use crate::escrow::handoff::{Custody, Handoff};
 use crate::escrow::persisted::PersistedShares;
 
 /// The beginning of the file, with the version of its format. The stamp follows.
@@ -26,7 +26,7 @@ pub struct StoredLeases {
     pub(super) node_id: String,
     /// The windows in which the writer had lost the shares of `strict.json`.
     pub(super) lost: [LostWindows; 2],
-    pub(super) estate: Estate,
+    pub(super) estate: Handoff,
     /// The latest reclaim that the writer had applied. The file is valid only if `strict.json` has the same.
     #[serde(default)]
     pub(super) reclaimed_s: u64,
@@ -66,7 +66,7 @@ pub(super) struct Leases {
     pub basis: (u64, [LostWindows; 2]),
     pub retry_ms: u64,
     /// Frames that wait for a record, with the key and the window of their counter.
-    pub held: Vec<(u64, AnyWindow, RightsOutput)>,
+    pub held: Vec<(u64, AnyWindow, EscrowOutput)>,
     /// During a write, the number of `held` frames that wait for it.
     pub writing: Option<usize>,
     /// Number of changes that need a new file: all so far, those in the latest write, and those on the disk.
@@ -106,7 +106,7 @@ impl StoredLeases {
 
     /// Returns the rights that the crashed process has left. Its shares become inherited ones, so they are lost in
     /// `state`, as after any crash. `None` if the file does not belong to `state` and this key.
-    pub(super) fn recover(self, state: &mut PersistedShares, key_id: u64, now_s: u64) -> Option<SavedRights> {
+    pub(super) fn recover(self, state: &mut PersistedShares, key_id: u64, now_s: u64) -> Option<SavedPermits> {
         let has_other_key = self.estate.key_id != key_id && !self.estate.rights.windows.is_empty();
         let has_other_reclaim = self.reclaimed_s != state.history.reclaimed_s.unwrap_or(0);
         if state.history.leases != Some(self.id) || has_other_reclaim || has_other_key {

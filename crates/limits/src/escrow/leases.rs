@@ -1,7 +1,7 @@
 //! Decides the writes to the file `leases`, and holds grants back until their rights are recorded there.
 //!
-//! The caller creates `Rights::with_leases`. Whenever `leases_due` is notified, it performs the writes of `poll_leases`
-//! one by one, reports each to `leases_written`, and calls `Rights::poll` after either call.
+//! The caller creates `Escrow::with_leases`. Whenever `leases_due` is notified, it performs the writes of `poll_leases`
+//! one by one, reports each to `leases_written`, and calls `Escrow::poll` after either call.
 
 use std::sync::Arc;
 
@@ -9,15 +9,15 @@ use tidegate_proto::frame::Frame;
 use tokio::sync::Notify;
 
 use crate::counter::Counters;
-use crate::counter::strict::SavedRights;
+use crate::counter::strict::SavedPermits;
 use crate::counter::strict::share::Share;
-use crate::escrow::events::{Now, RightsIdentity, RightsOutput};
-use crate::escrow::handoff::{Estate, FoundRights};
+use crate::escrow::events::{EscrowIdentity, EscrowOutput, Now};
+use crate::escrow::handoff::{FoundPermits, Handoff};
 use crate::escrow::lease_log::{LeaseOutcome, LeaseWrite, Leases, StoredLeases};
 use crate::escrow::persisted::PersistedShares;
 use crate::escrow::transfer::key_id;
 use crate::escrow::transfer::period_field::window_in;
-use crate::escrow::{RETRY_MS, Rights};
+use crate::escrow::{Escrow, RETRY_MS};
 
 /// Minimum number of records that are appended before the file is rewritten, so that a small one is seldom rewritten.
 const APPENDED_MIN: usize = 16_384;
@@ -26,18 +26,18 @@ const REMOVED_MS: u64 = 10_000;
 /// Maximum number of frames that wait for records. Further ones are lost.
 const HELD_MAX: usize = 8_192;
 
-impl Rights {
+impl Escrow {
     /// Like `new`, for a caller that also keeps the file `leases`. `stored` is its content, if it can be read.
     pub fn with_leases(
-        me: RightsIdentity,
+        me: EscrowIdentity,
         counters: Arc<Counters>,
         persisted: Option<PersistedShares>,
         stored: Option<StoredLeases>,
         now: Now,
-    ) -> Rights {
+    ) -> Escrow {
         let wake = counters.strict().require_records();
         let incarnation = me.incarnation;
-        let mut rights = Rights::new(me, counters, persisted, now);
+        let mut rights = Escrow::new(me, counters, persisted, now);
         let id = stored.and_then(|stored| rights.recover(stored, now)).unwrap_or(incarnation);
         rights.shares.lease_id = Some(id);
         rights.leases = Some(Leases { id, wake, changes: 1, ..Leases::default() });
@@ -98,14 +98,14 @@ impl Rights {
 
     /// Returns the outputs without the grants whose rights have no record yet. These are sent when they have one. Later
     /// frames about their windows wait too: otherwise a peer would report no rights while some are on their way to it.
-    pub(super) fn hold_unrecorded(&mut self, outputs: Vec<RightsOutput>) -> Vec<RightsOutput> {
+    pub(super) fn hold_unrecorded(&mut self, outputs: Vec<EscrowOutput>) -> Vec<EscrowOutput> {
         let Some(leases) = &mut self.leases else { return outputs };
-        let pass = |output: RightsOutput| {
+        let pass = |output: EscrowOutput| {
             let (key, window, total) = match &output {
-                RightsOutput::Send { frame: Frame::RightsGrant(it), .. } => {
+                EscrowOutput::Send { frame: Frame::RightsGrant(it), .. } => {
                     (it.key, window_in(it.period, it.window, &it.extensions)?, it.total)
                 }
-                RightsOutput::Send { frame: Frame::RightsRequest(it), .. } => {
+                EscrowOutput::Send { frame: Frame::RightsRequest(it), .. } => {
                     (it.key, window_in(it.period, it.window, &it.extensions)?, 0)
                 }
                 _ => return Some(output),
@@ -124,7 +124,7 @@ impl Rights {
     }
 
     /// Has the file replaced if that is due. Returns the held grants if saved rights have replaced the leases.
-    pub(super) fn tend_leases(&mut self, now: Now) -> Vec<RightsOutput> {
+    pub(super) fn tend_leases(&mut self, now: Now) -> Vec<EscrowOutput> {
         let Some(leases) = &mut self.leases else { return Vec::new() };
         if self.shares.is_saved() {
             leases.writing = None;
@@ -163,7 +163,7 @@ impl Rights {
             Some(node_id) => {
                 state.change_share(state.until_s, |_| Share::EMPTY);
                 state.history.term = self.transfers.incarnation.max(state.history.term + 1);
-                self.custody.found.push(FoundRights { node_id, estate: Estate { key_id, rights } });
+                self.custody.found.push(FoundPermits { node_id, estate: Handoff { key_id, rights } });
             }
         }
         self.apply_schedule();
@@ -183,7 +183,7 @@ impl Rights {
         }
         let records = strict.take_records(true);
         let (key_id, lost) = basis();
-        let own = || Estate { key_id, rights: SavedRights { inherited: strict.inherited(), ..records } };
+        let own = || Handoff { key_id, rights: SavedPermits { inherited: strict.inherited(), ..records } };
         let mut estate = self.estate.clone().unwrap_or_else(own);
         self.drop_unneeded(&mut estate.rights.inherited, now);
         (leases.basis, leases.room) = ((estate.key_id, lost), estate.rights.windows.len().max(APPENDED_MIN));

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::counter::AnyPeriod;
 use crate::counter::strict::share::SHARE_PLACES;
-use crate::escrow::Rights;
+use crate::escrow::Escrow;
 use crate::escrow::events::Now;
-use crate::escrow::peers::{RightsPeer, RightsStanding};
+use crate::escrow::peers::{EscrowPeer, EscrowState};
 use crate::escrow::problems::StrictFacts;
 
 /// Round trip in ms that is assumed through a third node: about the longest between regions.
@@ -16,9 +16,9 @@ const CUTS_MAX: usize = 24;
 /// Time in ms for which shares have to be missing before responses show it. Reports of moved shares arrive late.
 const SHORTAGE_MS: u64 = 3_000;
 
-impl Rights {
+impl Escrow {
     /// Sets the running peers. To be called at least once a second.
-    pub fn set_peers(&mut self, peers: Vec<RightsPeer>, now: Now) {
+    pub fn set_peers(&mut self, peers: Vec<EscrowPeer>, now: Now) {
         self.shares.receive_settled(peers.iter().filter_map(|peer| peer.standing.as_ref()?.settled));
         self.is_balanced &= self.peers == peers;
         self.peers = peers;
@@ -31,9 +31,9 @@ impl Rights {
     }
 
     /// Returns what this node publishes besides its `facts`.
-    pub fn standing(&self) -> RightsStanding {
+    pub fn standing(&self) -> EscrowState {
         let cut = self.peers.iter().filter(|peer| !peer.is_direct);
-        RightsStanding {
+        EscrowState {
             lease_id: self.shares.persisted().history.leases,
             settled: self.shares.persisted().history.settled,
             cut_from: cut.take(CUTS_MAX).map(|peer| peer.node_id.clone()).collect(),
@@ -58,13 +58,13 @@ impl Rights {
         let own = self.facts(now);
         let places = |period: &AnyPeriod| {
             let held = |facts: &StrictFacts| facts.held.get(&period.code()).copied();
-            let add = |sum: u32, peer: &RightsPeer| Some(sum.saturating_add(held(peer.facts.as_ref()?)?));
+            let add = |sum: u32, peer: &EscrowPeer| Some(sum.saturating_add(held(peer.facts.as_ref()?)?));
             Some((*period, held(&own)?, self.reachable_peers().try_fold(0, add)?))
         };
         self.transfers.history.families.keys().map(places).collect()
     }
 
-    fn reachable_peers(&self) -> impl Iterator<Item = &RightsPeer> {
+    fn reachable_peers(&self) -> impl Iterator<Item = &EscrowPeer> {
         self.peers.iter().filter(|peer| peer.is_direct || self.relays.routes.contains_key(&peer.node_id))
     }
 

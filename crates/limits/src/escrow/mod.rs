@@ -36,10 +36,10 @@ use tidegate_proto::frame::RightsRequest;
 
 pub use crate::escrow::assignment::{AssignmentVersion, Promise, ShareAssignment};
 pub use crate::escrow::automatic::{LEAD_S, Roster, WeightsChange, WeightsWriter};
-pub use crate::escrow::events::{Now, RightsIdentity, RightsInput, RightsOutput};
-pub use crate::escrow::handoff::{Estate, Parcel, Receipt};
+pub use crate::escrow::events::{EscrowIdentity, EscrowInput, EscrowOutput, Now};
+pub use crate::escrow::handoff::{Handoff, Parcel, Receipt};
 pub use crate::escrow::lease_log::{LeaseOutcome, LeaseWrite, StoredLeases};
-pub use crate::escrow::peers::{RightsPeer, RightsStanding};
+pub use crate::escrow::peers::{EscrowPeer, EscrowState};
 pub use crate::escrow::persisted::PersistedShares;
 pub use crate::escrow::problems::StrictFacts;
 pub use crate::escrow::problems::Surroundings;
@@ -49,13 +49,19 @@ pub use crate::escrow::transfer::TransferStats;
 #[doc(hidden)]
 pub use crate::escrow::rebalance as gifts;
 
-use crate::counter::strict::{ConfiguredLimit, CounterFamily, LostWindows, RightProspect, ShareSchedule};
+use crate::counter::strict::{ConfiguredLimit, CounterFamily, LostWindows, PermitProspect, ShareSchedule};
 use crate::counter::{Counters, Period};
 use crate::escrow::handoff::{Custody, Seat};
 use crate::escrow::lease_log::Leases;
 use crate::escrow::relay::{Arrival, Relays};
 use crate::escrow::share_protocol::ShareProtocol;
-use crate::escrow::transfer::{RightsTransfers, family_field, key_id};
+use crate::escrow::transfer::{PermitTransfers, family_field, key_id};
+
+#[doc(hidden)]
+pub use crate::escrow::{
+    Escrow as Rights, EscrowIdentity as RightsIdentity, EscrowInput as RightsInput, EscrowOutput as RightsOutput,
+    EscrowPeer as RightsPeer, EscrowState as RightsStanding, Handoff as Estate,
+};
 
 /// Extension number in `Heartbeat::extensions` of the sender's promise, 24 bytes (`Promise::to_bytes`).
 pub const PROMISE: u16 = 2;
@@ -71,11 +77,11 @@ const PEERS_SETTLING_MS: u64 = 700;
 const DEFERRED_MAX: usize = 1_024;
 
 /// Strict limits of this process: its shares, and the transfers of rights.
-pub struct Rights {
+pub struct Escrow {
     me: String,
     counters: Arc<Counters>,
     pub(crate) shares: ShareProtocol,
-    transfers: RightsTransfers,
+    transfers: PermitTransfers,
     /// `None` if the caller keeps no leases.
     leases: Option<Leases>,
     /// Last reported status.
@@ -93,20 +99,20 @@ pub struct Rights {
     has_disk_failed: bool,
     /// The rights that are not in the counters: those of the previous process until they are removed from the disk, or
     /// those of this process while it stops.
-    estate: Option<Estate>,
+    estate: Option<Handoff>,
     /// Whether the counters were closed, because the process stops.
     is_closed: bool,
     /// The lost windows when the counters were closed for an heir.
     lost_at_close: Option<[LostWindows; 2]>,
     /// Time until which requests without a right wait for this node's share.
     settling_until_ms: u64,
-    prospect: RightProspect,
+    prospect: PermitProspect,
     /// Frames that the next `poll` returns.
-    unsent: Vec<RightsOutput>,
+    unsent: Vec<EscrowOutput>,
     /// Time at which the write of `strict.json` began that is under way.
     writing_since_ms: Option<u64>,
     has_database: bool,
-    peers: Vec<RightsPeer>,
+    peers: Vec<EscrowPeer>,
     relays: Relays,
     /// Time since which the connected nodes lack shares.
     short_since_ms: Option<u64>,
@@ -116,22 +122,22 @@ pub struct Rights {
     /// Whether no peer needs a gift until shares, weights or peers change.
     is_balanced: bool,
     /// Earliest time of the next gift.
-    gifts_from_ms: u64,
+    rebalance_from_ms: u64,
     /// The latest reclaim that this process has begun.
     own_reclaim_s: u64,
     /// Whether this process has applied the latest reclaim, and has neither reported nor given away shares since.
     may_report_holdings: bool,
 }
 
-impl Rights {
+impl Escrow {
     /// Creates the state at the start of the process. `persisted`: content of the file on the disk; `None` if there is
     /// none. A crash loses all rights of such a process; see `with_leases`.
     pub fn new(
-        me: RightsIdentity,
+        me: EscrowIdentity,
         counters: Arc<Counters>,
         mut persisted: Option<PersistedShares>,
         now: Now,
-    ) -> Rights {
+    ) -> Escrow {
         let has_file = persisted.is_some();
         let now_s = now.cluster_ms / 1000;
         if let Some(file) = &mut persisted {
@@ -146,9 +152,9 @@ impl Rights {
             seats.clear();
             found.clear();
         }
-        let mut rights = Rights {
+        let mut rights = Escrow {
             shares: ShareProtocol::new(&me.node_id, me.incarnation, state, has_file, now_s),
-            transfers: RightsTransfers::new(&me.node_id, me.incarnation, counters.clone()),
+            transfers: PermitTransfers::new(&me.node_id, me.incarnation, counters.clone()),
             leases: None,
             me: me.node_id,
             counters,
@@ -163,7 +169,7 @@ impl Rights {
             is_closed: false,
             lost_at_close: None,
             settling_until_ms: now.mono_ms + SETTLING_MS,
-            prospect: RightProspect::None,
+            prospect: PermitProspect::None,
             unsent: Vec::new(),
             writing_since_ms: None,
             has_database: false,
@@ -173,7 +179,7 @@ impl Rights {
             seats,
             custody: Custody { found, ..Custody::default() },
             is_balanced: false,
-            gifts_from_ms: 0,
+            rebalance_from_ms: 0,
             own_reclaim_s: 0,
             may_report_holdings: false,
         };
@@ -183,9 +189,9 @@ impl Rights {
     }
 
     /// Applies an event, and returns the frames that it causes at once. The caller has to call `poll` afterwards.
-    pub fn on(&mut self, input: RightsInput, now: Now) -> Vec<RightsOutput> {
+    pub fn on(&mut self, input: EscrowInput, now: Now) -> Vec<EscrowOutput> {
         match relay::receive(input) {
-            Arrival::Forward { peer, frame } => vec![RightsOutput::Send { peer, frame }],
+            Arrival::Forward { peer, frame } => vec![EscrowOutput::Send { peer, frame }],
             Arrival::Apply(input) => {
                 let outputs = self.apply(input, now);
                 self.relays.send(outputs)
@@ -193,44 +199,44 @@ impl Rights {
         }
     }
 
-    fn apply(&mut self, input: RightsInput, now: Now) -> Vec<RightsOutput> {
+    fn apply(&mut self, input: EscrowInput, now: Now) -> Vec<EscrowOutput> {
         match input {
-            RightsInput::Connected { peer, incarnation } => {
+            EscrowInput::Connected { peer, incarnation } => {
                 self.transfers.connected(&peer, incarnation);
                 self.relays.routes.remove(&peer);
                 self.relays.connected.insert(peer, incarnation);
             }
-            RightsInput::Disconnected { peer } => {
+            EscrowInput::Disconnected { peer } => {
                 self.relays.connected.remove(&peer);
                 if !self.relays.routes.contains_key(&peer) {
                     self.transfers.disconnected(&peer);
                 }
             }
-            RightsInput::Rtt { peer, rtt_ms } => self.transfers.set_rtt(&peer, rtt_ms),
-            RightsInput::RightsRequest { peer, request } => return self.receive_request(peer, request, now),
-            RightsInput::RightsGrant { peer, grant } => {
+            EscrowInput::Rtt { peer, rtt_ms } => self.transfers.set_rtt(&peer, rtt_ms),
+            EscrowInput::RightsRequest { peer, request } => return self.receive_request(peer, request, now),
+            EscrowInput::RightsGrant { peer, grant } => {
                 let outputs = self.transfers.receive_grant(&peer, &grant, now);
                 return self.hold_unrecorded(outputs);
             }
-            RightsInput::Promise { peer, promise } => self.shares.receive_promise(&peer, promise),
-            RightsInput::Assignment(assignment) => self.set_assignment(assignment, now),
-            RightsInput::InUse(in_use) => {
+            EscrowInput::Promise { peer, promise } => self.shares.receive_promise(&peer, promise),
+            EscrowInput::Assignment(assignment) => self.set_assignment(assignment, now),
+            EscrowInput::InUse(in_use) => {
                 if in_use && !self.in_use {
                     self.expect_share(now);
                 }
                 self.in_use = in_use;
             }
-            RightsInput::Skewed(skewed) => {
+            EscrowInput::Skewed(skewed) => {
                 self.shares.set_skewed(skewed);
                 self.transfers.set_idle(skewed);
                 self.counters.strict().suspend(skewed);
             }
-            RightsInput::Leaving => {
+            EscrowInput::Leaving => {
                 let outputs = self.transfers.leave(now);
                 return self.hold_unrecorded(outputs);
             }
-            RightsInput::Persisted => self.write_finished(now),
-            RightsInput::PersistFailed => {
+            EscrowInput::Persisted => self.write_finished(now),
+            EscrowInput::PersistFailed => {
                 self.shares.write_failed();
                 self.retry_ms = now.mono_ms + RETRY_MS;
                 self.has_disk_failed = true;
@@ -242,7 +248,7 @@ impl Rights {
     }
 
     /// Does everything that is due, and returns the resulting actions.
-    pub fn poll(&mut self, now: Now) -> Vec<RightsOutput> {
+    pub fn poll(&mut self, now: Now) -> Vec<EscrowOutput> {
         let mut outputs = std::mem::take(&mut self.unsent);
         let frames = self.transfers.poll(now);
         outputs.extend(self.hold_unrecorded(frames));
@@ -260,16 +266,16 @@ impl Rights {
             && let Some(content) = self.shares.poll(now.cluster_ms / 1000)
         {
             self.writing_since_ms = Some(now.mono_ms);
-            outputs.push(RightsOutput::Persist(content));
+            outputs.push(EscrowOutput::Persist(content));
         }
         if let Some(promise) = self.shares.promise().filter(|promise| self.promise != Some(*promise)) {
             self.promise = Some(promise);
-            outputs.push(RightsOutput::Promise(promise));
+            outputs.push(EscrowOutput::Promise(promise));
         }
         let status = self.shares.status();
         if self.status.as_ref() != Some(&status) {
             self.status = Some(status.clone());
-            outputs.push(RightsOutput::Status(status));
+            outputs.push(EscrowOutput::Status(status));
         }
         self.update_prospect(now);
         self.relays.send(outputs)
@@ -279,7 +285,7 @@ impl Rights {
     pub fn wake_ms(&self, now: Now) -> u64 {
         let renewal_ms = self.shares.renewal_s().saturating_add(1).saturating_mul(1000);
         let renewal_ms = renewal_ms.saturating_sub(now.cluster_ms).saturating_add(now.mono_ms);
-        let settled_ms = if self.prospect == RightProspect::FromShare { self.settling_until_ms } else { u64::MAX };
+        let settled_ms = if self.prospect == PermitProspect::FromShare { self.settling_until_ms } else { u64::MAX };
         let write_ms = if self.awaits_leases() { u64::MAX } else { renewal_ms.max(self.retry_ms) };
         self.transfers.wake_ms().min(write_ms).min(settled_ms)
     }
@@ -293,7 +299,7 @@ impl Rights {
         self.transfers.set_limits(limits, now);
     }
 
-    /// Records that the last `RightsInput::Assignment` was read from the database after the start of the process.
+    /// Records that the last `EscrowInput::Assignment` was read from the database after the start of the process.
     pub fn confirm_assignment(&mut self) {
         self.shares.confirm();
     }
@@ -322,13 +328,13 @@ impl Rights {
                 self.expect_share(now);
                 self.counters.strict().carry_counts_over();
             }
-            self.reconsider_gifts(assignment, now);
+            self.reconsider_rebalance(assignment, now);
         }
         self.shares.set_assignment(assignment, now.cluster_ms / 1000);
     }
 
     /// Answers the request of a peer, or defers it until the family of its counter is on the disk.
-    fn receive_request(&mut self, peer: String, request: RightsRequest, now: Now) -> Vec<RightsOutput> {
+    fn receive_request(&mut self, peer: String, request: RightsRequest, now: Now) -> Vec<EscrowOutput> {
         if self.deferred.len() >= DEFERRED_MAX
             || family_field::with_period(&request)
                 .is_none_or(|(family, period)| self.shares.record_family(family, period))
@@ -401,11 +407,11 @@ impl Rights {
             self.settling_until_ms = self.settling_until_ms.min(now.mono_ms + rest_ms);
         }
         let prospect = if now.mono_ms < self.settling_until_ms {
-            RightProspect::FromShare
+            PermitProspect::FromShare
         } else if self.transfers.has_peers() {
-            RightProspect::FromPeers
+            PermitProspect::FromPeers
         } else {
-            RightProspect::None
+            PermitProspect::None
         };
         if std::mem::replace(&mut self.prospect, prospect) != prospect {
             self.counters.strict().set_prospect(prospect);

@@ -10,7 +10,7 @@ use crate::escrow::problems::StrictFacts;
 /// What a node publishes if it follows frozen shares, keeps seats, takes gifts and relays frames. Release 0.2.0 does not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct RightsStanding {
+pub struct EscrowState {
     /// The id of its file `leases`.
     pub(super) lease_id: Option<u64>,
     /// `DiskHistory::settled`.
@@ -21,17 +21,17 @@ pub struct RightsStanding {
 
 /// A running peer that uses the same store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RightsPeer {
+pub struct EscrowPeer {
     pub node_id: String,
     pub incarnation: u64,
     /// Whether its frames arrive at this node, and not only at others.
     pub is_direct: bool,
     pub is_stopping: bool,
     pub facts: Option<StrictFacts>,
-    pub standing: Option<RightsStanding>,
+    pub standing: Option<EscrowState>,
 }
 
-impl RightsPeer {
+impl EscrowPeer {
     /// Whether the peer can be called, and would keep a seat or a gift.
     pub(super) fn takes_parcels(&self) -> bool {
         self.is_direct && !self.is_stopping && self.standing.is_some()

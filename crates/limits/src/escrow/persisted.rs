@@ -8,7 +8,7 @@ use crate::counter::strict::share::Share;
 use crate::counter::strict::{InheritedShare, LostWindows, RecordedFamilies, ShareSchedule};
 use crate::counter::{Period, Window};
 use crate::escrow::assignment::Promise;
-use crate::escrow::handoff::{Estate, FoundRights, Seat};
+use crate::escrow::handoff::{FoundPermits, Handoff, Seat};
 
 /// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the next
 /// process has base rights only in later windows.
@@ -41,12 +41,12 @@ pub struct PersistedShares {
     pub(super) history: DiskHistory,
     /// The rights of a process that has stopped regularly. The next process removes them before it uses them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) saved: Option<Estate>,
+    pub(super) saved: Option<Handoff>,
     /// What that process has kept for other nodes. Written and removed together with `saved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) seats: Vec<Seat>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) found: Vec<FoundRights>,
+    pub(super) found: Vec<FoundPermits>,
 }
 
 /// What the processes on this disk have done, besides their promises.

@@ -39,7 +39,7 @@ pub struct StrictCondition {
     pub has_disk_failed: bool,
 }
 
-/// What the node's `Rights` cannot know.
+/// What the node's `Escrow` cannot know.
 pub struct Surroundings<'a> {
     pub me: &'a str,
     /// The connected peers, with their facts if they report any.
@@ -73,7 +73,7 @@ impl StrictCondition {
             (problem_codes::STRICT_WEIGHTS, self.of_weights(around)),
             (problem_codes::STRICT_DISK, self.has_disk_failed.then(|| disk.to_owned())),
             (problem_codes::STRICT_UNCONFIRMED, self.is_unconfirmed.then(|| unconfirmed.to_owned())),
-            (problem_codes::STRICT_RIGHTS_MISSING, self.missing_rights(around)),
+            (problem_codes::STRICT_RIGHTS_MISSING, self.missing_permits(around)),
         ]
         .map(|(code, sentence)| (code, sentence.filter(|_| is_in_use)))
     }
@@ -107,7 +107,7 @@ impl StrictCondition {
     }
 
     /// Returns a sentence if the connected nodes together have less than the whole of a limit in its current window.
-    fn missing_rights(&self, around: &Surroundings<'_>) -> Option<String> {
+    fn missing_permits(&self, around: &Surroundings<'_>) -> Option<String> {
         // Peers of another version do not report their shares.
         let peers: Option<Vec<&StrictFacts>> = around.peers.values().map(Option::as_ref).collect();
         let all: Vec<&StrictFacts> = peers?.into_iter().chain([&self.facts]).collect();

@@ -11,19 +11,19 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::counter::strict::{InheritedShare, LostWindows, SavedRights};
+use crate::counter::strict::{InheritedShare, LostWindows, SavedPermits};
 use crate::counter::{AnyPeriod, Window};
-use crate::escrow::Rights;
+use crate::escrow::Escrow;
 use crate::escrow::assignment::ShareAssignment;
 use crate::escrow::events::Now;
-use crate::escrow::handoff::{GiftLabel, Parcel, Receipt};
+use crate::escrow::handoff::{Parcel, RebalanceLabel, Receipt};
 use crate::escrow::inheritance::INHERITED_MAX;
-use crate::escrow::peers::RightsPeer;
+use crate::escrow::peers::EscrowPeer;
 use crate::escrow::spans::{cut, places_at, spans};
 use crate::escrow::transfer::key_id;
 
 /// No share is cut into parts below the weight of the receiver divided by this.
-const GIFT_MIN_DIVISOR: u32 = 16;
+const REBALANCE_MIN_DIVISOR: u32 = 16;
 /// Time in ms for which the share of a node that has left is kept in one piece, because the node may only restart.
 const RESTART_MS: u64 = 20_000;
 /// Time in ms for which a node with a new id gets no gift. A deployment tries its canary for less, and then kills it.
@@ -46,7 +46,7 @@ pub struct Delivery {
     is_first: bool,
 }
 
-impl Rights {
+impl Escrow {
     /// Returns this node's shares in the windows that may be open; `None` while its disk fails, so that it can neither
     /// take a gift nor promise weights.
     pub fn held_shares(&self, now: Now) -> Option<Vec<InheritedShare>> {
@@ -56,7 +56,7 @@ impl Rights {
 
     /// Whether this node has more than its weight in a long window, and a peer may have less.
     pub fn has_surplus(&self, now: Now) -> bool {
-        let is_idle = self.custody.gift.is_none() && self.gifts_from_ms <= now.mono_ms;
+        let is_idle = self.custody.gift.is_none() && self.rebalance_from_ms <= now.mono_ms;
         if self.is_balanced || !is_idle || !self.is_holding() || !self.shares.is_at_rest() || !self.is_durable() {
             return false;
         }
@@ -72,9 +72,9 @@ impl Rights {
         }
         let until_s = self.shares.persisted().until_s;
         let held = self.shares_before(until_s, now);
-        let plan = |peer: &RightsPeer| {
+        let plan = |peer: &EscrowPeer| {
             let id = format!("{} {} {}", self.me, self.transfers.incarnation, now.mono_ms);
-            let label = GiftLabel { id, node_id: peer.node_id.clone(), lease_id: peer.lease_id()? };
+            let label = RebalanceLabel { id, node_id: peer.node_id.clone(), lease_id: peer.lease_id()? };
             let mut kept = held.clone();
             let given = self.cut_surplus(&mut kept, &peer.node_id, answers.get(&peer.node_id)?, now);
             let has_room = kept.len().max(answers.get(&peer.node_id)?.len() + given.len()) <= INHERITED_MAX / 4;
@@ -114,26 +114,26 @@ impl Rights {
             return Some(delivery);
         }
 
-        let has_other_file = receiver.and_then(RightsPeer::lease_id).is_some_and(|id| id != label.lease_id);
+        let has_other_file = receiver.and_then(EscrowPeer::lease_id).is_some_and(|id| id != label.lease_id);
         let has_left = self.shares.assignment().is_some_and(|assignment| !assignment.has_share(&label.node_id));
         if has_other_file || has_left || self.custody.is_gift_unsent {
-            self.take_gift_back();
+            self.take_rebalance_back();
         }
         None
     }
 
     pub fn delivered(&mut self, delivery: Delivery, receipt: Receipt, now: Now) {
-        let is_the_gift = self.custody.gift.as_ref().is_some_and(|gift| gift.label == delivery.parcel.label);
+        let is_the_rebalance = self.custody.gift.as_ref().is_some_and(|gift| gift.label == delivery.parcel.label);
         match receipt {
-            Receipt::Taken if is_the_gift => {
+            Receipt::Taken if is_the_rebalance => {
                 self.custody.gift = None;
                 self.transfers.in_transit_until_ms = now.mono_ms + OFFERED_MS;
                 self.rewrite_leases();
             }
-            Receipt::Refused if is_the_gift && delivery.is_first => {
+            Receipt::Refused if is_the_rebalance && delivery.is_first => {
                 self.custody.is_gift_unsent = true;
-                self.gifts_from_ms = now.mono_ms + REFUSED_MS;
-                self.take_gift_back();
+                self.rebalance_from_ms = now.mono_ms + REFUSED_MS;
+                self.take_rebalance_back();
             }
             Receipt::Refused => self.seats.extend(delivery.parcel.seats),
             Receipt::Taken | Receipt::Unknown => {}
@@ -141,20 +141,20 @@ impl Rights {
     }
 
     /// To be called before weights take effect.
-    pub(super) fn reconsider_gifts(&mut self, next: &ShareAssignment, now: Now) {
+    pub(super) fn reconsider_rebalance(&mut self, next: &ShareAssignment, now: Now) {
         self.is_balanced = false;
         let Some(current) = self.shares.assignment() else { return };
         let is_new = |node: &String| !current.has_share(node) && !current.automatic_weights().gone.contains_key(node);
-        self.gifts_from_ms = match next.nodes().count().cmp(&current.nodes().count()) {
+        self.rebalance_from_ms = match next.nodes().count().cmp(&current.nodes().count()) {
             Ordering::Less => now.mono_ms + RESTART_MS,
             Ordering::Greater if next.nodes().any(is_new) => now.mono_ms + TRIAL_MS,
             Ordering::Greater => 0,
-            Ordering::Equal => self.gifts_from_ms,
+            Ordering::Equal => self.rebalance_from_ms,
         };
     }
 
     /// Ends the delivery of the gift. Its rights are given up unless it has certainly not arrived.
-    pub(super) fn take_gift_back(&mut self) {
+    pub(super) fn take_rebalance_back(&mut self) {
         let Some(gift) = self.custody.gift.take() else { return };
         self.rewrite_leases();
         if self.custody.is_gift_unsent && gift.key_id == key_id(&self.counters) {
@@ -171,7 +171,7 @@ impl Rights {
     }
 
     /// Like `StrictCounters::divide`, and has the result written.
-    pub(super) fn divide(&mut self, until_s: u64, kept: &[InheritedShare], given: Vec<InheritedShare>) -> SavedRights {
+    pub(super) fn divide(&mut self, until_s: u64, kept: &[InheritedShare], given: Vec<InheritedShare>) -> SavedPermits {
         self.shares.lost = self.shares.lost.union(LostWindows::before(until_s));
         self.rewrite_leases();
         self.counters.strict().divide(until_s, kept, given)
@@ -189,7 +189,7 @@ impl Rights {
         for span in self.current_spans(held, of_peer, now) {
             let surplus = places_at(held, span.start).saturating_sub(self.weight_of(&self.me));
             let lack = self.weight_of(peer).saturating_sub(places_at(of_peer, span.start));
-            let places_min = self.weight_of(peer) / GIFT_MIN_DIVISOR;
+            let places_min = self.weight_of(peer) / REBALANCE_MIN_DIVISOR;
             // A cut may be off by `places_min`, which must not be enough for a gift in return.
             if surplus.min(lack) > 2 * places_min {
                 given.extend(cut(held, &span, surplus.min(lack), places_min));

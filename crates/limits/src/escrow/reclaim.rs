@@ -15,11 +15,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::checkpoint::CountBook;
+use crate::checkpoint::Checkpoint;
 use crate::counter::strict::share::Share;
-use crate::counter::strict::{InheritedShare, LostWindows, STRICT_LIMIT_MAX, SavedRights, SavedWindow, StrictCounters};
+use crate::counter::strict::{
+    InheritedShare, LostWindows, STRICT_LIMIT_MAX, SavedPermits, SavedWindow, StrictCounters,
+};
 use crate::counter::{AnyPeriod, AnyWindow, Window};
-use crate::escrow::Rights;
+use crate::escrow::Escrow;
 use crate::escrow::assignment::ShareAssignment;
 use crate::escrow::automatic::{LEAD_S, Roster, WeightsChange};
 use crate::escrow::events::Now;
@@ -103,7 +105,7 @@ struct Consumed {
 
 type ConsumedWindows = BTreeMap<(u64, AnyWindow), Consumed>;
 
-impl Rights {
+impl Escrow {
     /// Returns the weights that begin a reclaim, and the question for the nodes. The caller writes the weights only if
     /// they replace exactly `stored`.
     pub fn begin_reclaim(
@@ -163,7 +165,7 @@ impl Rights {
         &mut self,
         query: &HoldingsQuery,
         holdings: Vec<Holdings>,
-        counts: &CountBook,
+        counts: &Checkpoint,
         now: Now,
     ) -> Result<Reclaimed, ReclaimError> {
         let has_one_key = holdings.iter().all(|held| held.key_id == key_id(&self.counters));
@@ -190,7 +192,7 @@ impl Rights {
 
         let periods = self.transfers.history.families.keys().filter(|period| period.is_lasting());
         let shares = periods.map(|period| (*period, part_of(Window::at(*period, now_s)))).collect();
-        let rights = SavedRights { ended_s: now_s, inherited: missing, windows };
+        let rights = SavedPermits { ended_s: now_s, inherited: missing, windows };
         if !self.counters.strict().has_room_for(&rights) {
             return Err(ReclaimError::TableFull);
         }
@@ -212,7 +214,7 @@ impl Rights {
         };
         let until_s = persisted.until_s.max(reclaimed_s);
 
-        self.take_gift_back();
+        self.take_rebalance_back();
         self.custody.found.clear();
         self.shares.reclaimed_s = reclaimed_s;
         self.transfers.reclaimed_s = reclaimed_s;
@@ -224,7 +226,7 @@ impl Rights {
             let shares = self.shares_before(until_s, now).into_iter();
             let kept: Vec<_> = shares.filter_map(|share| share.within(share.lasting_starts())).collect();
             self.divide(until_s, &kept, Vec::new());
-            self.gifts_from_ms = now.mono_ms + COLLECTION_MS;
+            self.rebalance_from_ms = now.mono_ms + COLLECTION_MS;
         } else if !is_counted {
             // The saved rights of the previous process say what it has spent of its shares.
             let saved = self.estate.as_mut().map(|estate| std::mem::take(&mut estate.rights));
@@ -254,7 +256,7 @@ impl Rights {
 
     /// Raises the admitted requests to the counts of the twins, and adds the windows that no node has open. A count does
     /// not say whether it is a twin, so these are recognised by their period and their limit.
-    fn add_counts(&self, consumed: &mut ConsumedWindows, counts: &CountBook) {
+    fn add_counts(&self, consumed: &mut ConsumedWindows, counts: &Checkpoint) {
         let history = &self.transfers.history;
         let configured: BTreeSet<_> = history.limits.iter().flatten().map(|it| (it.period, it.limit)).collect();
         let mut doubtful = BTreeSet::new();
@@ -336,7 +338,7 @@ fn consumed_windows(holdings: &[Holdings]) -> ConsumedWindows {
 }
 
 /// Returns the nodes that were not asked and whose end the counts lack, each with the last time at which it surely ran.
-fn last_signs_of_life(counts: &CountBook, query: &HoldingsQuery) -> BTreeMap<String, u64> {
+fn last_signs_of_life(counts: &Checkpoint, query: &HoldingsQuery) -> BTreeMap<String, u64> {
     let mut latest = BTreeMap::new();
     for (_, process) in counts.processes.iter().filter(|(_, process)| !query.nodes.contains_key(&process.node_id)) {
         let known = latest.entry(&process.node_id).or_insert(process);

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use tidegate_proto::frame::{Extensions, Frame};
 
-use crate::escrow::events::{RightsInput, RightsOutput};
-use crate::escrow::peers::RightsPeer;
+use crate::escrow::events::{EscrowInput, EscrowOutput};
+use crate::escrow::peers::EscrowPeer;
 
 /// Extension numbers in both frames of a node id: that of the final receiver, and that of the original sender.
 const RELAY_TO: u16 = 8;
@@ -31,15 +31,15 @@ pub(super) struct Route {
 
 /// What a node does with an event.
 pub(super) enum Arrival {
-    Apply(RightsInput),
+    Apply(EscrowInput),
     Forward { peer: String, frame: Frame },
 }
 
 impl Relays {
     /// Returns a route to each peer that only other nodes reach.
-    pub fn find_routes(&self, peers: &[RightsPeer]) -> BTreeMap<String, Route> {
-        let route = |far: &RightsPeer| {
-            let links_both = |via: &&RightsPeer| {
+    pub fn find_routes(&self, peers: &[EscrowPeer]) -> BTreeMap<String, Route> {
+        let route = |far: &EscrowPeer| {
+            let links_both = |via: &&EscrowPeer| {
                 via.is_direct && self.connected.contains_key(&via.node_id) && reaches(via, far) && reaches(far, via)
             };
             let via = peers.iter().filter(links_both).min_by_key(|via| via.is_stopping)?;
@@ -49,11 +49,11 @@ impl Relays {
     }
 
     /// Redirects the frames for the peers that have a route, and puts the extensions of all frames in order.
-    pub fn send(&self, mut outputs: Vec<RightsOutput>) -> Vec<RightsOutput> {
+    pub fn send(&self, mut outputs: Vec<EscrowOutput>) -> Vec<EscrowOutput> {
         for output in &mut outputs {
             let (peer, extensions) = match output {
-                RightsOutput::Send { peer, frame: Frame::RightsRequest(request) } => (peer, &mut request.extensions),
-                RightsOutput::Send { peer, frame: Frame::RightsGrant(grant) } => (peer, &mut grant.extensions),
+                EscrowOutput::Send { peer, frame: Frame::RightsRequest(request) } => (peer, &mut request.extensions),
+                EscrowOutput::Send { peer, frame: Frame::RightsGrant(grant) } => (peer, &mut grant.extensions),
                 _ => continue,
             };
             if let Some(route) = self.routes.get(peer) {
@@ -67,15 +67,15 @@ impl Relays {
 }
 
 /// Forwards a frame for another node, and gives a relayed one its original sender.
-pub(super) fn receive(mut input: RightsInput) -> Arrival {
+pub(super) fn receive(mut input: EscrowInput) -> Arrival {
     let is_for_other = match &mut input {
-        RightsInput::RightsRequest { peer, request } => readdress(peer, &mut request.extensions),
-        RightsInput::RightsGrant { peer, grant } => readdress(peer, &mut grant.extensions),
+        EscrowInput::RightsRequest { peer, request } => readdress(peer, &mut request.extensions),
+        EscrowInput::RightsGrant { peer, grant } => readdress(peer, &mut grant.extensions),
         _ => false,
     };
     let (peer, frame) = match input {
-        RightsInput::RightsRequest { peer, request } if is_for_other => (peer, Frame::RightsRequest(request)),
-        RightsInput::RightsGrant { peer, grant } if is_for_other => (peer, Frame::RightsGrant(grant)),
+        EscrowInput::RightsRequest { peer, request } if is_for_other => (peer, Frame::RightsRequest(request)),
+        EscrowInput::RightsGrant { peer, grant } if is_for_other => (peer, Frame::RightsGrant(grant)),
         input => return Arrival::Apply(input),
     };
     Arrival::Forward { peer, frame }
@@ -94,6 +94,6 @@ fn readdress(peer: &mut String, extensions: &mut Extensions) -> bool {
     number == RELAY_TO
 }
 
-fn reaches(from: &RightsPeer, to: &RightsPeer) -> bool {
+fn reaches(from: &EscrowPeer, to: &EscrowPeer) -> bool {
     from.standing.as_ref().is_some_and(|standing| !standing.cut_from.contains(&to.node_id))
 }

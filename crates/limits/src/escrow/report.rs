@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::counter::strict::share::SHARE_PLACES;
-use crate::counter::strict::{CounterFamily, WindowRights};
+use crate::counter::strict::{CounterFamily, WindowPermits};
 use crate::counter::{AnyPeriod, Counters, Window};
-use crate::escrow::Rights;
+use crate::escrow::Escrow;
 use crate::escrow::assignment::ShareAssignment;
 use crate::escrow::automatic::Roster;
 use crate::escrow::events::Now;
@@ -15,7 +15,7 @@ use crate::escrow::status::StrictStatus;
 use crate::escrow::transfer::TransferStats;
 use crate::report::{CounterSummary, MostUsed};
 
-impl Rights {
+impl Escrow {
     /// Returns the part of a roster that follows from the promises. This node is its only member.
     pub fn roster(&self, now: Now) -> Roster {
         let persisted = self.shares.persisted();
@@ -101,7 +101,7 @@ fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSumm
     let mut fullest = MostUsed::new(max);
     counters.strict().for_each_any(|reading| {
         let is_current =
-            |rights: &&WindowRights<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
+            |rights: &&WindowPermits<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
         // A window that a reclaim has opened has no limit before its next request.
         if let Some(rights) = reading.windows.iter().find(is_current).filter(|rights| rights.limit > 0)
             && fullest.has_room_for(reading.key, rights.admitted + rights.given, rights.limit)

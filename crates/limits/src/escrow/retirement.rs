@@ -3,13 +3,13 @@
 //! A node that stops ends its term on its disk, and its `Seat` travels with its rights. The holder retires the node as
 //! soon as weights can be written. If the node is back before that, it gets the seat, and continues with its share.
 
-use crate::counter::strict::SavedRights;
-use crate::escrow::Rights;
+use crate::counter::strict::SavedPermits;
+use crate::escrow::Escrow;
 use crate::escrow::automatic::{Roster, WeightsChange, WeightsWriter};
 use crate::escrow::handoff::{Parcel, Seat};
-use crate::escrow::peers::RightsPeer;
+use crate::escrow::peers::EscrowPeer;
 
-impl Rights {
+impl Escrow {
     /// Records that a database orders all changes of the weights.
     pub fn use_database(&mut self) {
         self.has_database = true;
@@ -28,7 +28,7 @@ impl Rights {
             roster.members.remove(&peer.node_id);
         }
 
-        let of_peer = |peer: &RightsPeer| Some((peer.node_id.clone(), peer.standing.as_ref()?.settled));
+        let of_peer = |peer: &EscrowPeer| Some((peer.node_id.clone(), peer.standing.as_ref()?.settled));
         let own = (self.me.clone(), self.shares.persisted().history.settled);
         let settled = self.peers.iter().filter_map(of_peer).chain([own]);
         let seats = self.seats.iter().filter(|seat| !self.shares.has_old_rights() && has_left(seat, &roster));
@@ -57,17 +57,17 @@ impl Rights {
         let unused = self.shares.reclaimed_s..change.weights.listed.floor_s;
         let inherited: Vec<_> = shares.filter_map(|share| share.within(unused.clone())).collect();
         if self.has_database && !inherited.is_empty() {
-            self.accept(&self.parcel_of(SavedRights { inherited, ..SavedRights::default() }));
+            self.accept(&self.parcel_of(SavedPermits { inherited, ..SavedPermits::default() }));
         }
     }
 
     /// Takes out the seat of a peer that runs again, and returns it with the id of that peer.
     pub(super) fn seat_to_return(&mut self) -> Option<(String, Parcel)> {
-        let is_owner = |peer: &RightsPeer, seat: &Seat| peer.node_id == seat.node_id && peer.term() > Some(seat.term);
+        let is_owner = |peer: &EscrowPeer, seat: &Seat| peer.node_id == seat.node_id && peer.term() > Some(seat.term);
         let is_awaited = |seat: &Seat| self.peers.iter().any(|peer| peer.takes_parcels() && is_owner(peer, seat));
         let at = self.seats.iter().position(|seat| !seat.is_retiring && is_awaited(seat))?;
         let seat = self.seats.remove(at);
-        Some((seat.node_id.clone(), Parcel { seats: vec![seat], ..self.parcel_of(SavedRights::default()) }))
+        Some((seat.node_id.clone(), Parcel { seats: vec![seat], ..self.parcel_of(SavedPermits::default()) }))
     }
 
     /// Takes out the seats of absent nodes for the peer with the lowest id, if another absent node cannot be frozen. Then
@@ -86,7 +86,7 @@ impl Rights {
         }
 
         let seats: Vec<Seat> = self.seats.extract_if(.., |seat| is_absent(&seat.node_id)).collect();
-        (!seats.is_empty()).then(|| (first, Parcel { seats, ..self.parcel_of(SavedRights::default()) }))
+        (!seats.is_empty()).then(|| (first, Parcel { seats, ..self.parcel_of(SavedPermits::default()) }))
     }
 
     /// Drops the seats that the weights no longer have, and continues with the share of this node's own. That waits for

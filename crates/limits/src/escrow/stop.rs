@@ -12,29 +12,29 @@
 
 use crate::counter::strict::InheritedShare;
 use crate::counter::{AnyPeriod, Window};
-use crate::escrow::Rights;
+use crate::escrow::Escrow;
 use crate::escrow::events::Now;
-use crate::escrow::handoff::{Estate, Parcel};
+use crate::escrow::handoff::{Handoff, Parcel};
 use crate::escrow::inheritance::INHERITED_MAX;
 use crate::escrow::persisted::{SHARES_MAX, is_needed};
 use crate::escrow::transfer::key_id;
 
-impl Rights {
-    /// Ends the term of this node, so that it has no share in windows that start after `LEAD_S`; with `has_heir`, also
+impl Escrow {
+    /// Ends the term of this node, so that it has no share in windows that start after `LEAD_S`; with `has_recipient`, also
     /// calls `give_up`. Returns `false`, and changes nothing, unless the node follows automatic weights.
-    pub fn depart(&mut self, has_heir: bool) -> bool {
-        !self.is_closed && self.shares.depart() && (!has_heir || self.give_up())
+    pub fn depart(&mut self, has_recipient: bool) -> bool {
+        !self.is_closed && self.shares.depart() && (!has_recipient || self.give_up())
     }
 
     /// Closes the counters, and gives up the shares in all windows that may be open. Returns `false`, and changes
     /// nothing, if they are closed, or the rights are still those on the disk.
     pub fn give_up(&mut self) -> bool {
-        let has_rights = !self.is_closed && !self.shares.has_old_rights();
-        if has_rights {
+        let has_permits = !self.is_closed && !self.shares.has_old_rights();
+        if has_permits {
             (self.shares.gives_up, self.lost_at_close) = (true, Some(self.lost_windows()));
             self.close();
         }
-        has_rights
+        has_permits
     }
 
     /// Returns the Unix time in seconds from which on this node has no share, once that is on the disk.
@@ -44,7 +44,7 @@ impl Rights {
 
     /// Takes all rights for an heir, once the disk has recorded `give_up`. If it is known that no heir has taken them,
     /// they may be passed to `keep`.
-    pub fn bequest(&mut self, now: Now) -> Option<Estate> {
+    pub fn bequest(&mut self, now: Now) -> Option<Handoff> {
         let until_s = self.shares.given_up_s()?;
         let lost = self.lost_at_close.take()?;
         let mut estate = self.estate.take()?;
@@ -54,7 +54,7 @@ impl Rights {
     }
 
     /// Takes a bequest back, so that `save` writes it.
-    pub fn keep(&mut self, estate: Estate) {
+    pub fn keep(&mut self, estate: Handoff) {
         self.estate = Some(estate);
     }
 
@@ -69,8 +69,8 @@ impl Rights {
     /// Closes the counters of a node without peers, and returns a copy of all that `save` will write. `None` if the rights
     /// are still those on the disk, or the disk fails.
     pub fn copy_for_new_disk(&mut self, now: Now) -> Option<Parcel> {
-        let has_rights = !self.is_closed && !self.shares.has_old_rights() && self.held_shares(now).is_some();
-        if !has_rights || !self.shares.persisted().standalone {
+        let has_permits = !self.is_closed && !self.shares.has_old_rights() && self.held_shares(now).is_some();
+        if !has_permits || !self.shares.persisted().standalone {
             return None;
         }
 
@@ -91,7 +91,7 @@ impl Rights {
     pub fn keep_parcel(&mut self, parcel: Parcel) {
         self.seats = parcel.seats;
         self.custody.found = parcel.found;
-        self.keep(Estate { key_id: parcel.key_id, rights: parcel.rights });
+        self.keep(Handoff { key_id: parcel.key_id, rights: parcel.rights });
     }
 
     /// Gives the unspent rights of open counters to peers, except to those that are `stopping`.
@@ -134,7 +134,7 @@ impl Rights {
     }
 
     /// Returns a parcel with this estate, and takes the seats and the found rights out for it.
-    fn with_custody(&mut self, estate: Estate) -> Parcel {
+    fn with_custody(&mut self, estate: Handoff) -> Parcel {
         let has_departed = self.departure_s().is_some();
         let mut seats = std::mem::take(&mut self.seats);
         seats.extend(self.shares.freed_seat.take_if(|_| has_departed));
@@ -145,9 +145,9 @@ impl Rights {
     /// Moves the rights from the counters to `estate`, unless that still has those of the previous process.
     fn close(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
-            self.take_gift_back();
+            self.take_rebalance_back();
             let rights = self.counters.strict().close();
-            self.estate.get_or_insert(Estate { key_id: key_id(&self.counters), rights });
+            self.estate.get_or_insert(Handoff { key_id: key_id(&self.counters), rights });
         }
     }
 }

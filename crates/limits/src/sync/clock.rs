@@ -1,4 +1,4 @@
-//! Keeps the timers of `Tally` right when cluster time makes a step, and sets aside counts from other windows.
+//! Keeps the timers of `CounterSync` right when cluster time makes a step, and sets aside counts from other windows.
 //!
 //! Timers are in cluster time, because forecasts compare them with the timestamps of peers and with windows. A step
 //! moves them all by the same amount, so they run like monotonic time.
@@ -8,14 +8,14 @@ use tidegate_proto::frame::Counts;
 use crate::counter::Window;
 use crate::sync::budget::SendBudget;
 use crate::sync::shared_counter::{Heat, SharedCounter};
-use crate::sync::{CLOCK_STEP_MIN_MS, Tally};
+use crate::sync::{CLOCK_STEP_MIN_MS, CounterSync};
 
 /// Maximum number of frames that are set aside, 3 MB at most.
 const SET_ASIDE_MAX: usize = 64;
 /// Smallest step in ms before which cold counters may have missed a round, because their window was not the current one.
 const LONG_STEP_MS: u64 = 1_000;
 
-impl Tally {
+impl CounterSync {
     /// Sets the correction of this node's clock, also for the request path. `mono_ms` and `unix_ms` are the monotonic
     /// time and the node's clock at one moment. To be called at the start, then about once per second, and at once when
     /// the clock or its correction has jumped.

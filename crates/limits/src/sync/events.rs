@@ -1,10 +1,10 @@
-//! The events that `Tally` processes, and the actions that result from them.
+//! The events that `CounterSync` processes, and the actions that result from them.
 
 use tidegate_proto::frame::{Counts, Frame};
 
-/// Event that the caller reports with `Tally::on`.
+/// Event that the caller reports with `CounterSync::on`.
 #[derive(Clone, Debug)]
-pub enum TallyInput {
+pub enum SyncInput {
     Connected {
         peer: String,
         incarnation: u64,
@@ -43,7 +43,7 @@ pub enum TallyInput {
 
 /// Action that the caller has to perform.
 #[derive(Clone, Debug, PartialEq)]
-pub enum TallyOutput {
+pub enum SyncOutput {
     /// Send `frame` to all `peers`: by datagram if `urgent`, else over a stream.
     Send { peers: Vec<String>, frame: Frame, urgent: bool },
 }

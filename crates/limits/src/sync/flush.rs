@@ -19,7 +19,7 @@ use crate::sync::batch::{Lane, SlotGroups};
 use crate::sync::peer_slot::PeerSlot;
 use crate::sync::shared_counter::SharedCounter;
 use crate::sync::sources::{CountSources, FOLDED_NODE_ID, SourceIndex};
-use crate::sync::{ALL_PEERS_MAX, Tally, TallyOutput, URGENT_INTERVAL_MS};
+use crate::sync::{ALL_PEERS_MAX, CounterSync, SyncOutput, URGENT_INTERVAL_MS};
 
 /// A counter of a short window that no peer shares is not sent while its count is below this part of an even share of the limit.
 const WITHHELD_FRACTION: f64 = 0.02;
@@ -50,9 +50,9 @@ pub(super) struct Batch {
     pub to_some: BTreeMap<Recipients, SlotGroups>,
 }
 
-impl Tally {
+impl CounterSync {
     /// Returns the frames that are due: urgent slots, a batch, and a round.
-    pub fn flush(&mut self, now_ms: u64) -> Vec<TallyOutput> {
+    pub fn flush(&mut self, now_ms: u64) -> Vec<SyncOutput> {
         let mut outputs = Vec::new();
         let peers = self.sources.connected_ids();
         self.budget.refill(now_ms);
@@ -80,7 +80,7 @@ impl Tally {
         self.node_count() > ALL_PEERS_MAX || self.budget.is_economizing(now_ms)
     }
 
-    fn flush_urgent(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<TallyOutput>) {
+    fn flush_urgent(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         let nodes = self.node_count();
         let delay_ms = self.delay_ms();
         let is_urgent = |key: &u64| self.shared.get(key).is_some_and(|counter| counter.is_urgent(nodes, delay_ms));
@@ -103,7 +103,7 @@ impl Tally {
         }
     }
 
-    fn flush_batch(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<TallyOutput>) {
+    fn flush_batch(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         self.rounds.on_batch(now_ms);
         let mut batch = Batch::default();
         self.collect_shared(Lane::Brief, self.slots_max(peers), now_ms, &mut batch);
@@ -130,7 +130,7 @@ impl Tally {
         batches: BTreeMap<Recipients, SlotGroups>,
         peers: &[String],
         now_ms: u64,
-        outputs: &mut Vec<TallyOutput>,
+        outputs: &mut Vec<SyncOutput>,
     ) {
         for (recipients, groups) in batches {
             let peers = self.node_ids(&recipients, peers);
@@ -246,7 +246,7 @@ impl Tally {
     }
 
     /// Adds the frames for `counts` to `outputs`, and charges them to the byte budget.
-    pub fn send(&mut self, peers: Vec<String>, counts: Counts, urgent: bool, outputs: &mut Vec<TallyOutput>) {
+    pub fn send(&mut self, peers: Vec<String>, counts: Counts, urgent: bool, outputs: &mut Vec<SyncOutput>) {
         if peers.is_empty() {
             return;
         }
@@ -255,7 +255,7 @@ impl Tally {
         self.budget.spend((FRAME_LEN + slots * SLOT_LEN) * peers.len() as u64);
         let parts = if urgent { vec![counts] } else { counts.split(STREAM_LEN_MAX) };
         for (peers, counts) in std::iter::repeat_n(peers, parts.len()).zip(parts) {
-            outputs.push(TallyOutput::Send { peers, frame: Frame::Counts(counts), urgent });
+            outputs.push(SyncOutput::Send { peers, frame: Frame::Counts(counts), urgent });
         }
     }
 

@@ -20,7 +20,7 @@ use crate::sync::shared_counter::SharedCounter;
 /// Time in ms after the last reason to be hot at which a counter cools.
 const COOLING_MS: u64 = 10_000;
 /// Time in ms after its last hit or report for which a counter may be pressed.
-const PRESSED_MS: u64 = 3_000;
+const CONTENDED_MS: u64 = 3_000;
 /// Time in ms, and number of network delays, within which nodes that compete could use up the limit.
 const CONTEST_MS: u64 = 3_000;
 const CONTEST_DELAYS: u64 = 8;
@@ -29,10 +29,10 @@ const DEMAND_MARGIN: f64 = 2.0;
 
 impl SharedCounter {
     /// Whether each hit has to be read and reported without delay.
-    pub fn is_pressed(&self, conditions: &Conditions) -> bool {
+    pub fn is_contended(&self, conditions: &Conditions) -> bool {
         let now_ms = conditions.now_ms;
         let is_refusing = self.own.stopped || self.forecast.is_awaited || now_ms <= self.full_ms + OVERLOAD_MS;
-        let is_in_use = now_ms <= self.touched_ms + PRESSED_MS;
+        let is_in_use = now_ms <= self.touched_ms + CONTENDED_MS;
         self.forecast.is_reserving || is_in_use && (is_refusing || self.is_contested(conditions))
     }
 

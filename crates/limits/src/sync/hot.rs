@@ -5,14 +5,14 @@ use crate::sync::batch::Lane;
 use crate::sync::flush::withheld_max;
 use crate::sync::rate::Rate;
 use crate::sync::shared_counter::SharedCounter;
-use crate::sync::{FullScan, Tally};
+use crate::sync::{CounterSync, FullScan};
 
 /// Time in ms after its last hit for which a pressed counter is active, that is, updated with every scan.
 const ACTIVE_MS: u64 = 200;
 /// Maximum number of changed counters read in one scan.
 const DRAIN_MAX: usize = 65_536;
 
-impl Tally {
+impl CounterSync {
     /// Reads the watched counters that were hit since the last scan, and updates all active ones.
     pub(super) fn scan(&mut self, now_ms: u64) {
         self.last_scan_ms = now_ms;
@@ -79,7 +79,7 @@ impl Tally {
 
     pub(super) fn remove_counter(&mut self, key: u64) {
         self.active.remove(&key);
-        self.pressed.remove(&key);
+        self.contended.remove(&key);
         let Some(counter) = self.shared.remove(&key) else { return };
         for slot in counter.slots {
             if let Some(source) = self.sources.source_mut(slot.source) {
@@ -170,29 +170,29 @@ impl Tally {
         self.counters.publish(counter.handle, &usage, now_ms);
         self.counters.publish_previous(counter.handle, counter.window, counter.peers_previous);
 
-        let is_pressed = counter.is_pressed(&conditions);
-        if std::mem::replace(&mut counter.heat.is_pressed, is_pressed) != is_pressed {
-            if is_pressed {
-                self.pressed.insert(key)
+        let is_contended = counter.is_contended(&conditions);
+        if std::mem::replace(&mut counter.heat.is_contended, is_contended) != is_contended {
+            if is_contended {
+                self.contended.insert(key)
             } else {
-                self.pressed.remove(&key)
+                self.contended.remove(&key)
             };
         }
-        if std::mem::replace(&mut counter.heat.is_watched, is_pressed) != is_pressed {
-            if is_pressed { self.counters.watch(counter.handle) } else { self.counters.unwatch(counter.handle) }
+        if std::mem::replace(&mut counter.heat.is_watched, is_contended) != is_contended {
+            if is_contended { self.counters.watch(counter.handle) } else { self.counters.unwatch(counter.handle) }
         }
-        if is_pressed {
+        if is_contended {
             counter.heat.needed_ms = now_ms;
         }
 
         let lane = Lane::of(counter.window.period);
         if counter.hit_ms == now_ms {
             self.pending[lane as usize].own.insert(key);
-            self.rounds.on_hit(lane, is_pressed, now_ms);
+            self.rounds.on_hit(lane, is_contended, now_ms);
         }
 
         let is_idle = now_ms > counter.touched_ms + ACTIVE_MS;
-        if is_idle || !(is_pressed || counter.is_urgent(conditions.nodes, conditions.delay_ms)) {
+        if is_idle || !(is_contended || counter.is_urgent(conditions.nodes, conditions.delay_ms)) {
             self.active.remove(&key);
         } else if counter.owes_report() {
             self.active.insert(key);

@@ -47,7 +47,7 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
-pub use crate::sync::events::{TallyInput, TallyOutput};
+pub use crate::sync::events::{SyncInput, SyncOutput};
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use tidegate_proto::frame::Counts;
 
-use crate::checkpoint::{CountBook, CountingProcess, ProcessId, ProcessTable};
+use crate::checkpoint::{Checkpoint, CountingProcess, ProcessId, ProcessTable};
 use crate::counter::{CounterHandle, Counters, ScanCursor};
 use crate::report::LimitStats;
 use crate::sync::backlog::Backlog;
@@ -68,6 +68,12 @@ use crate::sync::pacing::RoundPacer;
 use crate::sync::recovery::{SlotReplies, SlotRequests};
 use crate::sync::shared_counter::SharedCounter;
 use crate::sync::sources::CountSources;
+
+#[doc(hidden)]
+pub use crate::sync::{
+    CounterSync as Tally, SyncIdentity as TallyIdentity, SyncInput as TallyInput, SyncOptions as TallyOptions,
+    SyncOutput as TallyOutput,
+};
 
 /// Maximum number of hot counters, however large the table is.
 pub const SHARED_COUNTERS_MAX: usize = 65_536;
@@ -102,7 +108,7 @@ const AGE_MAX_MS: u64 = 1_000;
 
 /// Identity of this process.
 #[derive(Clone, Debug)]
-pub struct TallyIdentity {
+pub struct SyncIdentity {
     pub node_id: String,
     /// Number of the process: greater after each restart of the node.
     pub incarnation: u64,
@@ -118,7 +124,7 @@ pub enum PartitionPolicy {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct TallyOptions {
+pub struct SyncOptions {
     /// Bytes per second that this node sends to all peers together. Urgent datagrams count towards it, but are never
     /// delayed.
     pub budget_per_s: u64,
@@ -135,17 +141,17 @@ struct FullScan {
 
 /// Exchange of counts between this process and its peers. All times are cluster time in Unix ms; `clock` moves them
 /// when it makes a step.
-pub struct Tally {
-    me: TallyIdentity,
+pub struct CounterSync {
+    me: SyncIdentity,
     /// The id of this process in count books.
     id: ProcessId,
     counters: Arc<Counters>,
-    options: TallyOptions,
+    options: SyncOptions,
     sources: CountSources,
     /// The hot counters by key.
     shared: HashMap<u64, SharedCounter, FixedState>,
     /// Keys of the hot counters that are pressed.
-    pressed: BTreeSet<u64>,
+    contended: BTreeSet<u64>,
     /// Keys of those that are updated with every scan, because they were just hit.
     active: BTreeSet<u64>,
     /// Keys of the hot counters whose forecast lacks received slots.
@@ -165,7 +171,7 @@ pub struct Tally {
     slot_replies: SlotReplies,
     forwarding: Forwarding,
     /// The stored counts of long windows, and whether this process has local ones there.
-    book: Option<Arc<CountBook>>,
+    book: Option<Arc<Checkpoint>>,
     has_local_counts: bool,
     /// The processes of the slots that `take_received` will return.
     received_from: ProcessTable,
@@ -193,14 +199,14 @@ pub struct Tally {
     stats: LimitStats,
 }
 
-impl Tally {
-    pub fn new(me: TallyIdentity, counters: Arc<Counters>, options: TallyOptions, now_ms: u64) -> Self {
+impl CounterSync {
+    pub fn new(me: SyncIdentity, counters: Arc<Counters>, options: SyncOptions, now_ms: u64) -> Self {
         let random = me.node_id.bytes().fold(me.incarnation, |seed, byte| seed.rotate_left(9) ^ u64::from(byte)) | 1;
-        let tally = Self {
+        let sync = Self {
             id: CountingProcess::id_of(&me.node_id, me.incarnation),
             sources: CountSources::default(),
             shared: HashMap::with_hasher(FixedState::default()),
-            pressed: BTreeSet::new(),
+            contended: BTreeSet::new(),
             active: BTreeSet::new(),
             outdated: BTreeSet::new(),
             pending: Default::default(),
@@ -232,29 +238,29 @@ impl Tally {
             counters,
             options,
         };
-        tally.update_parameters();
-        tally
+        sync.update_parameters();
+        sync
     }
 
     /// Applies an event. Frames that result from it are returned by the next `poll`.
-    pub fn on(&mut self, input: TallyInput, now_ms: u64) {
+    pub fn on(&mut self, input: SyncInput, now_ms: u64) {
         match input {
-            TallyInput::Connected { peer, incarnation } => self.connected(peer, incarnation, now_ms),
-            TallyInput::Disconnected { peer } => {
+            SyncInput::Connected { peer, incarnation } => self.connected(peer, incarnation, now_ms),
+            SyncInput::Disconnected { peer } => {
                 self.slot_replies.reset(&peer);
                 self.forwarding.set_wanted(&peer, Vec::new());
                 self.sources.disconnect(&peer);
             }
-            TallyInput::Departed { peer } => self.sources.depart(&peer, false, now_ms),
-            TallyInput::Rtt { peer, rtt_ms } => self.sources.set_one_way(&peer, rtt_ms.div_ceil(2)),
-            TallyInput::Counts { peer, counts } => self.receive_counts(&peer, &counts, now_ms),
-            TallyInput::CountsPull { peer } => self.slot_replies.request(peer),
-            TallyInput::Congested { peer } => {
+            SyncInput::Departed { peer } => self.sources.depart(&peer, false, now_ms),
+            SyncInput::Rtt { peer, rtt_ms } => self.sources.set_one_way(&peer, rtt_ms.div_ceil(2)),
+            SyncInput::Counts { peer, counts } => self.receive_counts(&peer, &counts, now_ms),
+            SyncInput::CountsPull { peer } => self.slot_replies.request(peer),
+            SyncInput::Congested { peer } => {
                 self.resync.add(peer);
                 self.resync.due_ms = self.resync.due_ms.max(now_ms + SWEEP_INTERVAL_MS);
             }
-            TallyInput::Unheard { peer, nodes } => self.forwarding.set_wanted(&peer, nodes),
-            TallyInput::Drain => {
+            SyncInput::Unheard { peer, nodes } => self.forwarding.set_wanted(&peer, nodes),
+            SyncInput::Drain => {
                 self.is_draining = true;
                 self.is_last_round_due = true;
             }
@@ -262,7 +268,7 @@ impl Tally {
         self.update_parameters();
     }
 
-    /// Like `TallyInput::Departed`, for a peer that has stopped regularly: no part of a limit stays reserved for it.
+    /// Like `SyncInput::Departed`, for a peer that has stopped regularly: no part of a limit stays reserved for it.
     pub fn on_left(&mut self, peer: &str, now_ms: u64) {
         self.sources.depart(peer, true, now_ms);
         self.update_parameters();
@@ -270,7 +276,7 @@ impl Tally {
 
     /// Does everything that is due, and returns the frames to send. Has to be called at `wake_ms`, and after the
     /// wake-up call of the counters (`Counters::on_wakeup`).
-    pub fn poll(&mut self, now_ms: u64) -> Vec<TallyOutput> {
+    pub fn poll(&mut self, now_ms: u64) -> Vec<SyncOutput> {
         self.scan(now_ms);
         if now_ms >= self.last_sweep_ms + SWEEP_INTERVAL_MS {
             self.sweep(now_ms);
@@ -306,7 +312,7 @@ impl Tally {
         }
         wake_ms = wake_ms.min(self.forwarding.wake_ms().max(self.last_scan_ms + URGENT_INTERVAL_MS));
         wake_ms = wake_ms.min(self.slot_requests.wake_ms());
-        if !self.pressed.is_empty() {
+        if !self.contended.is_empty() {
             wake_ms = wake_ms.min(self.last_sweep_ms + SWEEP_INTERVAL_MS);
         }
         // `arm_wakeup` fails if a counter was hit since the last scan.

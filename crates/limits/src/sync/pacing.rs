@@ -39,10 +39,10 @@ impl RoundPacer {
     }
 
     /// Records that a hot counter was hit.
-    pub fn on_hit(&mut self, lane: Lane, is_pressed: bool, now_ms: u64) {
+    pub fn on_hit(&mut self, lane: Lane, is_contended: bool, now_ms: u64) {
         self.trailing_until_ms = now_ms + TRAILING_MS;
         match lane {
-            _ if !is_pressed => {}
+            _ if !is_contended => {}
             Lane::Brief => self.continue_batches(now_ms),
             Lane::Long => self.hurry(now_ms),
         }

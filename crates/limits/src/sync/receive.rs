@@ -11,7 +11,7 @@ use crate::sync::heat::is_heavy;
 use crate::sync::peer_slot::{SlotChange, SlotReport};
 use crate::sync::rate::Rate;
 use crate::sync::sources::SourceIndex;
-use crate::sync::{AGE_MAX_MS, SLOTS_UPDATED_AT_ONCE, Tally, URGENT_INTERVAL_MS};
+use crate::sync::{AGE_MAX_MS, CounterSync, SLOTS_UPDATED_AT_ONCE, URGENT_INTERVAL_MS};
 
 /// Difference in ms between the timestamp of a frame and this node's time, up to which the frame may contain counts of
 /// the previous and the next window.
@@ -33,7 +33,7 @@ struct ReceivedGroup {
     at_ms: u64,
 }
 
-impl Tally {
+impl CounterSync {
     /// Merges a `Counts` frame from a connected peer, and publishes the result to the request path.
     pub fn receive_counts(&mut self, peer: &str, counts: &Counts, now_ms: u64) {
         let Some((index, source)) = self.sources.peer(peer).filter(|(_, source)| source.connected) else { return };

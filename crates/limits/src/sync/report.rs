@@ -2,10 +2,10 @@
 
 use crate::counter::{AnyPeriod, Consistency, Window};
 use crate::report::{CounterSummary, LimitStats, keep_most_used, most_used_cold};
-use crate::sync::Tally;
+use crate::sync::CounterSync;
 use crate::sync::shared_counter::SharedCounter;
 
-impl Tally {
+impl CounterSync {
     /// Returns the shared counters that have used the largest part of their limit, at most `max`. Reads all counts.
     pub fn most_used_any(&self, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
         let mut rows = self.most_used_hot(max, now_ms);

@@ -16,7 +16,7 @@ use crate::sync::batch::{ALL_PERIODS, SlotGroups};
 use crate::sync::recovery::{FIRST_REQUEST_MS, REPLY_MARGIN_MS};
 use crate::sync::round::add_cold_slots;
 use crate::sync::sources::{CountSource, FOLDED_NODE_ID};
-use crate::sync::{Tally, TallyOutput, URGENT_INTERVAL_MS};
+use crate::sync::{CounterSync, SyncOutput, URGENT_INTERVAL_MS};
 
 /// Smallest and largest number of slots in a part of a pass. Between them, a part takes half of the byte budget.
 const PART_LEN_MIN: usize = 1_024;
@@ -24,9 +24,9 @@ const PART_LEN_MAX: usize = 16_384;
 /// Maximum number of cold totals of other processes in one reply; half of what the queue of a peer holds.
 const RELAYED_COLD_MAX: usize = 40_000;
 
-impl Tally {
+impl CounterSync {
     /// Sends complete counts to the peers that need them, replies to requests, and sends this process's own requests.
-    pub fn resync(&mut self, now_ms: u64) -> Vec<TallyOutput> {
+    pub fn resync(&mut self, now_ms: u64) -> Vec<SyncOutput> {
         let mut outputs = Vec::new();
         if now_ms >= self.resync.due_ms && !self.resync.is_empty() {
             let mut backlog = std::mem::take(&mut self.resync);
@@ -68,9 +68,9 @@ impl Tally {
     }
 
     /// Adds the frames that are forwarded to peers without a connection to their sender.
-    pub fn forward(&mut self, now_ms: u64, outputs: &mut Vec<TallyOutput>) {
+    pub fn forward(&mut self, now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         for (receivers, counts) in self.forwarding.take_waiting() {
-            outputs.push(TallyOutput::Send { peers: receivers, frame: Frame::Counts(counts), urgent: false });
+            outputs.push(SyncOutput::Send { peers: receivers, frame: Frame::Counts(counts), urgent: false });
         }
         if let Some((receiver, node)) = self.forwarding.take_incomplete(now_ms) {
             let slots = self.slots_of(|source| source.node_id == node && node != FOLDED_NODE_ID);
@@ -82,7 +82,7 @@ impl Tally {
 
     /// Sends the next part of a pass. That of the short windows begins with the hot counters, and ends with the mark that
     /// the counts are complete.
-    fn continue_pass(&mut self, pass: &mut TablePass, is_lasting: bool, now_ms: u64, outputs: &mut Vec<TallyOutput>) {
+    fn continue_pass(&mut self, pass: &mut TablePass, is_lasting: bool, now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         let has_begun = pass.begin(|peer| self.sources.peer(peer).is_some_and(|(_, source)| source.connected));
         if pass.peers.is_empty() {
             return;
@@ -122,7 +122,7 @@ impl Tally {
     }
 
     /// Requests the slots of stopped processes from the nearest peers that have not received a request.
-    fn request_slots(&mut self, now_ms: u64, outputs: &mut Vec<TallyOutput>) {
+    fn request_slots(&mut self, now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         if now_ms < self.slot_requests.wake_ms() {
             return;
         }
@@ -142,7 +142,7 @@ impl Tally {
         if !donors.is_empty() {
             self.slot_requests.replied_ms = now_ms + 4 * self.sources.one_way_max_ms() + REPLY_MARGIN_MS;
             let frame = Frame::CountsPull(CountsPull { extensions: Vec::new() });
-            outputs.push(TallyOutput::Send { peers: donors, frame, urgent: false });
+            outputs.push(SyncOutput::Send { peers: donors, frame, urgent: false });
         }
     }
 

@@ -9,14 +9,14 @@ use tidegate_proto::frame::Slot;
 use crate::counter::{AnyWindow, ColdReading, Consistency, ScanCursor};
 use crate::sync::batch::{ALL_PERIODS, Lane, SlotGroups};
 use crate::sync::flush::{Batch, withheld_max};
-use crate::sync::{Tally, TallyOutput};
+use crate::sync::{CounterSync, SyncOutput};
 
 /// Maximum number of cold totals in a round; half of what the queue of a peer holds.
 const COLD_SLOTS_MAX: usize = 40_000;
 /// Number of cold totals that a round has even if the byte budget is used up.
 const COLD_SLOTS_MIN: usize = 64;
 
-impl Tally {
+impl CounterSync {
     /// Returns the time of the next round; `u64::MAX` if it would have nothing to do.
     pub(super) fn round_due_ms(&self) -> u64 {
         if self.is_last_round_due {
@@ -26,7 +26,7 @@ impl Tally {
         if has_work { self.rounds.round_due_ms(self.sources.connected_count()) } else { u64::MAX }
     }
 
-    pub(super) fn round(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<TallyOutput>) {
+    pub(super) fn round(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         let mut batch = Batch::default();
         if std::mem::take(&mut self.is_last_round_due) {
             self.collect_withheld(now_ms, &mut batch.to_all);

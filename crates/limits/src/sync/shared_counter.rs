@@ -72,7 +72,7 @@ pub struct SharedCounter {
 /// The attention that a hot counter gets; see `heat`.
 #[derive(Debug)]
 pub struct Heat {
-    pub is_pressed: bool,
+    pub is_contended: bool,
     /// Whether each hit wakes the tally. An alert sets that in the table without the tally.
     pub is_watched: bool,
     /// The last time at which the counter had a reason to be hot.
@@ -125,7 +125,7 @@ impl SharedCounter {
             carried: 0,
             updated_ms: 0,
             sent: SentSlots::default(),
-            heat: Heat { is_pressed: false, is_watched: false, needed_ms: now_ms },
+            heat: Heat { is_contended: false, is_watched: false, needed_ms: now_ms },
             burst_cap: BurstCap::default(),
             quota: Quota::default(),
             pace: Pace::default(),
@@ -168,7 +168,7 @@ impl SharedCounter {
             self.touched_ms = now_ms;
             self.hit_ms = now_ms;
         }
-        self.own.measure(hits, self.heat.is_pressed, self.window.period, now_ms);
+        self.own.measure(hits, self.heat.is_contended, self.window.period, now_ms);
     }
 
     /// Adopts the own count of the previous window from a reading, which may be later than the end of that window.

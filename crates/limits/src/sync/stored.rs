@@ -5,16 +5,16 @@
 
 use std::sync::Arc;
 
-use crate::checkpoint::{CountBook, CounterId, CountingProcess, FOLDED, ProcessId, ProcessTable, Total};
+use crate::checkpoint::{Checkpoint, CounterId, CountingProcess, FOLDED, ProcessId, ProcessTable, Total};
 use crate::counter::{AnyWindow, ScanCursor, StoredCount};
-use crate::sync::Tally;
+use crate::sync::CounterSync;
 use crate::sync::peer_slot::{SlotChange, SlotReport};
 use crate::sync::sources::{FOLDED_NODE_ID, SourceIndex};
 
-impl Tally {
+impl CounterSync {
     /// Replaces the count book, which has all that `take_received` has returned. Hot counters that have totals in
     /// `changed` receive those of the new book.
-    pub fn use_book(&mut self, book: Arc<CountBook>, changed: &CountBook, now_ms: u64) {
+    pub fn use_book(&mut self, book: Arc<Checkpoint>, changed: &Checkpoint, now_ms: u64) {
         book.lend_to(&self.counters, self.id, now_ms);
         self.has_local_counts = book.groups().any(|group| group.is_local && group.process == self.id);
         self.book = Some(book);

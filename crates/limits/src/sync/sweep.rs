@@ -2,19 +2,19 @@
 
 use crate::counter::Window;
 use crate::sync::batch::Lane;
-use crate::sync::{SWEEP_INTERVAL_MS, Tally};
+use crate::sync::{CounterSync, SWEEP_INTERVAL_MS};
 
 /// Interval in ms at which expired counts are removed, and the number of table entries that are checked each time. New
 /// keys free further entries.
 const EXPIRY_INTERVAL_MS: u64 = 1_000;
 const EXPIRE_MAX: usize = 1_024;
 
-impl Tally {
+impl CounterSync {
     /// Updates the pressed counters whose state changes with time alone.
     pub(super) fn sweep(&mut self, now_ms: u64) {
         self.last_sweep_ms = now_ms;
-        let pressed = Vec::from_iter(self.pressed.iter().copied());
-        self.measure_overshoot_of(&pressed, now_ms);
+        let contended = Vec::from_iter(self.contended.iter().copied());
+        self.measure_overshoot_of(&contended, now_ms);
 
         let is_outdated = |key: &u64| {
             let Some(counter) = self.shared.get(key) else { return true };
@@ -23,7 +23,7 @@ impl Tally {
             let is_paced = counter.own.stopped && counter.window.period.is_sliding();
             has_forecast || is_paced || has_ended || now_ms < counter.touched_ms + 2 * SWEEP_INTERVAL_MS
         };
-        let outdated = Vec::from_iter(pressed.into_iter().filter(is_outdated));
+        let outdated = Vec::from_iter(contended.into_iter().filter(is_outdated));
         self.update_counters(outdated, now_ms);
     }
 

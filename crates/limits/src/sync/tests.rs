@@ -14,9 +14,9 @@ const NOW_MS: u64 = 1_764_000_000_000;
 
 /// Nodes "a" and "b", and the frames between them, which arrive after 10 ms.
 struct Pair {
-    nodes: Vec<(Tally, Arc<Counters>)>,
+    nodes: Vec<(CounterSync, Arc<Counters>)>,
     /// (time of arrival, index of the receiver, frame)
-    in_flight: Vec<(u64, usize, TallyInput)>,
+    in_flight: Vec<(u64, usize, SyncInput)>,
     now_ms: u64,
 }
 
@@ -24,15 +24,15 @@ impl Pair {
     fn new() -> Self {
         let node = |name: &str| {
             let counters = Arc::new(Counters::new(CounterOptions { capacity: 1_000, key: [7; 16] }));
-            let me = TallyIdentity { node_id: name.to_owned(), incarnation: 1 };
-            let options = TallyOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
-            (Tally::new(me, counters.clone(), options, NOW_MS), counters)
+            let me = SyncIdentity { node_id: name.to_owned(), incarnation: 1 };
+            let options = SyncOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
+            (CounterSync::new(me, counters.clone(), options, NOW_MS), counters)
         };
         let mut pair = Self { nodes: vec![node("a"), node("b")], in_flight: Vec::new(), now_ms: NOW_MS };
         for (at, peer) in [(0, "b"), (1, "a")] {
             let peer = peer.to_owned();
-            pair.nodes[at].0.on(TallyInput::Connected { peer: peer.clone(), incarnation: 1 }, NOW_MS);
-            pair.nodes[at].0.on(TallyInput::Rtt { peer, rtt_ms: 20 }, NOW_MS);
+            pair.nodes[at].0.on(SyncInput::Connected { peer: peer.clone(), incarnation: 1 }, NOW_MS);
+            pair.nodes[at].0.on(SyncInput::Rtt { peer, rtt_ms: 20 }, NOW_MS);
         }
         pair
     }
@@ -50,11 +50,11 @@ impl Pair {
                 if self.now_ms < self.nodes[from].0.wake_ms() {
                     continue;
                 }
-                for TallyOutput::Send { frame, .. } in self.nodes[from].0.poll(self.now_ms) {
+                for SyncOutput::Send { frame, .. } in self.nodes[from].0.poll(self.now_ms) {
                     let peer = ["a", "b"][from].to_owned();
                     let input = match frame {
-                        Frame::Counts(counts) => TallyInput::Counts { peer, counts },
-                        Frame::CountsPull(_) => TallyInput::CountsPull { peer },
+                        Frame::Counts(counts) => SyncInput::Counts { peer, counts },
+                        Frame::CountsPull(_) => SyncInput::CountsPull { peer },
                         other => panic!("{other:?}"),
                     };
                     self.in_flight.push((self.now_ms + 10, 1 - from, input));
@@ -113,18 +113,18 @@ fn the_last_hit_of_a_quota_is_admitted_after_a_burst_at_a_peer() {
 
 #[test]
 fn no_part_of_a_quota_stays_reserved_for_a_peer_that_has_left_or_died() {
-    let admitted_after = |depart: fn(&mut Tally, u64)| {
+    let admitted_after = |depart: fn(&mut CounterSync, u64)| {
         let mut pair = Pair::new();
         pair.run(1_500, |_| {});
         assert_eq!(admitted_of(&mut pair, 0, 40, 2), 40);
-        pair.nodes[0].0.on(TallyInput::Drain, pair.now_ms);
+        pair.nodes[0].0.on(SyncInput::Drain, pair.now_ms);
         pair.run(50, |_| {});
         depart(&mut pair.nodes[1].0, pair.now_ms);
         pair.run(1_000, |_| {});
         admitted_of(&mut pair, 1, 100, 50)
     };
-    assert_eq!(admitted_after(|tally, now_ms| tally.on_left("a", now_ms)), 60);
-    assert_eq!(admitted_after(|tally, now_ms| tally.on(TallyInput::Departed { peer: "a".to_owned() }, now_ms)), 60);
+    assert_eq!(admitted_after(|sync, now_ms| sync.on_left("a", now_ms)), 60);
+    assert_eq!(admitted_after(|sync, now_ms| sync.on(SyncInput::Departed { peer: "a".to_owned() }, now_ms)), 60);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn an_idle_node_has_nothing_to_poll_for() {
     pair.run(2_000, |_| {});
     assert!(pair.hit(0, Period::Month, 3.0) && pair.hit(1, Period::Minute, 1_000.0));
     pair.run(15_000, |_| {});
-    let wakes: Vec<u64> = pair.nodes.iter().map(|(tally, _)| tally.wake_ms()).collect();
+    let wakes: Vec<u64> = pair.nodes.iter().map(|(sync, _)| sync.wake_ms()).collect();
     assert_eq!(wakes, [u64::MAX; 2]);
 }
 
@@ -141,12 +141,12 @@ fn an_idle_node_has_nothing_to_poll_for() {
 fn all_counters_of_a_flood_are_sent_within_the_byte_budget() {
     const MANY: u64 = 150_000;
     let counters = Arc::new(Counters::new(CounterOptions { capacity: 200_000, key: [7; 16] }));
-    let me = TallyIdentity { node_id: "a".to_owned(), incarnation: 1 };
-    let options = TallyOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
-    let mut tally = Tally::new(me, counters.clone(), options, NOW_MS);
-    tally.on(TallyInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS);
+    let me = SyncIdentity { node_id: "a".to_owned(), incarnation: 1 };
+    let options = SyncOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
+    let mut sync = CounterSync::new(me, counters.clone(), options, NOW_MS);
+    sync.on(SyncInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS);
     // Sends the complete counts that a new connection requires; there are none yet.
-    tally.poll(NOW_MS);
+    sync.poll(NOW_MS);
     for identifier in 0..MANY {
         let subject = counters.subject(Uuid::nil(), Uuid::nil(), &identifier.to_le_bytes());
         counters.hit(subject, Consistency::Cluster, &[Limit { period: Period::Minute, limit: 10.0 }], NOW_MS);
@@ -155,7 +155,7 @@ fn all_counters_of_a_flood_are_sent_within_the_byte_budget() {
     let (mut sent, mut most) = (BTreeSet::new(), 0);
     for now_ms in (NOW_MS..NOW_MS + 40_000).step_by(20) {
         let mut slots = 0;
-        for TallyOutput::Send { frame, .. } in tally.poll(now_ms) {
+        for SyncOutput::Send { frame, .. } in sync.poll(now_ms) {
             let Frame::Counts(counts) = frame else { continue };
             for slot in counts.groups.iter().flat_map(|group| &group.slots) {
                 slots += 1;
@@ -170,24 +170,25 @@ fn all_counters_of_a_flood_are_sent_within_the_byte_budget() {
 
 #[test]
 fn a_nearer_peer_that_connects_later_becomes_the_second_donor() {
-    let (mut tally, _) = Pair::new().nodes.remove(0);
-    let donors = |tally: &mut Tally, now_ms: u64| {
-        let requests = tally.poll(now_ms).into_iter().filter_map(|TallyOutput::Send { peers, frame, .. }| {
-            matches!(frame, Frame::CountsPull(_)).then_some(peers)
-        });
+    let (mut sync, _) = Pair::new().nodes.remove(0);
+    let donors = |sync: &mut CounterSync, now_ms: u64| {
+        let requests = sync
+            .poll(now_ms)
+            .into_iter()
+            .filter_map(|SyncOutput::Send { peers, frame, .. }| matches!(frame, Frame::CountsPull(_)).then_some(peers));
         requests.flatten().collect::<Vec<_>>()
     };
-    let connect = |tally: &mut Tally, peer: &str, now_ms: u64| {
-        tally.on(TallyInput::Connected { peer: peer.to_owned(), incarnation: 1 }, now_ms);
-        tally.on(TallyInput::Rtt { peer: peer.to_owned(), rtt_ms: 2 }, now_ms);
+    let connect = |sync: &mut CounterSync, peer: &str, now_ms: u64| {
+        sync.on(SyncInput::Connected { peer: peer.to_owned(), incarnation: 1 }, now_ms);
+        sync.on(SyncInput::Rtt { peer: peer.to_owned(), rtt_ms: 2 }, now_ms);
     };
-    assert_eq!(donors(&mut tally, NOW_MS + 500), ["b"]);
+    assert_eq!(donors(&mut sync, NOW_MS + 500), ["b"]);
 
-    connect(&mut tally, "c", NOW_MS + 600);
-    assert_eq!(donors(&mut tally, NOW_MS + 1_000), ["c"]);
+    connect(&mut sync, "c", NOW_MS + 600);
+    assert_eq!(donors(&mut sync, NOW_MS + 1_000), ["c"]);
 
-    connect(&mut tally, "d", NOW_MS + 1_100);
-    assert!(donors(&mut tally, NOW_MS + 1_500).is_empty());
+    connect(&mut sync, "d", NOW_MS + 1_100);
+    assert!(donors(&mut sync, NOW_MS + 1_500).is_empty());
 }
 
 #[test]
@@ -198,17 +199,17 @@ fn repeated_slot_requests_get_one_reply_per_connection() {
         assert!(pair.hit(1, Period::Minute, 10.0));
     }
     pair.run(1_400, |_| {});
-    let (tally, mut now_ms) = (&mut pair.nodes[0].0, pair.now_ms);
+    let (sync, mut now_ms) = (&mut pair.nodes[0].0, pair.now_ms);
     // The process that counted was restarted. Its successor requests the slots.
     for incarnation in [2, 3] {
         let peer = || "b".to_owned();
-        tally.on(TallyInput::Disconnected { peer: peer() }, now_ms);
-        tally.on(TallyInput::Connected { peer: peer(), incarnation }, now_ms);
+        sync.on(SyncInput::Disconnected { peer: peer() }, now_ms);
+        sync.on(SyncInput::Connected { peer: peer(), incarnation }, now_ms);
         let mut replies = 0;
         for _ in 0..20 {
-            tally.on(TallyInput::CountsPull { peer: peer() }, now_ms);
+            sync.on(SyncInput::CountsPull { peer: peer() }, now_ms);
             now_ms += 50;
-            for TallyOutput::Send { frame, .. } in tally.poll(now_ms) {
+            for SyncOutput::Send { frame, .. } in sync.poll(now_ms) {
                 let Frame::Counts(counts) = frame else { continue };
                 let has_old_slot = |group: &SlotGroup| group.source == Some((peer(), 1)) && group.slots[0].count == 7;
                 replies += usize::from(counts.groups.iter().any(has_old_slot));
@@ -221,18 +222,18 @@ fn repeated_slot_requests_get_one_reply_per_connection() {
 #[test]
 fn a_node_without_peers_reads_its_counters_once_a_round() {
     let counters = Arc::new(Counters::new(CounterOptions { capacity: 1_000, key: [7; 16] }));
-    let me = TallyIdentity { node_id: "a".to_owned(), incarnation: 1 };
-    let options = TallyOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
-    let mut tally = Tally::new(me, counters.clone(), options, NOW_MS);
+    let me = SyncIdentity { node_id: "a".to_owned(), incarnation: 1 };
+    let options = SyncOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
+    let mut sync = CounterSync::new(me, counters.clone(), options, NOW_MS);
     let limits = [Limit { period: Period::Minute, limit: 1_000.0 }];
     let subject = counters.subject(Uuid::nil(), Uuid::nil(), b"x");
     assert!((0..300).all(|_| counters.hit(subject, Consistency::Cluster, &limits, NOW_MS).admitted));
 
-    assert_eq!(tally.wake_ms(), NOW_MS + 500);
-    tally.poll(NOW_MS + 500);
-    assert_eq!((tally.wake_ms(), tally.stats().tracked), (NOW_MS + 1_500, 0));
-    tally.on(TallyInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS + 501);
-    assert!(tally.wake_ms() <= NOW_MS + 500 + URGENT_INTERVAL_MS, "the peer needs all slots soon");
+    assert_eq!(sync.wake_ms(), NOW_MS + 500);
+    sync.poll(NOW_MS + 500);
+    assert_eq!((sync.wake_ms(), sync.stats().tracked), (NOW_MS + 1_500, 0));
+    sync.on(SyncInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS + 501);
+    assert!(sync.wake_ms() <= NOW_MS + 500 + URGENT_INTERVAL_MS, "the peer needs all slots soon");
 }
 
 /// Returns the count of a subject at the node with the index `at`.
@@ -254,7 +255,7 @@ fn cold_hits_wake_nobody_and_reach_the_peer_with_a_round() {
     });
     pair.run(1_100, |_| {});
 
-    let stats = pair.nodes.iter().map(|(tally, _)| tally.stats()).map(|it| (it.tracked, it.counters));
+    let stats = pair.nodes.iter().map(|(sync, _)| sync.stats()).map(|it| (it.tracked, it.counters));
     assert_eq!((wakeups.load(Relaxed), Vec::from_iter(stats)), (0, vec![(0, 500), (0, 0)]));
     assert!((1..=500).all(|subject| count_at(&pair, 1, subject, Period::Month) == 10));
 }
@@ -295,20 +296,20 @@ fn the_count_of_a_counter_that_is_evicted_before_a_round_reaches_the_peer() {
 fn a_new_peer_gets_a_large_table_in_parts_that_fit_its_queue() {
     const MANY: u64 = 100_000;
     let counters = Arc::new(Counters::new(CounterOptions { capacity: 2 * MANY as usize, key: [7; 16] }));
-    let me = TallyIdentity { node_id: "a".to_owned(), incarnation: 1 };
-    let options = TallyOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
-    let mut tally = Tally::new(me, counters.clone(), options, NOW_MS);
+    let me = SyncIdentity { node_id: "a".to_owned(), incarnation: 1 };
+    let options = SyncOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
+    let mut sync = CounterSync::new(me, counters.clone(), options, NOW_MS);
     for identifier in 0..MANY {
         let subject = counters.subject(Uuid::nil(), Uuid::nil(), &identifier.to_le_bytes());
         counters.hit(subject, Consistency::Cluster, &[Limit { period: Period::Month, limit: 100.0 }], NOW_MS);
     }
-    tally.poll(NOW_MS + 1_000);
+    sync.poll(NOW_MS + 1_000);
 
-    tally.on(TallyInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS + 1_000);
+    sync.on(SyncInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS + 1_000);
     let mut sent = BTreeSet::new();
     for now_ms in (NOW_MS + 1_000..NOW_MS + 10_000).step_by(50) {
         let before = sent.len();
-        for TallyOutput::Send { frame, .. } in tally.poll(now_ms) {
+        for SyncOutput::Send { frame, .. } in sync.poll(now_ms) {
             let Frame::Counts(counts) = frame else { continue };
             sent.extend(counts.groups.iter().flat_map(|group| &group.slots).map(|slot| slot.key));
         }
@@ -322,7 +323,7 @@ fn counts_are_exchanged_after_a_step_of_cluster_time() {
     for by_ms in [-600_000, -2_000, 600_000] {
         let mut pair = Pair::new();
         let set_clocks = |pair: &mut Pair, mono_ms| {
-            pair.nodes.iter_mut().for_each(|(tally, _)| tally.set_clock(mono_ms, pair.now_ms, 0));
+            pair.nodes.iter_mut().for_each(|(sync, _)| sync.set_clock(mono_ms, pair.now_ms, 0));
         };
         pair.run(1_500, |_| {});
         assert!((0..3).all(|_| pair.hit(0, Period::Month, 10.0)));
@@ -341,8 +342,8 @@ fn counts_are_exchanged_after_a_step_of_cluster_time() {
 fn a_request_between_a_jump_of_the_clock_and_its_correction_counts_in_the_true_window() {
     let mut pair = Pair::new();
     pair.run(1_500, |_| {});
-    let (now_ms, (tally, counters)) = (pair.now_ms, &mut pair.nodes[0]);
-    tally.set_clock(0, now_ms, 0);
+    let (now_ms, (sync, counters)) = (pair.now_ms, &mut pair.nodes[0]);
+    sync.set_clock(0, now_ms, 0);
     let limits = [Limit { period: Period::Hour, limit: 4.0 }];
     let times = [now_ms, now_ms + 3_600_000, now_ms - 86_400_000, now_ms, now_ms];
     let admitted = times.map(|unix_ms| counters.hit(5, Consistency::Cluster, &limits, unix_ms).admitted);
@@ -359,15 +360,15 @@ fn a_node_that_starts_with_a_wrong_clock_uses_the_counts_that_it_received_before
         pair.nodes[0].0.poll(now_ms);
         let counts = pair.nodes[0].0.all_own_slots(now_ms).into_counts(now_ms, 0);
         let counters = Arc::new(Counters::new(CounterOptions { capacity: 1_000, key: [7; 16] }));
-        let me = TallyIdentity { node_id: "c".to_owned(), incarnation: 1 };
-        let mut tally = Tally::new(me, counters.clone(), pair.nodes[0].0.options, unix_ms);
-        tally.set_clock(0, unix_ms, 0);
-        tally.on(TallyInput::Connected { peer: "a".to_owned(), incarnation: 1 }, unix_ms);
-        tally.on(TallyInput::Counts { peer: "a".to_owned(), counts }, unix_ms);
-        tally.set_clock(0, unix_ms, -error_ms);
+        let me = SyncIdentity { node_id: "c".to_owned(), incarnation: 1 };
+        let mut sync = CounterSync::new(me, counters.clone(), pair.nodes[0].0.options, unix_ms);
+        sync.set_clock(0, unix_ms, 0);
+        sync.on(SyncInput::Connected { peer: "a".to_owned(), incarnation: 1 }, unix_ms);
+        sync.on(SyncInput::Counts { peer: "a".to_owned(), counts }, unix_ms);
+        sync.set_clock(0, unix_ms, -error_ms);
         let limits = [Limit { period: Period::Hour, limit: 10.0 }];
         assert!(!counters.hit(5, Consistency::Cluster, &limits, unix_ms).admitted, "{error_ms}");
-        let is_pull = |TallyOutput::Send { frame, .. }: &TallyOutput| matches!(frame, Frame::CountsPull(_));
-        assert!(tally.poll(now_ms + 300).iter().any(is_pull), "{error_ms}");
+        let is_pull = |SyncOutput::Send { frame, .. }: &SyncOutput| matches!(frame, Frame::CountsPull(_));
+        assert!(sync.poll(now_ms + 300).iter().any(is_pull), "{error_ms}");
     }
 }

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::pacing::CallLane;
 use crate::usage::head::{PartId, PartRank};
 use crate::usage::message::{DAMAGED_VERSION, PartVersion, UsageAnswer};
-use crate::usage::segments::Shelf;
+use crate::usage::segments::SegmentStore;
 
 /// Maximum number of parts in one call.
 pub(super) const PARTS_MAX: usize = 64;
@@ -69,11 +69,11 @@ impl UsageCopy {
     }
 
     /// Records that the copy has sent all that it has of these parts.
-    pub(super) fn on_fetched(&mut self, ids: &[PartId], shelf: &Shelf, now_ms: u64) {
+    pub(super) fn on_fetched(&mut self, ids: &[PartId], segments: &SegmentStore, now_ms: u64) {
         let mut is_lacking = false;
         for id in ids {
             let wanted = self.wanted.remove(id);
-            is_lacking |= wanted.is_some_and(|rank| shelf.wants(*id, rank));
+            is_lacking |= wanted.is_some_and(|rank| segments.wants(*id, rank));
         }
 
         // Only a new survey shows whether the copy has lost such a part, or has a later version by now.
@@ -85,8 +85,8 @@ impl UsageCopy {
     }
 
     /// Records the versions that the copy has, from `first_day` on.
-    pub(super) fn learn(&mut self, versions: &[PartVersion], shelf: &Shelf, first_day: u32) {
-        for theirs in versions.iter().filter(|it| it.day >= first_day && shelf.wants(it.id(), it.rank())) {
+    pub(super) fn learn(&mut self, versions: &[PartVersion], segments: &SegmentStore, first_day: u32) {
+        for theirs in versions.iter().filter(|it| it.day >= first_day && segments.wants(it.id(), it.rank())) {
             if self.wanted.len() < WANTED_MAX {
                 self.wanted.insert(theirs.id(), theirs.rank());
             }
@@ -94,13 +94,13 @@ impl UsageCopy {
     }
 
     /// Whether the shelf has all that the copy has of the days before `day`.
-    pub(super) fn is_fetched_before(&self, shelf: &Shelf, day: u32) -> bool {
-        self.is_surveyed && !self.has_more(shelf, &(0..=day.saturating_sub(1)))
+    pub(super) fn is_fetched_before(&self, segments: &SegmentStore, day: u32) -> bool {
+        self.is_surveyed && !self.has_more(segments, &(0..=day.saturating_sub(1)))
     }
 
     /// Whether the copy has a greater version of a part in these days.
-    pub(super) fn has_more(&self, shelf: &Shelf, days: &std::ops::RangeInclusive<u32>) -> bool {
-        self.wanted.iter().any(|(id, rank)| days.contains(&id.day) && shelf.wants(*id, *rank))
+    pub(super) fn has_more(&self, segments: &SegmentStore, days: &std::ops::RangeInclusive<u32>) -> bool {
+        self.wanted.iter().any(|(id, rank)| days.contains(&id.day) && segments.wants(*id, *rank))
     }
 }
 

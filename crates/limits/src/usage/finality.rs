@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::checkpoint::persister::{KeeperPeer, PeerPresence};
+use crate::checkpoint::persister::{PeerPresence, PersisterPeer};
 use crate::usage::part::PartHead;
 use tidegate_counters::usage::PATIENCE_S;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
@@ -43,7 +43,7 @@ pub(super) struct Evidence<'a> {
     /// All parts, in the order of their days.
     pub heads: Vec<&'a PartHead>,
     /// Each member, with the time up to which it has closed its hours if it has answered.
-    pub peers: Vec<(&'a KeeperPeer, Option<u64>)>,
+    pub peers: Vec<(&'a PersisterPeer, Option<u64>)>,
     pub now_s: u64,
 }
 
@@ -118,7 +118,7 @@ impl Evidence<'_> {
         silent.map(|head| (head.node_id.clone(), head.incarnation)).collect()
     }
 
-    fn member(&self, node_id: &str) -> Option<&KeeperPeer> {
+    fn member(&self, node_id: &str) -> Option<&PersisterPeer> {
         self.peers.iter().map(|(peer, _)| *peer).find(|peer| peer.node_id == node_id)
     }
 }
@@ -154,6 +154,6 @@ impl<'a> Processes<'a> {
     }
 }
 
-fn may_run(peer: &KeeperPeer) -> bool {
+fn may_run(peer: &PersisterPeer) -> bool {
     !matches!(peer.presence, PeerPresence::Dead | PeerPresence::Left)
 }

@@ -18,7 +18,7 @@ use tidegate_counters::usage::line::UsageLine;
 const PERIODS_MAX: usize = 200_000;
 
 #[derive(Default)]
-pub(super) struct ShelfIndex {
+pub(super) struct SegmentIndex {
     /// In the order of their starts.
     pub periods: BTreeSet<LimitPeriod>,
     /// The times of day at which any of them begins or ends.
@@ -29,7 +29,7 @@ pub(super) struct ShelfIndex {
     pub first_day: Option<u32>,
 }
 
-impl ShelfIndex {
+impl SegmentIndex {
     /// Adds a part. Returns the result of `PartReader::increments`.
     pub(super) fn read(&mut self, reader: &mut PartReader<impl Read + Seek>) -> io::Result<Option<usize>> {
         let day = reader.head.day;

@@ -7,7 +7,7 @@
 //! The totals of one process on one day are a *part* (`part`). The process numbers its states, so the greater copy is
 //! the one with the greater version, and a copy follows by *increments* that each apply to exactly one version.
 //!
-//! Requests add to `tidegate_counters::usage`. The `keeper` turns that into increments, puts them on the `shelf`, and exchanges parts
+//! Requests add to `tidegate_counters::usage`. The `persister` turns that into increments, puts them on the `segments`, and exchanges parts
 //! with peers and the database. A `report` reads the shelf, and `standing` decides whether its period is final.
 //! Old parts that do not fit on the disk are left to the database (`eviction`).
 //!

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::usage::head::{PartDetails, PartHead, PartId, PartRank};
-use crate::usage::index::ShelfIndex;
+use crate::usage::index::SegmentIndex;
 use crate::usage::message::{PartVersion, UsagePiece};
 use crate::usage::periods::leave_closed;
 use crate::usage::record::PartIncrement;
-use crate::usage::segments::{EncodedIncrement, Shelf, follow};
+use crate::usage::segments::{EncodedIncrement, SegmentStore, follow};
 use tidegate_counters::usage::cuts::DayCuts;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 use tidegate_counters::usage::line::UsageLine;
@@ -73,7 +73,7 @@ impl OwnParts {
     pub(super) fn collect(
         &mut self,
         meter: &UsageMeter,
-        index: &mut ShelfIndex,
+        index: &mut SegmentIndex,
         is_announced: bool,
         now_s: u64,
     ) -> Vec<UsagePiece> {
@@ -110,12 +110,12 @@ impl OwnParts {
     }
 
     /// Puts the increments on the shelf, until that fails.
-    pub(super) fn write(&mut self, shelf: &mut Shelf) {
+    pub(super) fn write(&mut self, segments: &mut SegmentStore) {
         while let Some(increment) = self.unwritten.front() {
-            if shelf.take(&increment.piece(), true).is_err() {
+            if segments.take(&increment.piece(), true).is_err() {
                 return;
             }
-            if shelf.version(increment.id) < increment.version {
+            if segments.version(increment.id) < increment.version {
                 // The file is lost. Other copies of the part may have any version, so it cannot begin again.
                 self.next.incarnation += 1;
                 self.heads.clear();
@@ -126,24 +126,24 @@ impl OwnParts {
     }
 
     /// Returns what brings a copy of a part from the version `after` to the latest one that this node has.
-    pub(super) fn excerpt(&self, shelf: &mut Shelf, id: PartId, after: u64) -> Vec<UsagePiece> {
-        let mut pieces = shelf.excerpt(id, after);
-        pieces.extend(follow(&self.unwritten, id, after.max(shelf.version(id))).0);
+    pub(super) fn excerpt(&self, segments: &mut SegmentStore, id: PartId, after: u64) -> Vec<UsagePiece> {
+        let mut pieces = segments.excerpt(id, after);
+        pieces.extend(follow(&self.unwritten, id, after.max(segments.version(id))).0);
         pieces
     }
 
     /// Returns the whole part, and the increments that wait for the disk.
-    pub(super) fn whole(&self, shelf: &mut Shelf, id: PartId) -> Vec<UsagePiece> {
-        let mut pieces = Vec::from_iter(shelf.whole(id));
-        pieces.extend(follow(&self.unwritten, id, shelf.version(id)).0);
+    pub(super) fn whole(&self, segments: &mut SegmentStore, id: PartId) -> Vec<UsagePiece> {
+        let mut pieces = Vec::from_iter(segments.whole(id));
+        pieces.extend(follow(&self.unwritten, id, segments.version(id)).0);
         pieces
     }
 
     /// Returns the ranks of all parts from a day on that this node can send, in the order of their ids.
-    pub(super) fn ranks(&self, shelf: &Shelf, day: u32) -> BTreeMap<PartId, PartRank> {
+    pub(super) fn ranks(&self, segments: &SegmentStore, day: u32) -> BTreeMap<PartId, PartRank> {
         let unwritten = self.unwritten.iter().filter(|it| it.id.day >= day);
         let unwritten = unwritten.map(|it| (it.id, PartRank { version: it.version, has_details: true }));
-        shelf.ranks(day).chain(unwritten).collect()
+        segments.ranks(day).chain(unwritten).collect()
     }
 
     pub(super) fn latest_versions(&self) -> Vec<PartVersion> {
@@ -164,7 +164,7 @@ impl OwnParts {
 
     /// Splits the new lines of a day into increments. Only the last one announces newly closed hours, so that a copy
     /// which has only the first ones does not take these hours for complete.
-    fn add(&mut self, day: u32, mut lines: Vec<UsageLine>, index: &ShelfIndex) {
+    fn add(&mut self, day: u32, mut lines: Vec<UsageLine>, index: &SegmentIndex) {
         UsageLine::sort_and_merge(&mut lines);
         while lines.len() > INCREMENT_LINES {
             self.add_increment(day, lines.split_off(lines.len() - INCREMENT_LINES));

@@ -20,7 +20,7 @@ use crate::usage::head::{PartDetails, PartId, PartRank};
 use crate::usage::message::PartVersion;
 use crate::usage::month_sums::KeptSums;
 use crate::usage::part::PartReader;
-use crate::usage::segments::{Shelf, Suspects};
+use crate::usage::segments::{SegmentStore, Suspects};
 use tidegate_counters::usage::entry::UsageNames;
 use tidegate_counters::usage::line::UsageLine;
 
@@ -77,16 +77,16 @@ enum LineSource<'a> {
 }
 
 impl ListedPart {
-    pub(super) fn of(shelf: &Shelf, id: PartId) -> Option<Self> {
-        let head = shelf.head(id)?;
+    pub(super) fn of(segments: &SegmentStore, id: PartId) -> Option<Self> {
+        let head = segments.head(id)?;
         Some(Self {
             id,
             incarnation: head.incarnation,
             region: head.region.clone(),
             version: head.version,
             is_folded: head.is_folded,
-            is_evicted: shelf.is_stub(id),
-            details: shelf.details(id)?.clone(),
+            is_evicted: segments.is_stub(id),
+            details: segments.details(id)?.clone(),
         })
     }
 

@@ -15,7 +15,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
 use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit, LimitHit};
-use tidegate_counters::in_flight::{PlaceLimit, PlaceOutcome};
+use tidegate_counters::in_flight::{SlotLimit, SlotOutcome};
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::streams::STREAM_PROTOCOLS;
@@ -83,7 +83,7 @@ struct StreamRules {
     /// Id of the plugin entity. Each entity has counters of its own.
     id: Uuid,
     scope: Scope,
-    open: Option<PlaceLimit>,
+    open: Option<SlotLimit>,
     /// The limits of new streams.
     rates: WindowLimits,
     limit_by: LimitBy,
@@ -97,7 +97,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     Ok(Box::new(ConnectionLimiting(Arc::new(StreamRules {
         id: build.id,
         scope: build.scope,
-        open: config.open.map(|places| PlaceLimit { places, queue_len: 0, is_shared }),
+        open: config.open.map(|places| SlotLimit { places, queue_len: 0, is_shared }),
         rates: WindowLimits { limits, strict: (CounterFamily::UNKNOWN, Duration::ZERO) },
         limit_by: match LimitBy::named(&config.limit_by, None, None)? {
             LimitBy::Service => LimitBy::ServiceOrNone,
@@ -139,8 +139,8 @@ impl StreamRules {
         // The place is taken first, because it can be returned and a count cannot.
         let place = match self.open.map(|open| exchange.counters.in_progress().take(subject, open)) {
             None => None,
-            Some(PlaceOutcome::Taken(place, _)) => Some(place),
-            Some(PlaceOutcome::Refused | PlaceOutcome::Queued(_)) => {
+            Some(SlotOutcome::Taken(place, _)) => Some(place),
+            Some(SlotOutcome::Refused | SlotOutcome::Queued(_)) => {
                 return refuse(StatusCode::TOO_MANY_REQUESTS, "too many open connections");
             }
         };

@@ -4,7 +4,7 @@
 //! /cluster/limits` shows individual counters.
 
 use tidegate_cluster::core::view::LimitStats;
-use tidegate_counters::in_flight::PlaceStats;
+use tidegate_counters::in_flight::SlotStats;
 use tidegate_limits::escrow::StrictStatus;
 
 use crate::answers::counters::LimitMode;
@@ -19,7 +19,7 @@ pub(crate) fn render(page: &mut MetricsPage, stats: &LimitStats, mode: &LimitMod
 }
 
 /// Adds the metrics of the plugin `concurrency-limiting`.
-pub(crate) fn in_progress(page: &mut MetricsPage, stats: PlaceStats) {
+pub(crate) fn in_progress(page: &mut MetricsPage, stats: SlotStats) {
     page.gauge("tidegate_limits_in_progress", "Requests on this node that count for a concurrency limit.")
         .value(stats.held);
     page.gauge("tidegate_limits_queued", "Requests that wait because a concurrency limit is reached.")

@@ -8,7 +8,7 @@ use tidegate_admin_http::reply;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::consumption::credits::CreditRecord;
-use tidegate_limits::counter::strict::{CreditRights, StrictSubject};
+use tidegate_limits::counter::strict::{CreditPermits, StrictSubject};
 use tokio::time::{sleep, timeout};
 
 use crate::endpoints::usage::credits;
@@ -27,7 +27,7 @@ pub(super) fn prepare(
     meter: &Meter,
     amount: u64,
     now_ms: u64,
-) -> Result<CreditRights, ConsumptionError> {
+) -> Result<CreditPermits, ConsumptionError> {
     let subject = StrictSubject { hash: meter.subject, family: meter.family };
     let prepare = |period| counters.strict().prepare_credit(subject, (period, meter.limit), amount, now_ms);
     meter.period.and_then(prepare).ok_or_else(|| {
@@ -42,7 +42,7 @@ pub(super) fn prepare(
 pub(super) fn add_once_stored(
     handles: &AdminHandles,
     counters: &Arc<Counters>,
-    rights: CreditRights,
+    rights: CreditPermits,
     record: Arc<CreditRecord>,
 ) -> impl Future<Output = ()> + use<> {
     let cluster = handles.cluster.clone();

@@ -30,7 +30,7 @@ pub const CREDITS_MAX: usize = 100_000;
 /// Maximum number of credits and revocations of ended windows. Each takes 1 to 3 kB of memory.
 const ENDED_MAX: usize = 20_000;
 /// The member of a note that marks a credit for which no process got the rights of a strict limit.
-const WITHOUT_RIGHTS: &str = r#""without_rights":true"#;
+const WITHOUT_PERMITS: &str = r#""without_rights":true"#;
 /// The bits in which the id of a revocation differs from that of its credit.
 const REVOCATION_BITS: u128 = 0xffff_ffff_ffff;
 
@@ -159,7 +159,7 @@ impl WindowCredit {
         if !credit.is_reset {
             self.granted = self.granted.saturating_add(credit.amount);
             // Not parsed, because each change visits all records. Within a JSON string, the quotes would be escaped.
-            if note.as_ref().is_some_and(|note| note.contains(WITHOUT_RIGHTS)) {
+            if note.as_ref().is_some_and(|note| note.contains(WITHOUT_PERMITS)) {
                 self.without_rights = self.without_rights.saturating_add(credit.amount);
             }
             return;

@@ -18,7 +18,7 @@ use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::limit::{AnyLimit, Limit};
 use crate::counter::period::{Consistency, Period};
 use crate::counter::reserved::hold::{Hold, HoldClaim};
-use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingPlace};
+use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
 /// Maximum number of limits for `take_one_unit`.
@@ -92,7 +92,7 @@ pub struct QuotaWait {
     /// The next try is due after this time, or when `rights` has changed.
     pub pause: Duration,
     pub rights: Option<ReservationWait>,
-    _place: Option<WaitingPlace>,
+    _place: Option<WaitingSlot>,
 }
 
 /// The units of an admitted request that is not counted yet. Dropping the value gives them back.
@@ -211,12 +211,12 @@ impl Counters {
         }
 
         for (at, limit) in limits.iter().enumerate().filter(|(_, limit)| limit.is_strict()) {
-            match hold.take_rights(held, limit.claim(request), limit.family, unix_ms) {
+            match hold.take_permits(held, limit.claim(request), limit.family, unix_ms) {
                 Ok(needs_name) => uses[at].needs_name = needs_name,
                 Err(wait) => {
                     hold.settle_locked(held, 0, unix_ms);
                     self.read_strict(held, limits, uses, unix_ms);
-                    return self.wait_for_rights(held, request, (at, wait), uses, unix_ms);
+                    return self.wait_for_permits(held, request, (at, wait), uses, unix_ms);
                 }
             }
         }
@@ -323,7 +323,7 @@ impl Counters {
     fn wait_for_room(self: &Arc<Self>, request: &QuotaRequest<'_>, room: u64, uses: &mut [QuotaUse]) -> QuotaOutcome {
         let QuotaRequest { payer, units, is_shadow, waited, .. } = *request;
         let left_ms = WAIT_MAX_MS.saturating_sub(waited.unwrap_or_default().as_millis() as u64);
-        if !is_shadow && let Ok(place) = WaitingPlace::take(self, payer, units, room, left_ms) {
+        if !is_shadow && let Ok(place) = WaitingSlot::take(self, payer, units, room, left_ms) {
             let pause = Duration::from_millis(place.pause_ms);
             return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _place: Some(place) }));
         }
@@ -338,7 +338,7 @@ impl Counters {
 
     /// Lets a request wait for the rights of the limit at a position, if they may come in time. Otherwise refuses it.
     #[cold]
-    fn wait_for_rights(
+    fn wait_for_permits(
         &self,
         held: &HeldAmounts,
         request: &QuotaRequest<'_>,

@@ -43,7 +43,7 @@ impl Hold {
 
     /// Takes and holds rights of a strict limit. Returns whether the counter needs a name. The error has a wait if the
     /// rights may come soon.
-    pub(crate) fn take_rights(
+    pub(crate) fn take_permits(
         &mut self,
         held: &mut HeldAmounts,
         claim: HoldClaim,
@@ -52,7 +52,7 @@ impl Hold {
     ) -> Result<bool, Option<ReservationWait>> {
         let counters = &self.counters;
         let subject = StrictSubject { hash: claim.subject, family };
-        if counters.held_without_rights(held, claim.subject, claim.limit.period, unix_ms) > 0 {
+        if counters.held_without_permits(held, claim.subject, claim.limit.period, unix_ms) > 0 {
             let [left, _, reserved] = counters.strict_balance(held, subject, claim.limit, unix_ms);
             if left.saturating_sub(reserved) < claim.units {
                 return Err(None);
@@ -105,12 +105,18 @@ impl Counters {
     }
 
     /// Returns the units that requests hold in the current window from a time when the limit was not strict.
-    pub(crate) fn held_without_rights(&self, held: &HeldAmounts, subject: u64, period: AnyPeriod, unix_ms: u64) -> u64 {
+    pub(crate) fn held_without_permits(
+        &self,
+        held: &HeldAmounts,
+        subject: u64,
+        period: AnyPeriod,
+        unix_ms: u64,
+    ) -> u64 {
         let held = held.of(subject, period);
         if held.is_empty() { 0 } else { held.without_rights(Window::at(period, self.cluster_ms(unix_ms) / 1_000)) }
     }
 
-    /// Returns `StrictCounters::balance`, with the units of `held_without_rights` among the reserved ones.
+    /// Returns `StrictCounters::balance`, with the units of `held_without_permits` among the reserved ones.
     pub(crate) fn strict_balance(
         &self,
         held: &HeldAmounts,
@@ -119,7 +125,7 @@ impl Counters {
         unix_ms: u64,
     ) -> [u64; 3] {
         let [left, free, rights] = self.strict.balance(subject, limit, unix_ms);
-        let reserved = rights.saturating_add(self.held_without_rights(held, subject.hash, limit.period, unix_ms));
+        let reserved = rights.saturating_add(self.held_without_permits(held, subject.hash, limit.period, unix_ms));
         [left, free.min(left.saturating_sub(reserved)), reserved]
     }
 

@@ -21,7 +21,7 @@ const TRIES_PER_MS: u64 = 40;
 
 /// A request is among the waiting ones of its owner while this value exists.
 #[derive(Debug)]
-pub(crate) struct WaitingPlace {
+pub(crate) struct WaitingSlot {
     pub counters: Arc<Counters>,
     /// Time in ms after which the next try is due.
     pub pause_ms: u64,
@@ -29,7 +29,7 @@ pub(crate) struct WaitingPlace {
     units: u64,
 }
 
-impl WaitingPlace {
+impl WaitingSlot {
     /// Lets a request wait if `room` suffices for it and for those that wait already. Otherwise returns the units of
     /// those. `left_ms`: what the request has left of `WAIT_MAX_MS`.
     pub(crate) fn take(counters: &Arc<Counters>, owner: u64, units: u64, room: u64, left_ms: u64) -> Result<Self, u64> {
@@ -50,7 +50,7 @@ impl WaitingPlace {
     }
 }
 
-impl Drop for WaitingPlace {
+impl Drop for WaitingSlot {
     fn drop(&mut self) {
         let reservations = &self.counters.reservations;
         reservations.waiting.fetch_sub(1, Relaxed);
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn each_owner_leaves_places_for_the_next() {
         let counters = Arc::<Counters>::default();
-        let take = |owner| WaitingPlace::take(&counters, owner, 1, u64::MAX, WAIT_MAX_MS).ok();
+        let take = |owner| WaitingSlot::take(&counters, owner, 1, u64::MAX, WAIT_MAX_MS).ok();
         let places = [1, 2, 3].map(|owner| Vec::from_iter(std::iter::from_fn(|| take(owner))));
         assert_eq!(places.each_ref().map(Vec::len), [8_192, 4_096, 2_048]);
     }

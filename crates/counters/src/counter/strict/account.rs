@@ -21,7 +21,7 @@ pub struct ShareSchedule {
 
 /// The rights of this node in one window of a counter. One right admits one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WindowRights<P = Period> {
+pub struct WindowPermits<P = Period> {
     pub window: Window<P>,
     /// The latest limit, rounded up, less the requests that were admitted while it was not strict.
     pub limit: u64,
@@ -42,7 +42,7 @@ pub struct WindowRights<P = Period> {
 pub struct StrictReading<P = Period> {
     pub key: u64,
     /// Newest first.
-    pub windows: Vec<WindowRights<P>>,
+    pub windows: Vec<WindowPermits<P>>,
     /// Display name; `None` if this node has admitted too few requests for a name, or already keeps the maximum number
     /// of names.
     pub name: Option<CounterName>,
@@ -59,7 +59,7 @@ pub struct Donation {
 
 /// The rights of a credit that is not stored yet. They cannot be copied, so they are added at most once.
 #[derive(Debug)]
-pub struct CreditRights {
+pub struct CreditPermits {
     pub(super) key: u64,
     pub(super) window: Window<AnyPeriod>,
     pub(super) amount: u64,
@@ -67,7 +67,7 @@ pub struct CreditRights {
 
 /// From where a request without a right may get one soon. It waits for the right unless the answer is `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RightProspect {
+pub enum PermitProspect {
     /// The node has no connected peers.
     None,
     /// From a peer, unless all peers have reported that they have none.
@@ -89,7 +89,7 @@ pub struct StrictStats {
     pub counters: u64,
 }
 
-impl<P> WindowRights<P> {
+impl<P> WindowPermits<P> {
     /// Returns the rights that are neither spent nor given away.
     pub fn spare(&self) -> u64 {
         (self.base + self.received).saturating_sub(self.admitted + self.given)
@@ -113,11 +113,11 @@ impl<P> WindowRights<P> {
     }
 }
 
-impl WindowRights<AnyPeriod> {
+impl WindowPermits<AnyPeriod> {
     /// Returns the same numbers with the period in the type that the caller has named it in.
-    pub(crate) fn with_period<P>(self, period: P) -> WindowRights<P> {
-        let WindowRights { window, limit, base, received, given, admitted, refused } = self;
-        WindowRights {
+    pub(crate) fn with_period<P>(self, period: P) -> WindowPermits<P> {
+        let WindowPermits { window, limit, base, received, given, admitted, refused } = self;
+        WindowPermits {
             window: Window { period, number: window.number },
             limit,
             base,
@@ -130,7 +130,7 @@ impl WindowRights<AnyPeriod> {
 }
 
 impl StrictReading<AnyPeriod> {
-    /// See `WindowRights::with_period`.
+    /// See `WindowPermits::with_period`.
     pub(crate) fn with_period<P: Copy>(self, period: P) -> StrictReading<P> {
         let windows = self.windows.into_iter().map(|rights| rights.with_period(period)).collect();
         StrictReading { key: self.key, windows, name: self.name }

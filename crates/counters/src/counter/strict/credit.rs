@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::strict::StrictCounters;
-use crate::counter::strict::account::CreditRights;
+use crate::counter::strict::account::CreditPermits;
 use crate::counter::strict::decision::StrictHitOutcome;
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::RECORD_WAIT;
@@ -25,15 +25,15 @@ impl StrictCounters {
         (period, limit): (AnyPeriod, u64),
         amount: u64,
         unix_ms: u64,
-    ) -> Option<CreditRights> {
+    ) -> Option<CreditPermits> {
         let limit = self.window_limit(subject, period, limit, unix_ms);
         self.set_limit(limit.key(), limit.window, subject.family, limit.rights())?;
-        Some(CreditRights { key: limit.key(), window: limit.window, amount: amount.saturating_sub(limit.carried) })
+        Some(CreditPermits { key: limit.key(), window: limit.window, amount: amount.saturating_sub(limit.carried) })
     }
 
     /// Adds the rights of a credit that this process has stored. The future ends when the disk has them, or after
     /// `RECORD_WAIT`; the rights do not depend on it.
-    pub fn add_credit(&self, CreditRights { key, window, amount }: CreditRights) -> impl Future<Output = ()> {
+    pub fn add_credit(&self, CreditPermits { key, window, amount }: CreditPermits) -> impl Future<Output = ()> {
         let mut shard = self.shard_by(key, window.period);
         let mut outcome = StrictHitOutcome::default();
         shard.receive(key, window, amount);

@@ -7,7 +7,7 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::keys;
 use crate::counter::limit::Verdict;
-use crate::counter::strict::account::{RightProspect, WindowRights};
+use crate::counter::strict::account::{PermitProspect, WindowPermits};
 use crate::counter::strict::family::{CounterFamily, StrictSubject};
 use crate::counter::strict::shard::{OpenError, StrictCounter, StrictShard};
 
@@ -50,7 +50,7 @@ pub(super) enum Room {
     Right,
     /// There is a right, but the disk has not recorded it yet.
     Unrecorded,
-    NoRight,
+    NoPermit,
     /// The limit was lowered, and peers may have debts.
     Unsettled,
     /// The counts have reached the limit, so no right would help.
@@ -68,7 +68,7 @@ impl WindowLimit {
     }
 
     /// Returns the usage by the counts and by this node's rights.
-    fn used(&self, rights: &WindowRights<AnyPeriod>) -> u64 {
+    fn used(&self, rights: &WindowPermits<AnyPeriod>) -> u64 {
         (self.carried + self.counted.max(rights.admitted + rights.given)).saturating_sub(self.credit + self.raised)
     }
 }
@@ -155,20 +155,20 @@ impl StrictShard {
     }
 
     /// Returns a channel for each limit that has no right now but may get one soon. Empty if the request can be decided:
-    /// it has all rights, or one limit refuses it in any case. Without `awaits_rights`, it waits only for the disk.
+    /// it has all rights, or one limit refuses it in any case. Without `awaits_permits`, it waits only for the disk.
     pub(super) fn changes_to_await(
         &mut self,
         limits: &[WindowLimit],
-        awaits_rights: bool,
+        awaits_permits: bool,
         outcome: &mut StrictHitOutcome,
     ) -> SmallVec<[watch::Receiver<()>; 2]> {
         let mut changes = SmallVec::new();
         for limit in limits {
             let change = match self.room(limit) {
                 Ok(Room::Right) => continue,
-                Ok(Room::Unrecorded) => self.await_right(limit, true, outcome),
-                _ if !awaits_rights => None,
-                Ok(Room::NoRight | Room::Unsettled) => self.await_right(limit, false, outcome),
+                Ok(Room::Unrecorded) => self.await_permit(limit, true, outcome),
+                _ if !awaits_permits => None,
+                Ok(Room::NoPermit | Room::Unsettled) => self.await_permit(limit, false, outcome),
                 Err(OpenError::NotYet) if self.opening.receiver_count() < WAITING_MAX => {
                     outcome.came_early(limit.window.period);
                     Some(self.opening.subscribe())
@@ -201,7 +201,7 @@ impl StrictShard {
         } else if self.is_unsettled(limit) {
             Room::Unsettled
         } else if rights.spare() == 0 {
-            Room::NoRight
+            Room::NoPermit
         } else if self.is_recorded(key, window, 1) {
             Room::Right
         } else {
@@ -214,7 +214,7 @@ impl StrictShard {
     fn is_unsettled(&mut self, limit: &WindowLimit) -> bool {
         let period = limit.window.period.unshifted();
         let lowering = self.lowerings.get(&(limit.subject.family, period, limit.configured)).copied();
-        let lowering = lowering.filter(|it| it.applies_to(limit.window) && self.prospect != RightProspect::None);
+        let lowering = lowering.filter(|it| it.applies_to(limit.window) && self.prospect != PermitProspect::None);
         let Some(lowering) = lowering else { return false };
         let Some(counter) = self.counters.get_mut(&limit.key()) else { return false };
         let settlement = counter.settlement(limit.window);
@@ -235,7 +235,7 @@ impl StrictShard {
         if std::mem::replace(&mut counter.credit, limit.credit) < limit.credit {
             counter.refused_in = None;
         }
-        if matches!(room, Room::NoRight | Room::UsedUp) {
+        if matches!(room, Room::NoPermit | Room::UsedUp) {
             counter.refused_in = counter.refused_in.max(Some(limit.window.number));
         }
         let used = limit.used(&counter.windows[at]);
@@ -244,22 +244,22 @@ impl StrictShard {
     }
 
     /// Returns the channel on which a request waits for a right, or for its record; `None` if it cannot get one.
-    fn await_right(
+    fn await_permit(
         &mut self,
         limit: &WindowLimit,
-        has_right: bool,
+        has_permit: bool,
         outcome: &mut StrictHitOutcome,
     ) -> Option<watch::Receiver<()>> {
         let prospect = self.prospect;
         let (counter, at) = self.window_mut(limit.key(), limit.window)?;
         let may_come = match prospect {
-            RightProspect::None => false,
-            RightProspect::FromPeers => counter.exhausted_in != Some(limit.window.number),
-            RightProspect::FromShare => true,
+            PermitProspect::None => false,
+            PermitProspect::FromPeers => counter.exhausted_in != Some(limit.window.number),
+            PermitProspect::FromShare => true,
         };
         // More requests than the limit has left cannot all get a right.
         let left = (limit.rights() + limit.credit).saturating_sub(counter.windows[at].admitted).min(WAITING_MAX as u64);
-        if !(has_right || may_come) || counter.waiting_count() >= left {
+        if !(has_permit || may_come) || counter.waiting_count() >= left {
             return None;
         }
         let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();

@@ -4,9 +4,9 @@ use tidegate_base::lock::Lock;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
-use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
-use crate::counter::strict::saved::{InheritedShare, SavedRights, SavedWindow};
-use crate::counter::strict::shard::inherited_rights;
+use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowPermits};
+use crate::counter::strict::saved::{InheritedShare, SavedPermits, SavedWindow};
+use crate::counter::strict::shard::inherited_permits;
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{StrictCounters, by_shard};
 
@@ -14,8 +14,8 @@ impl StrictCounters {
     /// Replaces the inherited shares, and those of the schedule before `until_s`, with `kept`. Returns the shares
     /// `given` with their part of each open window. The two must be disjoint parts of what they replace.
     #[doc(hidden)]
-    pub fn divide(&self, until_s: u64, kept: &[InheritedShare], given: Vec<InheritedShare>) -> SavedRights {
-        let mut part = SavedRights { inherited: given, ..SavedRights::default() };
+    pub fn divide(&self, until_s: u64, kept: &[InheritedShare], given: Vec<InheritedShare>) -> SavedPermits {
+        let mut part = SavedPermits { inherited: given, ..SavedPermits::default() };
         let given = &part.inherited;
         for shard in &self.shards {
             let mut shard = shard.locked();
@@ -27,7 +27,7 @@ impl StrictCounters {
                 for rights in &mut counter.windows {
                     let balance = given_balance(rights, kept, given);
                     *rights = rights.plus(-balance);
-                    if balance != inherited_rights(given, rights.window, rights.limit) {
+                    if balance != inherited_permits(given, rights.window, rights.limit) {
                         part.windows.push(SavedWindow::with_balance(*key, rights.window, rights.limit, balance));
                     }
                 }
@@ -38,7 +38,7 @@ impl StrictCounters {
 
     /// Whether the table has room for all these windows.
     #[doc(hidden)]
-    pub fn has_room_for(&self, saved: &SavedRights) -> bool {
+    pub fn has_room_for(&self, saved: &SavedPermits) -> bool {
         let Some(windows) = by_shard(saved) else { return false };
         self.shards.iter().zip(windows).all(|(shard, windows)| {
             let shard = shard.locked();
@@ -69,7 +69,7 @@ impl StrictCounters {
                 for rights in &counter.windows {
                     let reserved = counter.reserved.as_ref().map_or(0, |reserved| reserved.in_window(rights.window));
                     let unspent = rights.balance() + reserved.cast_signed();
-                    let deficit = inherited_rights(shares, rights.window, rights.limit) - unspent;
+                    let deficit = inherited_permits(shares, rights.window, rights.limit) - unspent;
                     visit(*key, rights.window, deficit, rights.admitted.saturating_sub(reserved));
                 }
             }
@@ -81,12 +81,12 @@ impl StrictCounters {
 ///
 /// A debt is divided so that both parts are paid by the same raise of the limit. Otherwise one node could spend what a
 /// raise gives it while the other still has a debt.
-fn given_balance(rights: &WindowRights<AnyPeriod>, kept: &[InheritedShare], given: &[InheritedShare]) -> i64 {
+fn given_balance(rights: &WindowPermits<AnyPeriod>, kept: &[InheritedShare], given: &[InheritedShare]) -> i64 {
     if given.iter().all(|share| share.in_window(rights.window) == Share::EMPTY) {
         return 0;
     }
-    let of_given = |limit| inherited_rights(given, rights.window, limit);
-    let of_both = |limit| of_given(limit) + inherited_rights(kept, rights.window, limit);
+    let of_given = |limit| inherited_permits(given, rights.window, limit);
+    let of_both = |limit| of_given(limit) + inherited_permits(kept, rights.window, limit);
     let full = of_both(rights.limit);
     if rights.debt() == 0 {
         let unspent = i128::from(rights.balance().min(full));

@@ -14,9 +14,9 @@ use tokio::sync::Notify;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::strict::StrictCounters;
-use crate::counter::strict::account::WindowRights;
-use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedRights, SavedWindow};
-use crate::counter::strict::shard::{ShardLeases, StrictCounter, StrictShard, inherited_rights};
+use crate::counter::strict::account::WindowPermits;
+use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedPermits, SavedWindow};
+use crate::counter::strict::shard::{ShardLeases, StrictCounter, StrictShard, inherited_permits};
 
 /// A lease is the limit divided by this, and at least 1.
 const LEASE_DIVISOR: u64 = 100;
@@ -34,8 +34,8 @@ impl StrictCounters {
 
     /// Returns the records that are due, or with `is_whole` those of all windows. Rights need records afterwards.
     #[doc(hidden)]
-    pub fn take_records(&self, is_whole: bool) -> SavedRights {
-        let mut records = SavedRights::default();
+    pub fn take_records(&self, is_whole: bool) -> SavedPermits {
+        let mut records = SavedPermits::default();
         self.shards.iter().for_each(|shard| shard.locked().take_records(is_whole, &mut records));
         records
     }
@@ -105,7 +105,7 @@ impl StrictShard {
         }
     }
 
-    fn take_records(&mut self, is_whole: bool, records: &mut SavedRights) {
+    fn take_records(&mut self, is_whole: bool, records: &mut SavedPermits) {
         let mut keys = std::mem::take(&mut self.leases.due);
         if is_whole {
             keys = self.counters.keys().copied().collect();
@@ -117,7 +117,7 @@ impl StrictShard {
             let Some(counter) = self.counters.get_mut(&key) else { continue };
             counter.lease.is_due = false;
             for (at, rights) in counter.windows.iter().enumerate().filter(|(_, it)| it.window.period.is_lasting()) {
-                let record = WindowRights { given: rights.given + counter.lease_len(rights), ..*rights };
+                let record = WindowPermits { given: rights.given + counter.lease_len(rights), ..*rights };
                 // Until the write is confirmed, the disk may have either record.
                 counter.lease.recorded[at] = counter.lease.recorded[at].min(used(&record));
                 self.leases.writing.push((key, rights.window, used(&record)));
@@ -139,14 +139,14 @@ impl StrictCounter {
     }
 
     /// Returns the lease of a window. It is greater than usual if one reservation, or the waiting requests, need more.
-    fn lease_len(&self, rights: &WindowRights<AnyPeriod>) -> u64 {
+    fn lease_len(&self, rights: &WindowPermits<AnyPeriod>) -> u64 {
         let awaited = self.reserved.as_ref().map_or(0, |reserved| reserved.awaited.load(Ordering::Relaxed));
         let needed = self.lease.claim.max(self.waiting_count()).max(awaited).min(rights.spare());
         if self.lease.claim == 0 { 0 } else { (rights.limit / LEASE_DIVISOR).max(needed).max(1) }
     }
 }
 
-impl SavedRights {
+impl SavedPermits {
     /// Returns the rights that a process continues with, given the records of one that has crashed, oldest first. It
     /// inherits the `own` shares of that process, and has none of the `unrecorded` windows. `None`: a record is invalid.
     #[doc(hidden)]
@@ -157,20 +157,20 @@ impl SavedRights {
             latest.insert((key, rights.window), rights);
         }
         let inherited = self.inherited.iter().chain(own).flat_map(|share| share.without(unrecorded)).collect();
-        let mut left = SavedRights { ended_s: self.ended_s, inherited, windows: Vec::new() };
+        let mut left = SavedPermits { ended_s: self.ended_s, inherited, windows: Vec::new() };
         for ((key, window), rights) in latest.into_iter().filter(|((_, window), _)| window.period.is_lasting()) {
             if window.end_s() <= now_s {
                 left.ended_s = left.ended_s.max(window.end_s());
                 continue;
             }
             // The share may have grown since the record.
-            let base = inherited_rights(own, window, rights.limit).max(rights.base.cast_signed());
-            left.windows.push(SavedWindow::new(key, &WindowRights { base: 0, ..rights }.plus(base)));
+            let base = inherited_permits(own, window, rights.limit).max(rights.base.cast_signed());
+            left.windows.push(SavedWindow::new(key, &WindowPermits { base: 0, ..rights }.plus(base)));
         }
         Some(left)
     }
 }
 
-fn used(rights: &WindowRights<AnyPeriod>) -> u64 {
+fn used(rights: &WindowPermits<AnyPeriod>) -> u64 {
     rights.admitted + rights.given
 }

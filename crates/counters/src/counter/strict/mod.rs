@@ -46,23 +46,23 @@ use std::sync::atomic::Ordering;
 
 use smallvec::SmallVec;
 
-pub use crate::counter::strict::account::CreditRights;
+pub use crate::counter::strict::account::CreditPermits;
 pub use crate::counter::strict::account::Donation;
-pub use crate::counter::strict::account::RightProspect;
+pub use crate::counter::strict::account::PermitProspect;
 pub use crate::counter::strict::account::STRICT_LIMIT_MAX;
 pub use crate::counter::strict::account::ShareSchedule;
 pub use crate::counter::strict::account::StrictReading;
 pub use crate::counter::strict::account::StrictStats;
-pub use crate::counter::strict::account::WindowRights;
+pub use crate::counter::strict::account::WindowPermits;
 pub use crate::counter::strict::carry::is_long;
 pub use crate::counter::strict::family::{CounterFamily, RecordedFamilies, StrictSubject};
 pub use crate::counter::strict::lowering::{ConfiguredLimit, Lowering, Lowerings};
 pub use crate::counter::strict::saved::InheritedShare;
 pub use crate::counter::strict::saved::LostWindows;
-pub use crate::counter::strict::saved::SavedRights;
+pub use crate::counter::strict::saved::SavedPermits;
 pub use crate::counter::strict::saved::SavedWindow;
+pub use crate::counter::strict::wait::PermitWait;
 pub use crate::counter::strict::wait::ReservationWait;
-pub use crate::counter::strict::wait::RightWait;
 
 use tidegate_base::lock::Lock;
 
@@ -77,6 +77,12 @@ use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
 use crate::counter::strict::succession::ShardWindows;
 use crate::counter::view::CounterName;
+
+#[doc(hidden)]
+pub use crate::counter::strict::{
+    CreditPermits as CreditRights, PermitProspect as RightProspect, PermitWait as RightWait,
+    SavedPermits as SavedRights, WindowPermits as WindowRights,
+};
 
 /// Number of shards. A lock is held for tens of nanoseconds, so with 64 shards two threads seldom need the same one.
 const SHARDS: usize = 64;
@@ -188,7 +194,7 @@ impl StrictCounters {
         window: Window<AnyPeriod>,
         family: CounterFamily,
         limit: u64,
-    ) -> Option<WindowRights<AnyPeriod>> {
+    ) -> Option<WindowPermits<AnyPeriod>> {
         self.shard_by(key, window.period).set_limit(key, window, family, limit).ok()
     }
 
@@ -235,7 +241,7 @@ impl StrictCounters {
     }
 
     /// Sets whether requests without a right wait for one.
-    pub fn set_prospect(&self, prospect: RightProspect) {
+    pub fn set_prospect(&self, prospect: PermitProspect) {
         for shard in &self.shards {
             shard.locked().set_prospect(prospect);
         }
@@ -252,8 +258,8 @@ impl StrictCounters {
     }
 
     /// Takes all rights out. Afterwards, every request is refused and no right is given.
-    pub fn close(&self) -> SavedRights {
-        let mut saved = SavedRights::default();
+    pub fn close(&self) -> SavedPermits {
+        let mut saved = SavedPermits::default();
         for shard in &self.shards {
             shard.locked().close(&mut saved);
         }
@@ -263,7 +269,7 @@ impl StrictCounters {
 
     /// Takes the rights that `close` returned in the previous process, before any window is opened. `until_s` is that of
     /// its schedule. Where the table has no room for them, the shares in windows before `until_s` are lost.
-    pub fn restore(&self, saved: &SavedRights, until_s: u64) {
+    pub fn restore(&self, saved: &SavedPermits, until_s: u64) {
         let Some(windows) = by_shard(saved) else {
             return self.shards.iter().for_each(|shard| shard.locked().lose(until_s));
         };
@@ -274,7 +280,7 @@ impl StrictCounters {
 
     /// Adds the rights of a peer that has stopped. Its own shares must be among `saved.inherited`. Returns `false`, and
     /// adds nothing, if they are invalid.
-    pub fn inherit(&self, saved: &SavedRights) -> bool {
+    pub fn inherit(&self, saved: &SavedPermits) -> bool {
         let Some(windows) = by_shard(saved) else { return false };
         let limited = |share: &InheritedShare| InheritedShare { ended_s: share.ended_s.max(saved.ended_s), ..*share };
         let shares: Vec<InheritedShare> = saved.inherited.iter().map(limited).collect();
@@ -336,7 +342,7 @@ impl StrictCounters {
     }
 
     /// Returns this node's rights in one window of a counter; `None` if this node has not opened it.
-    pub fn rights<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>) -> Option<WindowRights<P>> {
+    pub fn rights<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>) -> Option<WindowPermits<P>> {
         self.shard_by(key, window.period).rights(key, window.any()).map(|rights| rights.with_period(window.period))
     }
 
@@ -468,7 +474,7 @@ fn shard_index(subject: u64) -> usize {
 }
 
 /// Returns the saved windows by the index of their shard; `None` if one is invalid.
-fn by_shard(saved: &SavedRights) -> Option<Vec<ShardWindows>> {
+fn by_shard(saved: &SavedPermits) -> Option<Vec<ShardWindows>> {
     let mut shards = vec![Vec::new(); SHARDS];
     for window in &saved.windows {
         let (key, rights) = window.read()?;

@@ -13,10 +13,10 @@ use crate::counter::keys::subject_of;
 use crate::counter::limit::{Limit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::strict::StrictCounters;
-use crate::counter::strict::account::{RightProspect, STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::account::{PermitProspect, STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
-use crate::counter::strict::wait::{RECORD_WAIT, RightWait};
+use crate::counter::strict::wait::{PermitWait, RECORD_WAIT};
 
 impl StrictCounters {
     /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].
@@ -67,20 +67,20 @@ impl StrictCounters {
         subject: StrictSubject,
         limits: &[Limit<P>],
         unix_ms: u64,
-    ) -> Result<Verdict, Box<RightWait>> {
+    ) -> Result<Verdict, Box<PermitWait>> {
         self.attempt(subject, limits, true, unix_ms)
     }
 
-    /// Like `hit_or_wait`. Without `awaits_rights`, the request waits only if it has all rights, and the disk has not
+    /// Like `hit_or_wait`. Without `awaits_permits`, the request waits only if it has all rights, and the disk has not
     /// recorded them yet.
     pub fn attempt<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: StrictSubject,
         limits: &[Limit<P>],
-        awaits_rights: bool,
+        awaits_permits: bool,
         unix_ms: u64,
-    ) -> Result<Verdict, Box<RightWait>> {
-        self.try_hit(subject, limits, (awaits_rights, false), unix_ms)
+    ) -> Result<Verdict, Box<PermitWait>> {
+        self.try_hit(subject, limits, (awaits_permits, false), unix_ms)
     }
 
     /// Like `attempt`. With `is_held`, the caller passes an admitted request to `Counters::hold_rights`.
@@ -88,16 +88,16 @@ impl StrictCounters {
         &self,
         subject: StrictSubject,
         limits: &[Limit<P>],
-        (awaits_rights, is_held): (bool, bool),
+        (awaits_permits, is_held): (bool, bool),
         unix_ms: u64,
-    ) -> Result<Verdict, Box<RightWait>> {
+    ) -> Result<Verdict, Box<PermitWait>> {
         if let Some(verdict) = self.hit_usual(subject, limits, is_held, unix_ms) {
             return Ok(verdict);
         }
         let windows = self.window_limits(subject, limits, unix_ms);
         let mut outcome = StrictHitOutcome::default();
         let mut shard = self.shard_of(subject.hash);
-        let changes = shard.changes_to_await(&windows, awaits_rights, &mut outcome);
+        let changes = shard.changes_to_await(&windows, awaits_permits, &mut outcome);
         let verdict = changes.is_empty().then(|| shard.hit(&windows, self.cluster_ms(unix_ms), &mut outcome));
         drop(shard);
         if verdict.as_ref().is_some_and(|verdict| verdict.admitted) && !is_held {
@@ -105,12 +105,12 @@ impl StrictCounters {
         }
         self.report(outcome);
         let limits = limits.iter().map(Limit::any);
-        verdict.ok_or_else(|| Box::new(RightWait { subject, limits: limits.collect(), is_held, unix_ms, changes }))
+        verdict.ok_or_else(|| Box::new(PermitWait { subject, limits: limits.collect(), is_held, unix_ms, changes }))
     }
 
     /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest. If
     /// it has them then, it waits up to `RECORD_WAIT` longer for the disk.
-    pub async fn wait(&self, mut wait: Box<RightWait>, timeout: Duration) -> Verdict {
+    pub async fn wait(&self, mut wait: Box<PermitWait>, timeout: Duration) -> Verdict {
         let began = Instant::now();
         let arrival_ms = wait.unix_ms;
         let mut end = timeout;
@@ -127,7 +127,7 @@ impl StrictCounters {
             };
             match attempt {
                 Ok(verdict) => {
-                    let has_share = || self.shards.iter().any(|it| it.locked().prospect != RightProspect::FromShare);
+                    let has_share = || self.shards.iter().any(|it| it.locked().prospect != PermitProspect::FromShare);
                     self.timed_out.fetch_add(u64::from(is_late && !verdict.admitted && has_share()), Ordering::Relaxed);
                     return verdict;
                 }
@@ -143,19 +143,19 @@ impl StrictCounters {
         period: AnyPeriod,
         limit: u64,
         unix_ms: u64,
-    ) -> WindowRights<AnyPeriod> {
+    ) -> WindowPermits<AnyPeriod> {
         let limit = self.window_limit(subject, period, limit, unix_ms);
-        self.shard_of(subject.hash).rights_with(limit.key(), limit.window, subject.family, limit.rights())
+        self.shard_of(subject.hash).permits_with(limit.key(), limit.window, subject.family, limit.rights())
     }
 
     /// Returns how many requests the reported counts leave of the base rights of a counter, and of its credits.
     #[doc(hidden)]
-    pub fn left(&self, key: u64, window: AnyWindow, base_rights: u64, now_ms: u64) -> u64 {
+    pub fn left(&self, key: u64, window: AnyWindow, base_permits: u64, now_ms: u64) -> u64 {
         let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
         let subject = subject_of(key, window.period);
         let credit = self.carryover.amounts(subject, window, unix_ms).credit;
         let counted = self.carryover.strict_count(subject, Consistency::Cluster, window.period, unix_ms);
-        base_rights.saturating_add(credit).saturating_sub(counted)
+        base_permits.saturating_add(credit).saturating_sub(counted)
     }
 
     /// Returns the credits of a counter that have rights of their own.

@@ -104,7 +104,7 @@ impl StrictCounters {
 
 impl StrictShard {
     fn balance(&self, limit: &WindowLimit) -> [u64; 3] {
-        let rights = self.rights_with(limit.key(), limit.window, limit.subject.family, limit.rights());
+        let rights = self.permits_with(limit.key(), limit.window, limit.subject.family, limit.rights());
         let counter = self.counters.get(&limit.key()).and_then(|counter| counter.reserved.as_ref());
         let reserved = counter.map_or(0, |counter| counter.in_window(limit.window));
         let left =
@@ -126,7 +126,7 @@ impl StrictShard {
                 return Err(Some(ReservationWait {
                     change: self.opening.subscribe(),
                     awaited: None,
-                    has_rights: false,
+                    has_permits: false,
                 }));
             }
             Err(error) => {
@@ -140,15 +140,15 @@ impl StrictShard {
         let is_recorded = self.is_recorded(limit.key(), limit.window, amount);
         let (counter, at) = self.window_mut(limit.key(), limit.window).ok_or(None)?;
         // The window may have a lower ceiling than the limit that `balance` assumes.
-        let has_rights =
+        let has_permits =
             matches!(room, Room::Right | Room::Unrecorded) && amount <= free.min(counter.windows[at].spare());
         let may_come = amount <= left && (peers_may_give || reserved > 0);
-        let may_wait = (has_rights || may_come) && counter.waiting_count() < WAITING_MAX as u64;
-        if has_rights || may_come {
+        let may_wait = (has_permits || may_come) && counter.waiting_count() < WAITING_MAX as u64;
+        if has_permits || may_come {
             counter.lease.claim = amount;
         }
         let rights = counter.reserved.get_or_insert_default();
-        let result = if has_rights && is_recorded {
+        let result = if has_permits && is_recorded {
             rights.change(limit.window, |reserved| reserved + amount);
             counter.windows[at].admitted += amount;
             Ok(counter.name.is_none())
@@ -156,13 +156,13 @@ impl StrictShard {
             rights.awaited.fetch_add(amount, Ordering::Relaxed);
             let awaited = Some((Arc::clone(&rights.awaited), amount));
             let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
-            Err(Some(ReservationWait { change, awaited, has_rights }))
+            Err(Some(ReservationWait { change, awaited, has_permits }))
         } else {
             Err(None)
         };
         self.renew_lease(limit.key(), limit.window);
         // More than half of the lease may be left, and still be too little.
-        if has_rights && !is_recorded && !self.is_recording(limit.key()) {
+        if has_permits && !is_recorded && !self.is_recording(limit.key()) {
             self.request_record(limit.key(), limit.window.period);
         }
         self.list_changed(limit.key(), limit.window.period, outcome);

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
-use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::strict::share::Share;
 
 /// All rights of a process, apart from those that its `ShareSchedule` gives it in windows that it has not opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedRights {
+pub struct SavedPermits {
     /// Windows that end no later than this Unix time in seconds may have been opened without being in `windows`.
     pub ended_s: u64,
     pub inherited: Vec<InheritedShare>,
@@ -45,7 +45,7 @@ pub struct LostWindows {
     pub until_s: u64,
 }
 
-impl SavedRights {
+impl SavedPermits {
     /// Drops the rights in the windows that start at this Unix time in seconds or later.
     #[doc(hidden)]
     pub fn truncate(&mut self, until_s: u64) {
@@ -61,7 +61,7 @@ impl SavedRights {
 }
 
 impl SavedWindow {
-    pub(super) fn new(key: u64, rights: &WindowRights<AnyPeriod>) -> SavedWindow {
+    pub(super) fn new(key: u64, rights: &WindowPermits<AnyPeriod>) -> SavedWindow {
         let numbers = [rights.limit, rights.base, rights.received, rights.given, rights.admitted];
         SavedWindow(key, rights.window.period.code(), rights.window.number, numbers)
     }
@@ -69,17 +69,17 @@ impl SavedWindow {
     /// Returns a window that has these unspent rights under this limit, or with a negative number this debt.
     #[doc(hidden)]
     pub fn with_balance(key: u64, window: AnyWindow, limit: u64, balance: i64) -> SavedWindow {
-        let none = WindowRights { window, limit, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
+        let none = WindowPermits { window, limit, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
         SavedWindow::new(key, &none.plus(balance))
     }
 
     /// Returns the key and the rights; `None` if a number is out of range.
-    pub(super) fn read(self) -> Option<(u64, WindowRights<AnyPeriod>)> {
+    pub(super) fn read(self) -> Option<(u64, WindowPermits<AnyPeriod>)> {
         let SavedWindow(key, code, number, numbers) = self;
         let window = AnyWindow { period: AnyPeriod::from_code(code)?, number };
         let [limit, base, received, given, admitted] = numbers;
         let is_valid = numbers.iter().all(|number| *number <= 2 * STRICT_LIMIT_MAX);
-        is_valid.then_some((key, WindowRights { window, limit, base, received, given, admitted, refused: 0 }))
+        is_valid.then_some((key, WindowPermits { window, limit, base, received, given, admitted, refused: 0 }))
     }
 }
 

@@ -11,12 +11,12 @@ use tokio::sync::{Notify, watch};
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::strict::account::Donation;
-use crate::counter::strict::account::RightProspect;
+use crate::counter::strict::account::PermitProspect;
 use crate::counter::strict::account::STRICT_LIMIT_MAX;
 use crate::counter::strict::account::ShareSchedule;
 use crate::counter::strict::account::StrictReading;
 use crate::counter::strict::account::StrictStats;
-use crate::counter::strict::account::WindowRights;
+use crate::counter::strict::account::WindowPermits;
 use crate::counter::strict::family::CounterFamily;
 use crate::counter::strict::family::RecordedFamilies;
 use crate::counter::strict::lowering::Lowerings;
@@ -44,7 +44,7 @@ pub(crate) struct StrictShard {
     pub lowerings: Arc<Lowerings>,
     /// Whether the rights were taken out, because the process stops.
     pub is_closed: bool,
-    pub prospect: RightProspect,
+    pub prospect: PermitProspect,
     /// The unshifted periods in whose current windows the connected nodes lack shares, with the places of the peers.
     pub shortages: Vec<(AnyPeriod, u32)>,
     /// Whether all requests are refused, even if there are rights.
@@ -69,7 +69,7 @@ pub(crate) struct StrictShard {
 pub(super) struct StrictCounter {
     /// Newest first, at most two: clocks of nodes differ slightly, so a window may begin before the previous one has
     /// ended.
-    pub windows: SmallVec<[WindowRights<AnyPeriod>; WINDOWS_MAX]>,
+    pub windows: SmallVec<[WindowPermits<AnyPeriod>; WINDOWS_MAX]>,
     /// Unknown until `StrictShard::set_limit` has found it recorded.
     pub family: CounterFamily,
     /// Number of the newest window that was removed from `windows`.
@@ -86,14 +86,14 @@ pub(super) struct StrictCounter {
     pub waiting: Option<watch::Sender<()>>,
     pub name: Option<Box<CounterName>>,
     /// `None` unless requests have tried to reserve rights.
-    pub reserved: Option<Box<ReservedRights>>,
+    pub reserved: Option<Box<ReservedPermits>>,
     pub lease: CounterLease,
     settlement: Option<Box<Settlement>>,
 }
 
 /// The reservations of one counter.
 #[derive(Default)]
-pub(super) struct ReservedRights {
+pub(super) struct ReservedPermits {
     /// The part of the admitted rights that requests may still return, by the number of the window; newest last.
     by_window: SmallVec<[(u32, u64); WINDOWS_MAX]>,
     /// Number of rights for which requests wait.
@@ -148,7 +148,7 @@ impl StrictShard {
             families: Arc::new(RecordedFamilies::all()),
             lowerings: Arc::default(),
             is_closed: false,
-            prospect: RightProspect::None,
+            prospect: PermitProspect::None,
             shortages: Vec::new(),
             suspended: false,
             stats: StrictStats::default(),
@@ -187,7 +187,7 @@ impl StrictShard {
         }
     }
 
-    pub fn set_prospect(&mut self, prospect: RightProspect) {
+    pub fn set_prospect(&mut self, prospect: PermitProspect) {
         self.prospect = prospect;
         self.counters.values().for_each(StrictCounter::wake);
     }
@@ -231,7 +231,7 @@ impl StrictShard {
         self.counters.iter().map(|(key, counter)| counter.reading(*key)).collect()
     }
 
-    pub fn rights(&self, key: u64, window: AnyWindow) -> Option<WindowRights<AnyPeriod>> {
+    pub fn rights(&self, key: u64, window: AnyWindow) -> Option<WindowPermits<AnyPeriod>> {
         let counter = self.counters.get(&key)?;
         counter.windows.iter().find(|rights| rights.window == window).copied()
     }
@@ -302,7 +302,7 @@ impl StrictShard {
         window: AnyWindow,
         family: CounterFamily,
         limit: u64,
-    ) -> Result<WindowRights<AnyPeriod>, OpenError> {
+    ) -> Result<WindowPermits<AnyPeriod>, OpenError> {
         let counter = self.counters.get(&key);
         let known = counter.map(|counter| counter.family).filter(|known| *known != CounterFamily::UNKNOWN);
         if known.is_none() && !self.families.contains(family, window.period) {
@@ -311,13 +311,13 @@ impl StrictShard {
         let ceiling = counter.and_then(|counter| counter.settlement_in(window)?.ceiling);
         let family = known.unwrap_or(family);
         let limit = limit.min(ceiling.unwrap_or(STRICT_LIMIT_MAX));
-        let unchanged = |rights: &&WindowRights<AnyPeriod>| (rights.window, rights.limit) == (window, limit);
+        let unchanged = |rights: &&WindowPermits<AnyPeriod>| (rights.window, rights.limit) == (window, limit);
         if let Some(rights) = counter.filter(|it| it.family == family).and_then(|it| it.windows.iter().find(unchanged))
         {
             return Ok(*rights);
         }
         self.open(key, window, limit)?;
-        let rights = self.rights_with(key, window, family, limit);
+        let rights = self.permits_with(key, window, family, limit);
         let (counter, at) = self.window_mut(key, window).ok_or(OpenError::Past)?;
         if limit > counter.windows[at].limit {
             counter.refused_in = None;
@@ -347,22 +347,22 @@ impl StrictShard {
         if window.start_s() >= self.schedule.until_s || window.period.length_s() > self.longest_s {
             return Err(OpenError::NotYet);
         }
-        self.insert(key, self.rights_with(key, window, family, limit))
+        self.insert(key, self.permits_with(key, window, family, limit))
     }
 
     /// Returns the rights that a window has under this limit, whether it is open or not.
-    pub(super) fn rights_with(
+    pub(super) fn permits_with(
         &self,
         key: u64,
         window: AnyWindow,
         family: CounterFamily,
         limit: u64,
-    ) -> WindowRights<AnyPeriod> {
-        let none = WindowRights { window, limit: 0, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
+    ) -> WindowPermits<AnyPeriod> {
+        let none = WindowPermits { window, limit: 0, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
         let before = self.rights(key, window).unwrap_or(none);
         let base = self.own_share(family, window).map_or(before.base, |share| share.rights(limit));
-        let inherited = |limit| inherited_rights(&self.inherited, window, limit);
-        WindowRights { limit, base, ..before }.plus(inherited(limit) - inherited(before.limit))
+        let inherited = |limit| inherited_permits(&self.inherited, window, limit);
+        WindowPermits { limit, base, ..before }.plus(inherited(limit) - inherited(before.limit))
     }
 
     /// Returns this node's share in a window; `None` if it is lost.
@@ -372,7 +372,7 @@ impl StrictShard {
     }
 
     /// Adds a window that is not open, and its counter if necessary.
-    pub(super) fn insert(&mut self, key: u64, rights: WindowRights<AnyPeriod>) -> Result<(), OpenError> {
+    pub(super) fn insert(&mut self, key: u64, rights: WindowPermits<AnyPeriod>) -> Result<(), OpenError> {
         if self.counters.len() >= self.capacity && !self.counters.contains_key(&key) {
             return Err(OpenError::Full);
         }
@@ -382,12 +382,12 @@ impl StrictShard {
 }
 
 /// Returns the rights that inherited shares give in a window.
-pub(super) fn inherited_rights(shares: &[InheritedShare], window: AnyWindow, limit: u64) -> i64 {
+pub(super) fn inherited_permits(shares: &[InheritedShare], window: AnyWindow, limit: u64) -> i64 {
     let shares = shares.iter().map(|share| share.in_window(window)).filter(|share| *share != Share::EMPTY);
     shares.map(|share| share.rights(limit)).sum::<u64>().min(limit).cast_signed()
 }
 
-impl ReservedRights {
+impl ReservedPermits {
     pub fn in_window(&self, window: AnyWindow) -> u64 {
         self.by_window.iter().find(|(number, _)| *number == window.number).map_or(0, |(_, reserved)| *reserved)
     }
@@ -428,7 +428,7 @@ impl StrictCounter {
     }
 
     /// Adds a window, which must be newer than the older of two existing ones; that one is removed.
-    fn open(&mut self, rights: WindowRights<AnyPeriod>) {
+    fn open(&mut self, rights: WindowPermits<AnyPeriod>) {
         if self.windows.len() == WINDOWS_MAX
             && let Some(dropped) = self.windows.pop()
         {

@@ -7,7 +7,7 @@ use crate::counter::calendar::AnyWindow;
 use crate::counter::keys::key_of;
 use crate::counter::limit::AnyLimit;
 use crate::counter::strict::StrictCounters;
-use crate::counter::strict::account::RightProspect;
+use crate::counter::strict::account::PermitProspect;
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
@@ -37,7 +37,7 @@ impl StrictCounters {
         if shard.is_out_of_reach(key_of(subject.hash, limit.period), window, may_return) {
             return 0;
         }
-        let places = shard.shortage(limit.period).filter(|_| shard.prospect == RightProspect::FromPeers);
+        let places = shard.shortage(limit.period).filter(|_| shard.prospect == PermitProspect::FromPeers);
         places.map_or(u64::MAX, |places| Share::new(0, places).rights(limit.max_requests()))
     }
 }
@@ -48,9 +48,9 @@ impl StrictShard {
     pub(super) fn is_out_of_reach(&self, key: u64, window: AnyWindow, may_return: bool) -> bool {
         let is_exhausted = || self.counters.get(&key).is_some_and(|it| it.exhausted_in == Some(window.number));
         match self.prospect {
-            RightProspect::None => true,
-            RightProspect::FromShare => false,
-            RightProspect::FromPeers => (!may_return || self.shortage(window.period).is_some()) && is_exhausted(),
+            PermitProspect::None => true,
+            PermitProspect::FromShare => false,
+            PermitProspect::FromPeers => (!may_return || self.shortage(window.period).is_some()) && is_exhausted(),
         }
     }
 

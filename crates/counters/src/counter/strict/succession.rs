@@ -3,16 +3,16 @@
 use std::collections::HashSet;
 
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::strict::account::WindowRights;
-use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedRights, SavedWindow};
-use crate::counter::strict::shard::{OpenError, StrictShard, inherited_rights};
+use crate::counter::strict::account::WindowPermits;
+use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedPermits, SavedWindow};
+use crate::counter::strict::shard::{OpenError, StrictShard, inherited_permits};
 
 /// The saved windows of one shard, with the keys of their counters.
-pub(super) type ShardWindows = Vec<(u64, WindowRights<AnyPeriod>)>;
+pub(super) type ShardWindows = Vec<(u64, WindowPermits<AnyPeriod>)>;
 
 impl StrictShard {
     /// Moves the open windows to `saved`. Afterwards, the shard opens no window.
-    pub(super) fn close(&mut self, saved: &mut SavedRights) {
+    pub(super) fn close(&mut self, saved: &mut SavedPermits) {
         self.is_closed = true;
         saved.ended_s = saved.ended_s.max(self.ended_s());
         for (key, counter) in self.counters.drain() {
@@ -27,7 +27,7 @@ impl StrictShard {
     }
 
     /// Opens the windows of the previous process as they were. This shard must not have opened any.
-    pub(super) fn restore(&mut self, windows: ShardWindows, saved: &SavedRights, until_s: u64) {
+    pub(super) fn restore(&mut self, windows: ShardWindows, saved: &SavedPermits, until_s: u64) {
         self.dropped_until_s = self.dropped_until_s.map(|dropped_s| dropped_s.max(saved.ended_s));
         self.inherited.clone_from(&saved.inherited);
         for (key, rights) in windows {
@@ -42,7 +42,7 @@ impl StrictShard {
         let opened: HashSet<_> = windows.iter().map(|(key, rights)| (*key, rights.window)).collect();
         for (key, counter) in &mut self.counters {
             for rights in counter.windows.iter_mut().filter(|rights| !opened.contains(&(*key, rights.window))) {
-                *rights = rights.plus(inherited_rights(shares, rights.window, rights.limit));
+                *rights = rights.plus(inherited_permits(shares, rights.window, rights.limit));
             }
             counter.refused_in = None;
             counter.wake();
@@ -62,9 +62,9 @@ impl StrictShard {
     }
 
     /// Adds the rights that a peer's window would have under the limit of this node's window.
-    fn take_over(&mut self, key: u64, of_peer: &WindowRights<AnyPeriod>, shares: &[InheritedShare]) {
+    fn take_over(&mut self, key: u64, of_peer: &WindowPermits<AnyPeriod>, shares: &[InheritedShare]) {
         let Some((counter, at)) = self.window_mut(key, of_peer.window) else { return };
-        let of_shares = |limit| inherited_rights(shares, of_peer.window, limit);
+        let of_shares = |limit| inherited_permits(shares, of_peer.window, limit);
         let own = counter.windows[at];
         counter.windows[at] = own.plus(of_peer.balance() + of_shares(own.limit) - of_shares(of_peer.limit));
     }

@@ -78,7 +78,7 @@ fn an_heir_applies_its_own_limit_to_the_rights_of_the_peer() {
         assert_eq!((hits(&peer, peer_limit, NOW_S, 30), hits(&heir, heir_limit, NOW_S, 1)), (30, 1));
         let (bounds, lost) = (other_half.bounds(), LostWindows::default());
         let inherited = vec![InheritedShare { from_s: 0, until_s: u64::MAX, bounds, lost, ended_s: 0 }];
-        assert!(heir.strict().inherit(&SavedRights { inherited, ..peer.strict().close() }));
+        assert!(heir.strict().inherit(&SavedPermits { inherited, ..peer.strict().close() }));
         assert_eq!(31 + hits(&heir, heir_limit, NOW_S, 999) as u64, heir_limit);
         assert_eq!(hits(&heir, 300, NOW_S, 999) as u64, 300 - heir_limit);
     }
@@ -253,7 +253,7 @@ async fn a_request_waits_until_it_has_a_right_or_cannot_get_one() {
         Some((verdict.admitted, began.elapsed().as_secs()))
     };
     assert_eq!(waited(&|| ()).await, None, "without peers");
-    strict.set_prospect(RightProspect::FromPeers);
+    strict.set_prospect(PermitProspect::FromPeers);
     let waits = [attempt(), attempt(), attempt()];
     assert_eq!(waits.each_ref().map(Result::is_err), [true, true, false], "no more wait than the limit has left");
     drop(waits);
@@ -261,7 +261,7 @@ async fn a_request_waits_until_it_has_a_right_or_cannot_get_one() {
     assert_eq!(waited(&|| _ = strict.receive(key(), window(NOW_S), 1)).await, Some((true, 0)));
     assert_eq!(waited(&|| strict.set_exhausted(key(), window(NOW_S).any(), true)).await, Some((false, 0)));
     assert_eq!((waited(&|| ()).await, strict.timed_out()), (None, 1));
-    strict.set_prospect(RightProspect::FromShare);
+    strict.set_prospect(PermitProspect::FromShare);
     assert_eq!(
         (waited(&|| ()).await, strict.timed_out()),
         (Some((false, 1)), 1),
@@ -276,7 +276,7 @@ fn a_reservation_does_not_wait_for_the_rights_of_a_missing_share() {
     let limit = Limit { period: MINUTE, limit: 100.0 }.any();
     let subject = StrictSubject { hash: 5, family: CounterFamily::UNKNOWN };
     let reserve = |amount| strict.reserve(subject, limit, amount, NOW_S * 1_000);
-    strict.set_prospect(RightProspect::FromPeers);
+    strict.set_prospect(PermitProspect::FromPeers);
     assert_eq!(hits(&counters, 100, NOW_S, 50), 50);
 
     strict.set_exhausted(key(), window(NOW_S).any(), true);

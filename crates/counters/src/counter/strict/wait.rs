@@ -16,7 +16,7 @@ pub(super) const RECORD_WAIT: Duration = Duration::from_secs(1);
 /// A request that has no right yet, and was not counted. While this value exists, the node requests a right for it.
 /// `StrictCounters::wait` decides it.
 #[derive(Debug)]
-pub struct RightWait {
+pub struct PermitWait {
     pub(super) subject: StrictSubject,
     pub(super) limits: SmallVec<[AnyLimit; 2]>,
     pub(super) is_held: bool,
@@ -26,7 +26,7 @@ pub struct RightWait {
     pub(super) changes: SmallVec<[watch::Receiver<()>; 2]>,
 }
 
-impl RightWait {
+impl PermitWait {
     /// Waits until another attempt may have another result.
     pub(super) async fn changed(&mut self) {
         if let Some(change) = self.changes.first_mut() {
@@ -46,16 +46,16 @@ impl RightWait {
 #[derive(Debug)]
 pub struct ReservationWait {
     pub(super) change: watch::Receiver<()>,
-    /// `ReservedRights::awaited` and the part of this request in it; `None` if the request waits for its window to open.
+    /// `ReservedPermits::awaited` and the part of this request in it; `None` if the request waits for its window to open.
     pub(super) awaited: Option<(Arc<AtomicU64>, u64)>,
     /// Whether the node has the rights, and only their record is missing.
-    pub(super) has_rights: bool,
+    pub(super) has_permits: bool,
 }
 
 impl ReservationWait {
     /// Returns for how long in all a request may wait that waits up to `timeout` for rights.
     pub fn time_limit(&self, timeout: Duration) -> Duration {
-        if self.has_rights { timeout + RECORD_WAIT } else { timeout }
+        if self.has_permits { timeout + RECORD_WAIT } else { timeout }
     }
 
     /// Waits until another attempt may have another result.

@@ -53,7 +53,7 @@ impl CounterTable {
     /// Adjacent counters were often created at the same time. So a sample can have only counters that are in use although
     /// most others are idle, and further samples are read before a count is lost.
     fn free_one_of_samples(&self, shard: &TableShard, allocator: &mut Allocator, now_ms: u64) -> bool {
-        let has_book = self.recall.has_book();
+        let has_checkpoint = self.recall.has_checkpoint();
         let mut least: Option<Candidate> = None;
         for samples_left in (0..SAMPLES_MAX).rev() {
             for entry in allocator.next_sample() {
@@ -61,7 +61,7 @@ impl CounterTable {
                     return true;
                 }
                 let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { continue };
-                let is_stored = has_book && !self.feeds.lasting.contains(self.position_of(counter.key(), entry));
+                let is_stored = has_checkpoint && !self.feeds.lasting.contains(self.position_of(counter.key(), entry));
                 let own = counter.own();
                 let Some(rank) = rank(counter, allocator.period(entry, counter), is_stored, now_ms) else { continue };
                 if least.is_none_or(|other| rank < other.rank) {

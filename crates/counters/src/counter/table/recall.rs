@@ -79,7 +79,7 @@ impl Recall {
         self.change_received().on_booked(now_ms);
     }
 
-    pub(crate) fn has_book(&self) -> bool {
+    pub(crate) fn has_checkpoint(&self) -> bool {
         self.lookup.load().is_some()
     }
 
@@ -87,7 +87,7 @@ impl Recall {
     pub(crate) fn on_evicted(&self, reading: AnyReading) -> bool {
         let mut evicted = self.evicted.locked();
         let has_room = evicted.len() < EVICTED_MAX || evicted.contains_key(&reading.key);
-        if self.has_book() && has_room {
+        if self.has_checkpoint() && has_room {
             evicted.insert(reading.key, (reading, false));
         }
         has_room

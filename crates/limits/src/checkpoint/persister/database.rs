@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use crate::checkpoint::CountBook;
-use crate::checkpoint::persister::events::{KeeperTask, StoredCounts};
-use crate::checkpoint::persister::replica::BookReplica;
+use crate::checkpoint::Checkpoint;
+use crate::checkpoint::persister::events::{PersisterTask, StoredCounts};
+use crate::checkpoint::persister::replica::CheckpointReplica;
 use crate::database_poll::DatabasePoll;
 use crate::escrow::Now;
 use crate::pacing::CallLane;
@@ -32,7 +32,7 @@ pub(super) struct DatabaseExchange {
     pub lane: CallLane,
     need: Need,
     /// The book that is being stored.
-    storing: Option<Arc<CountBook>>,
+    storing: Option<Arc<Checkpoint>>,
     /// Time of the last comparison, and the bytes that it read.
     read_ms: u64,
     read_len: u64,
@@ -64,14 +64,14 @@ enum Need {
 }
 
 impl DatabaseExchange {
-    pub(super) fn wake_ms(&self, replica: &BookReplica) -> u64 {
+    pub(super) fn wake_ms(&self, replica: &CheckpointReplica) -> u64 {
         let store_ms = if replica.unsent.iter().flatten().next().is_some() { 0 } else { u64::MAX };
         let probe_ms = if self.is_near && self.poll.is_none() { self.probed_ms + PROBE_INTERVAL_MS } else { u64::MAX };
         self.read_due_ms().min(store_ms).min(probe_ms).max(self.lane.free_ms())
     }
 
     /// Returns the task that is due.
-    pub(super) fn next_task(&mut self, replica: &BookReplica, now: Now) -> Option<KeeperTask> {
+    pub(super) fn next_task(&mut self, replica: &CheckpointReplica, now: Now) -> Option<PersisterTask> {
         if now.mono_ms < self.wake_ms(replica) {
             return None;
         }
@@ -80,17 +80,17 @@ impl DatabaseExchange {
         // The first read brings the key that the rows are to have.
         self.storing = replica.unsent.iter().flatten().next().filter(|_| self.has_read).cloned();
         if let Some(book) = &self.storing {
-            return Some(KeeperTask::Store(book.clone()));
+            return Some(PersisterTask::Store(book.clone()));
         }
         if now.mono_ms < self.read_due_ms() {
-            return Some(KeeperTask::Probe);
+            return Some(PersisterTask::Probe);
         }
         let replaces = std::mem::take(&mut self.is_merge_due);
         self.merged_ms = replaces.then_some(now.mono_ms).or(self.merged_ms);
-        Some(KeeperTask::Read { rules: replica.rules(now), replaces })
+        Some(PersisterTask::Read { rules: replica.rules(now), replaces })
     }
 
-    pub(super) fn on_stored(&mut self, replica: &mut BookReplica) {
+    pub(super) fn on_stored(&mut self, replica: &mut CheckpointReplica) {
         self.lane.reset();
         if let Some(stored) = self.storing.take()
             && let Some(unsent) = &mut replica.unsent
@@ -119,7 +119,7 @@ impl DatabaseExchange {
     }
 
     /// Merges the contents of the database, and queues what it lacks. Returns whether it had news.
-    pub(super) fn on_read(&mut self, stored: StoredCounts, replica: &mut BookReplica, now: Now) -> bool {
+    pub(super) fn on_read(&mut self, stored: StoredCounts, replica: &mut CheckpointReplica, now: Now) -> bool {
         self.lane.reset();
         let is_first = !std::mem::replace(&mut self.has_read, true);
         self.need = if is_first && stored.book.key.is_none() { Need::Recheck } else { Need::None };

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tidegate_proto::call::messages::BookDigests;
 
-use crate::checkpoint::{CountBook, PartDigests, ProcessId};
+use crate::checkpoint::{Checkpoint, PartDigests, ProcessId};
 use crate::counter::AnyWindow;
 
 /// Time in ms without a change after which a process is quiet: a round of the tally and a save take less.
@@ -27,13 +27,13 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    pub(super) fn on_collected(&mut self, changes: &CountBook, now_ms: u64) {
+    pub(super) fn on_collected(&mut self, changes: &Checkpoint, now_ms: u64) {
         self.busy.retain(|_, changed_ms| *changed_ms + QUIET_MS > now_ms);
         self.busy.extend(changes.groups().map(|group| (group.process, now_ms)));
     }
 
     /// Records that the parts of an answer are merged into `book`.
-    pub(super) fn on_answer(&mut self, answer: Vec<u64>, book: &CountBook) {
+    pub(super) fn on_answer(&mut self, answer: Vec<u64>, book: &Checkpoint) {
         let own: BTreeSet<u64> = book.digests().into_values().collect();
         self.merged.extend(answer.into_iter().filter(|digest| !own.contains(digest)));
         self.merged.drain(..self.merged.len().saturating_sub(MERGED_MAX));
@@ -44,7 +44,7 @@ impl Digests {
     }
 
     /// Returns the question for what a peer has beyond `book`.
-    pub(super) fn question(&mut self, book: &CountBook, now_ms: u64) -> BookDigests {
+    pub(super) fn question(&mut self, book: &Checkpoint, now_ms: u64) -> BookDigests {
         let offered = self.quiet_parts(book.digests(), now_ms).map(|(_, digest)| digest).take(SENT_MAX).collect();
         BookDigests { offered, unwanted: self.busy.keys().chain(&self.merged).copied().take(SENT_MAX).collect() }
     }
@@ -53,7 +53,7 @@ impl Digests {
     pub(super) fn compare(
         &mut self,
         question: &BookDigests,
-        book: &CountBook,
+        book: &Checkpoint,
         now_ms: u64,
     ) -> (BTreeSet<(ProcessId, AnyWindow)>, bool) {
         let known: BTreeSet<u64> = question.offered.iter().chain(&question.unwanted).copied().collect();

@@ -5,33 +5,33 @@ use std::sync::Arc;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BookDigests;
 
-use crate::checkpoint::{CountBook, MergeRules};
+use crate::checkpoint::{Checkpoint, MergeRules};
 use tidegate_counters::policies::PolicyPeriods;
 
 /// The disk and the tally of a node. Calls may block.
-pub trait KeeperHost: Send {
-    /// See `Tally::take_received`. Empty without peers.
-    fn take_received(&mut self) -> CountBook;
+pub trait PersisterHost: Send {
+    /// See `CounterSync::take_received`. Empty without peers.
+    fn take_received(&mut self) -> Checkpoint;
 
-    /// See `Tally::use_book`.
-    fn use_book(&mut self, book: Arc<CountBook>, changed: &CountBook);
+    /// See `CounterSync::use_book`.
+    fn use_book(&mut self, book: Arc<Checkpoint>, changed: &Checkpoint);
 
-    /// See `Tally::has_peer_slots`.
+    /// See `CounterSync::has_peer_slots`.
     fn has_peer_slots(&self) -> bool;
 
     /// Whether the file should be rewritten, because it has grown, or is not open.
     fn is_file_full(&self) -> bool;
 
     /// Appends books to the file. Returns whether they are durable.
-    fn append(&mut self, books: &[CountBook]) -> bool;
+    fn append(&mut self, books: &[Checkpoint]) -> bool;
 
     /// Replaces the file with one book. Returns whether it is durable.
-    fn rewrite(&mut self, book: &CountBook) -> bool;
+    fn rewrite(&mut self, book: &Checkpoint) -> bool;
 }
 
 /// A peer as the list of members shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeeperPeer {
+pub struct PersisterPeer {
     pub node_id: String,
     pub incarnation: u64,
     pub presence: PeerPresence,
@@ -66,13 +66,13 @@ pub struct StartWait {
     pub has_seeds: bool,
 }
 
-/// Work that takes time. Its result is a `KeeperInput`.
+/// Work that takes time. Its result is a `PersisterInput`.
 #[derive(Debug)]
-pub enum KeeperTask {
-    /// Call a peer, which answers with `CountKeeper::answer`.
+pub enum PersisterTask {
+    /// Call a peer, which answers with `CountPersister::answer`.
     Ask { node_id: String, incarnation: u64, question: BookQuestion },
     /// Add a row to the database.
-    Store(Arc<CountBook>),
+    Store(Arc<Checkpoint>),
     /// Get the greatest id of a row, or 0.
     Probe,
     /// Load all rows into `StoredCounts::read`. With `replaces`, also replace them with their merge.
@@ -90,9 +90,9 @@ pub enum BookQuestion {
 }
 
 #[derive(Debug)]
-pub enum KeeperInput {
+pub enum PersisterInput {
     /// All peers, after each change.
-    Peers(Vec<KeeperPeer>),
+    Peers(Vec<PersisterPeer>),
     /// The limits of the configuration in use, after each change.
     Policies(PolicyPeriods),
     Answer {
@@ -112,7 +112,7 @@ pub enum KeeperInput {
 /// The contents of the database.
 #[derive(Debug)]
 pub struct StoredCounts {
-    pub book: CountBook,
+    pub book: Checkpoint,
     /// The rows that `book` may replace.
     pub ids: Vec<i64>,
     pub(super) last_id: i64,
@@ -131,13 +131,13 @@ impl StoredCounts {
         let mut len = 0;
         let count = rows.len();
         for (id, bytes) in rows {
-            let decoded = CountBook::decode_known(&mut &bytes[..]);
+            let decoded = Checkpoint::decode_known(&mut &bytes[..]);
             // No version can read a damaged row, but a later one needs what it has written.
             ids.extend(decoded.as_ref().map_or(Some(id), |(_, is_whole)| is_whole.then_some(id)));
             let skipped = |defect: &&str| tracing::warn!(id, "skipped a row of the table counts: {defect}");
             books.extend(decoded.inspect_err(skipped).map(|(book, _)| book));
             len += bytes.len() as u64;
         }
-        Self { book: CountBook::merge(&books, rules), has_later_rows: ids.len() < count, ids, last_id, len }
+        Self { book: Checkpoint::merge(&books, rules), has_later_rows: ids.len() < count, ids, last_id, len }
     }
 }

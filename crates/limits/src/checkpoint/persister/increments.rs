@@ -3,22 +3,22 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::checkpoint::persister::replica::{BookReplica, totals_of};
-use crate::checkpoint::{CountBook, CountingProcess, Total};
+use crate::checkpoint::persister::replica::{CheckpointReplica, totals_of};
+use crate::checkpoint::{Checkpoint, CountingProcess, Total};
 use crate::counter::{AnyWindow, ChangeMarks, Counters};
 
 /// Collects what a process counts beyond its stored totals.
 pub struct LateCounts {
     pub(crate) counters: Arc<Counters>,
     pub(crate) me: CountingProcess,
-    stored: Arc<CountBook>,
+    stored: Arc<Checkpoint>,
     marks: ChangeMarks,
     /// The counts that earlier batches or the peers have, by key and window.
     passed: HashMap<(u64, AnyWindow), u64>,
 }
 
 impl LateCounts {
-    pub(super) fn after(replica: &mut BookReplica, had_peers: bool, now_ms: u64) -> Self {
+    pub(super) fn after(replica: &mut CheckpointReplica, had_peers: bool, now_ms: u64) -> Self {
         let mut passed = HashMap::new();
         let process = replica.me.id();
         if had_peers {

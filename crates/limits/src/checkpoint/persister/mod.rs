@@ -15,13 +15,14 @@ mod peers;
 mod replica;
 
 pub use crate::checkpoint::persister::events::{
-    BookQuestion, DatabaseReach, KeeperHost, KeeperInput, KeeperPeer, KeeperTask, PeerPresence, StartWait, StoredCounts,
+    BookQuestion, DatabaseReach, PeerPresence, PersisterHost, PersisterInput, PersisterPeer, PersisterTask, StartWait,
+    StoredCounts,
 };
 pub use crate::checkpoint::persister::replica::LoadedCounts;
 pub use tidegate_counters::policies::PolicyPeriods;
 
 #[doc(hidden)]
-pub use crate::checkpoint::persister::CountKeeper as Keeper;
+pub use crate::checkpoint::persister::CountPersister as Keeper;
 
 use std::collections::VecDeque;
 
@@ -30,11 +31,17 @@ use tidegate_proto::call::CallError;
 use crate::checkpoint::persister::database::DatabaseExchange;
 use crate::checkpoint::persister::increments::LateCounts;
 use crate::checkpoint::persister::peers::PeerExchange;
-use crate::checkpoint::persister::replica::{BookReplica, processes_of};
-use crate::checkpoint::{CountBook, CountingProcess};
+use crate::checkpoint::persister::replica::{CheckpointReplica, processes_of};
+use crate::checkpoint::{Checkpoint, CountingProcess};
 use crate::database_poll::DatabasePoll;
 use crate::escrow::Now;
-use crate::sync::TallyIdentity;
+use crate::sync::SyncIdentity;
+
+#[doc(hidden)]
+pub use crate::checkpoint::persister::{
+    CountPersister as CountKeeper, PersisterHost as KeeperHost, PersisterInput as KeeperInput,
+    PersisterPeer as KeeperPeer, PersisterStatus as KeeperStatus, PersisterTask as KeeperTask,
+};
 
 /// Interval in ms between two saves. A crash of all nodes loses the admissions of this time, and of the write.
 const SAVE_INTERVAL_MS: u64 = 2_000;
@@ -46,8 +53,8 @@ const DATABASE_WAIT_MAX_MS: u64 = 2_000;
 const LOSS_PROBLEM_MS: u64 = 600_000;
 
 /// The counts of long windows of one process, and their exchange with the other copies.
-pub struct CountKeeper {
-    replica: BookReplica,
+pub struct CountPersister {
+    replica: CheckpointReplica,
     peers: PeerExchange,
     database: Option<DatabaseExchange>,
     phase: Phase,
@@ -56,12 +63,12 @@ pub struct CountKeeper {
     /// Whether stored counts suggest that peers run.
     expects_peers: bool,
     /// Local counts in the database, until a node with a new disk has chosen those that it continues.
-    inheritance: Option<CountBook>,
+    inheritance: Option<Checkpoint>,
     policies: PolicyPeriods,
     /// Whether the local counts were checked against `policies`.
     are_policies_applied: bool,
     /// The news in the answers of peers since the last poll. They are merged together, because each merge reads the whole book.
-    answers: Vec<CountBook>,
+    answers: Vec<Checkpoint>,
     /// The digests of those that answer a comparison.
     compared: Vec<u64>,
     /// Monotonic time in ms of the next save.
@@ -82,7 +89,7 @@ enum Phase {
 
 /// What the rest of the node has to know.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeeperStatus {
+pub struct PersisterStatus {
     /// Whether the wait for the counts is over.
     pub is_open: bool,
     /// Whether counts of this process wait for a database that fails.
@@ -91,18 +98,22 @@ pub struct KeeperStatus {
     pub is_finished: bool,
 }
 
-impl CountKeeper {
+impl CountPersister {
     pub fn new(
         loaded: LoadedCounts,
-        me: &TallyIdentity,
+        me: &SyncIdentity,
         has_database: bool,
-        host: Box<dyn KeeperHost>,
+        host: Box<dyn PersisterHost>,
         now: Now,
     ) -> Self {
         let is_new_disk = loaded.book.key.is_none();
         let expects_peers = has_running_peer(&loaded.book, &me.node_id, now);
-        let mut replica =
-            BookReplica::new(loaded, CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms), host, now);
+        let mut replica = CheckpointReplica::new(
+            loaded,
+            CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms),
+            host,
+            now,
+        );
         replica.unsent = has_database.then(VecDeque::new);
         Self {
             replica,
@@ -145,22 +156,22 @@ impl CountKeeper {
     }
 
     /// Applies an event. `poll` has to follow.
-    pub fn on(&mut self, input: KeeperInput, now: Now) {
+    pub fn on(&mut self, input: PersisterInput, now: Now) {
         match (input, &mut self.database) {
-            (KeeperInput::Peers(peers), database) => {
+            (PersisterInput::Peers(peers), database) => {
                 let has_lost_peer = self.peers.set(peers);
                 if has_lost_peer && let Some(database) = database {
                     database.compare_soon();
                 }
             }
-            (KeeperInput::Policies(periods), _) if periods != self.policies => {
+            (PersisterInput::Policies(periods), _) if periods != self.policies => {
                 self.policies = periods;
                 self.are_policies_applied = false;
             }
-            (KeeperInput::Answer { node_id, incarnation, book }, _) => {
+            (PersisterInput::Answer { node_id, incarnation, book }, _) => {
                 self.on_answer(&node_id, incarnation, book, now);
             }
-            (KeeperInput::Read(stored), Some(database)) => {
+            (PersisterInput::Read(stored), Some(database)) => {
                 if !database.has_read {
                     self.expects_peers |= has_running_peer(&stored.book, &self.replica.me.node_id, now);
                     self.inheritance = self.is_new_disk.then(|| stored.book.select(|total| total.counter.is_local));
@@ -169,15 +180,15 @@ impl CountKeeper {
                     self.peers.compare_soon(false);
                 }
             }
-            (KeeperInput::Stored, Some(database)) => database.on_stored(&mut self.replica),
-            (KeeperInput::Probed(last_id), Some(database)) => database.on_probed(last_id, now.mono_ms),
-            (KeeperInput::Failed, Some(database)) => database.on_failure(now.mono_ms),
-            (KeeperInput::MergeDue, Some(database)) => database.request_merge(now.mono_ms),
-            (KeeperInput::Policies(_), _) | (_, None) => {}
+            (PersisterInput::Stored, Some(database)) => database.on_stored(&mut self.replica),
+            (PersisterInput::Probed(last_id), Some(database)) => database.on_probed(last_id, now.mono_ms),
+            (PersisterInput::Failed, Some(database)) => database.on_failure(now.mono_ms),
+            (PersisterInput::MergeDue, Some(database)) => database.request_merge(now.mono_ms),
+            (PersisterInput::Policies(_), _) | (_, None) => {}
         }
     }
 
-    /// Reports the node's latest poll of the database. From the first call on, there is no `KeeperTask::Probe`.
+    /// Reports the node's latest poll of the database. From the first call on, there is no `PersisterTask::Probe`.
     pub fn on_database_poll(&mut self, poll: DatabasePoll) {
         if let Some(database) = &mut self.database {
             database.on_polled(poll);
@@ -185,7 +196,7 @@ impl CountKeeper {
     }
 
     /// Does everything that is due, and returns the tasks to begin. Has to be called at `wake_ms`.
-    pub fn poll(&mut self, reach: DatabaseReach, now: Now) -> Vec<KeeperTask> {
+    pub fn poll(&mut self, reach: DatabaseReach, now: Now) -> Vec<PersisterTask> {
         if let Some(database) = &mut self.database {
             database.is_near = reach.is_near;
         }
@@ -210,7 +221,7 @@ impl CountKeeper {
 
         let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.replica, now)));
         self.peers.ask(self.replica.me.incarnation, now.mono_ms, &mut tasks);
-        let BookReplica { book, digests, .. } = &mut self.replica;
+        let CheckpointReplica { book, digests, .. } = &mut self.replica;
         let question = |is_invited: bool| {
             let question = digests.question(book, now.mono_ms);
             (is_invited || !question.offered.is_empty() || !question.unwanted.is_empty())
@@ -233,12 +244,12 @@ impl CountKeeper {
         self.inheritance.is_none() && self.replica.is_idle(now)
     }
 
-    pub fn status(&self) -> KeeperStatus {
+    pub fn status(&self) -> PersisterStatus {
         let has_failed = self.database.as_ref().is_some_and(|database| database.lane.has_failed());
         let mut unsent = self.replica.unsent.iter().flatten();
         let is_stored = unsent.all(|book| book.is_empty() && !self.replica.has_counted);
         let is_compared = self.replica.book.is_empty() || self.database.as_ref().is_none_or(|it| !it.has_to_compare());
-        KeeperStatus {
+        PersisterStatus {
             is_open: matches!(self.phase, Phase::Open | Phase::Stopped),
             is_blocked: has_failed && !is_stored,
             is_finished: matches!(self.phase, Phase::Stopped) && (is_stored && is_compared || has_failed),
@@ -276,7 +287,7 @@ impl CountKeeper {
     }
 
     /// Returns all counts of long windows that this node has.
-    pub fn book(&mut self, now: Now) -> std::sync::Arc<CountBook> {
+    pub fn book(&mut self, now: Now) -> std::sync::Arc<Checkpoint> {
         self.replica.complete(now);
         self.replica.book.clone()
     }
@@ -311,7 +322,7 @@ impl CountKeeper {
 
     fn on_answer(&mut self, node_id: &str, incarnation: u64, answer: Result<Vec<u8>, CallError>, now: Now) {
         let len = answer.as_ref().map_or(0, Vec::len);
-        let book = answer.and_then(|bytes| CountBook::decode(&mut &bytes[..]).map_err(|_| CallError::Lost));
+        let book = answer.and_then(|bytes| Checkpoint::decode(&mut &bytes[..]).map_err(|_| CallError::Lost));
         let outcome = book.as_ref().map(|_| len).map_err(|error| *error);
         let is_comparison = self.peers.on_answer(node_id, incarnation, outcome, now.mono_ms);
 
@@ -362,6 +373,6 @@ impl CountKeeper {
 }
 
 /// Whether a book has counts of a process of another node that may still run.
-fn has_running_peer(book: &CountBook, node_id: &str, now: Now) -> bool {
+fn has_running_peer(book: &Checkpoint, node_id: &str, now: Now) -> bool {
     book.processes.iter().any(|(_, process)| process.node_id != node_id && process.may_run(now.cluster_ms))
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use tidegate_base::backoff::Backoff;
 use tidegate_proto::call::CallError;
 
-use crate::checkpoint::persister::events::{BookQuestion, KeeperPeer, KeeperTask, PeerPresence};
+use crate::checkpoint::persister::events::{BookQuestion, PeerPresence, PersisterPeer, PersisterTask};
 use crate::pacing::{CallLane, Rounds};
 
 /// A peer is asked for all totals unless this many older ones were.
@@ -35,7 +35,7 @@ const BYTES_PER_MS: u64 = 100;
 #[derive(Default)]
 pub(super) struct PeerExchange {
     /// The oldest process first.
-    pub list: Vec<KeeperPeer>,
+    pub list: Vec<PersisterPeer>,
     queries: BTreeMap<String, PeerQueries>,
     rounds: Rounds,
     /// Earliest time of the next round, after large answers.
@@ -50,7 +50,7 @@ struct PeerQueries {
     /// Number of answers `CallError::Unknown` in a row.
     unknown: u32,
     /// Whether the process has to be asked for its book.
-    is_book_due: bool,
+    is_checkpoint_due: bool,
     /// Whether the process was asked for all totals, and has not failed to send them.
     is_donor: bool,
     /// Whether the process has sent its book, or never will.
@@ -64,7 +64,7 @@ struct PeerQueries {
 
 impl PeerExchange {
     /// Replaces the peers. Returns whether the connection to a process has ended.
-    pub(super) fn set(&mut self, mut peers: Vec<KeeperPeer>) -> bool {
+    pub(super) fn set(&mut self, mut peers: Vec<PersisterPeer>) -> bool {
         peers.sort_by_key(|peer| peer.incarnation);
         if peers == self.list {
             return false;
@@ -104,7 +104,7 @@ impl PeerExchange {
         &mut self,
         question: impl FnOnce(bool) -> Option<BookQuestion>,
         now_ms: u64,
-        tasks: &mut Vec<KeeperTask>,
+        tasks: &mut Vec<PersisterTask>,
     ) {
         if now_ms < self.compare_due_ms() {
             return;
@@ -119,24 +119,25 @@ impl PeerExchange {
         self.is_invited &= self.rounds.is_eager();
 
         let Some(question) = peers.first().and_then(|_| question(is_invited)) else { return };
-        for &KeeperPeer { ref node_id, incarnation, .. } in peers {
+        for &PersisterPeer { ref node_id, incarnation, .. } in peers {
             let Some(queries) = self.queries.get_mut(node_id) else { continue };
             queries.lane.begin(now_ms);
             queries.compared_ms = now_ms;
             queries.is_comparing = true;
-            tasks.push(KeeperTask::Ask { node_id: node_id.clone(), incarnation, question: question.clone() });
+            tasks.push(PersisterTask::Ask { node_id: node_id.clone(), incarnation, question: question.clone() });
         }
     }
 
     /// Returns whether all peers that may run and can be reached have sent their books; `None` if there are none.
     pub(super) fn have_answered(&self) -> Option<bool> {
-        let is_awaited = |peer: &&KeeperPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Expected);
-        let has_answered = |peer: &KeeperPeer| self.queries.get(&peer.node_id).is_some_and(|it| it.has_answered);
+        let is_awaited =
+            |peer: &&PersisterPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Expected);
+        let has_answered = |peer: &PersisterPeer| self.queries.get(&peer.node_id).is_some_and(|it| it.has_answered);
         self.list.iter().filter(is_awaited).map(has_answered).reduce(|all, one| all && one)
     }
 
     pub(super) fn wake_ms(&self) -> u64 {
-        let due_ms = |peer: &KeeperPeer| self.queries.get(&peer.node_id)?.book_due_ms();
+        let due_ms = |peer: &PersisterPeer| self.queries.get(&peer.node_id)?.checkpoint_due_ms();
         self.list.iter().filter(is_connected).filter_map(due_ms).fold(self.compare_due_ms(), u64::min)
     }
 
@@ -145,9 +146,9 @@ impl PeerExchange {
     }
 
     /// Adds the questions that are due. `started_ms` is the incarnation of this process.
-    pub(super) fn ask(&mut self, started_ms: u64, now_ms: u64, tasks: &mut Vec<KeeperTask>) {
-        for KeeperPeer { node_id, incarnation, .. } in self.list.iter().filter(is_connected) {
-            if self.queries.get(node_id).and_then(PeerQueries::book_due_ms).is_none_or(|due_ms| due_ms > now_ms) {
+    pub(super) fn ask(&mut self, started_ms: u64, now_ms: u64, tasks: &mut Vec<PersisterTask>) {
+        for PersisterPeer { node_id, incarnation, .. } in self.list.iter().filter(is_connected) {
+            if self.queries.get(node_id).and_then(PeerQueries::checkpoint_due_ms).is_none_or(|due_ms| due_ms > now_ms) {
                 continue;
             }
 
@@ -160,7 +161,7 @@ impl PeerExchange {
             queries.lane.begin(now_ms);
 
             let question = if is_whole { BookQuestion::Whole } else { BookQuestion::Own };
-            tasks.push(KeeperTask::Ask { node_id: node_id.clone(), incarnation: *incarnation, question });
+            tasks.push(PersisterTask::Ask { node_id: node_id.clone(), incarnation: *incarnation, question });
         }
     }
 
@@ -184,8 +185,8 @@ impl PeerExchange {
         }
 
         queries.is_donor &= error.is_none();
-        queries.is_book_due = error.is_some() && queries.unknown < UNKNOWN_MAX;
-        if queries.is_book_due {
+        queries.is_checkpoint_due = error.is_some() && queries.unknown < UNKNOWN_MAX;
+        if queries.is_checkpoint_due {
             queries.lane.fail(now_ms);
             return false;
         }
@@ -205,7 +206,7 @@ impl PeerQueries {
             incarnation,
             lane: CallLane::new(BACKOFF, CALL_TIMEOUT_MS),
             unknown: 0,
-            is_book_due: true,
+            is_checkpoint_due: true,
             is_donor: false,
             has_answered: false,
             was_away: false,
@@ -218,21 +219,21 @@ impl PeerQueries {
         self.was_away |= self.has_answered && presence != PeerPresence::Connected;
         if self.was_away && presence == PeerPresence::Connected {
             self.was_away = false;
-            self.is_book_due = true;
+            self.is_checkpoint_due = true;
             self.lane.reset();
         }
     }
 
-    fn book_due_ms(&self) -> Option<u64> {
-        self.is_book_due.then_some(self.lane.free_ms())
+    fn checkpoint_due_ms(&self) -> Option<u64> {
+        self.is_checkpoint_due.then_some(self.lane.free_ms())
     }
 
     fn can_compare(&self, now_ms: u64) -> bool {
-        !self.is_book_due && self.unknown < UNKNOWN_MAX && self.lane.is_free(now_ms)
+        !self.is_checkpoint_due && self.unknown < UNKNOWN_MAX && self.lane.is_free(now_ms)
     }
 }
 
-fn is_connected(peer: &&KeeperPeer) -> bool {
+fn is_connected(peer: &&PersisterPeer) -> bool {
     peer.presence == PeerPresence::Connected
 }
 
@@ -244,7 +245,7 @@ mod tests {
     fn a_peer_is_asked_until_it_sends_its_book_or_keeps_denying_the_topic() {
         let finals = |errors: &[Option<CallError>]| {
             let mut peers = PeerExchange::default();
-            peers.set(vec![KeeperPeer { node_id: "b".into(), incarnation: 1, presence: PeerPresence::Connected }]);
+            peers.set(vec![PersisterPeer { node_id: "b".into(), incarnation: 1, presence: PeerPresence::Connected }]);
             let is_final = |error: &Option<CallError>| {
                 let mut tasks = Vec::new();
                 let now_ms = peers.queries["b"].lane.free_ms();

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::checkpoint::persister::digests::Digests;
-use crate::checkpoint::persister::events::{KeeperHost, KeeperPeer, PeerPresence};
+use crate::checkpoint::persister::events::{PeerPresence, PersisterHost, PersisterPeer};
 use crate::checkpoint::{
-    CountBook, CounterId, CountingProcess, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
+    Checkpoint, CounterId, CountingProcess, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
     TotalGroup,
 };
 use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
@@ -20,10 +20,10 @@ const OBSERVE_INTERVAL_MS: u64 = 60_000;
 /// Pause in ms after a failed write to the disk.
 const DISK_RETRY_PAUSE_MS: u64 = 10_000;
 /// Number of counters for which the book has room, per counter of the table. A total takes a ninth of the memory.
-const BOOK_PER_TABLE: usize = 3;
+const CHECKPOINT_PER_TABLE: usize = 3;
 /// Number of totals up to which the file is rewritten with each sign of life, so that it loses its expired windows. A
 /// larger one is rewritten when the book has shrunk to half.
-const SMALL_BOOK_LEN: usize = 16_384;
+const SMALL_CHECKPOINT_LEN: usize = 16_384;
 /// Maximum number of books that wait for the database. At the bound, they are merged into one.
 const UNSENT_MAX: usize = 32;
 
@@ -31,25 +31,25 @@ const UNSENT_MAX: usize = 32;
 pub struct LoadedCounts {
     /// The counters of the node, with the stored key.
     pub counters: Arc<Counters>,
-    pub(super) book: CountBook,
+    pub(super) book: Checkpoint,
     key: HashKey,
 }
 
 /// The counts of long windows as this node has them.
-pub(super) struct BookReplica {
-    pub host: Box<dyn KeeperHost>,
+pub(super) struct CheckpointReplica {
+    pub host: Box<dyn PersisterHost>,
     pub counters: Arc<Counters>,
     pub me: CountingProcess,
     key: HashKey,
-    pub book: Arc<CountBook>,
+    pub book: Arc<Checkpoint>,
     pub digests: Digests,
     /// Changes that the file lacks.
-    unwritten: Vec<CountBook>,
+    unwritten: Vec<Checkpoint>,
     /// Number of totals in the file.
     written_len: usize,
     pub marks: ChangeMarks,
     /// Books that the database lacks, the oldest first; `None` without a database.
-    pub unsent: Option<VecDeque<Arc<CountBook>>>,
+    pub unsent: Option<VecDeque<Arc<Checkpoint>>>,
     /// Whether this process has admitted a request in a long window.
     pub has_counted: bool,
     /// Monotonic times in ms.
@@ -63,9 +63,9 @@ pub(super) struct BookReplica {
 
 impl LoadedCounts {
     /// Creates the counters for the books of a file. The key in `options` is used if they have none.
-    pub fn new(books: Vec<CountBook>, options: CounterOptions, now_ms: u64) -> Self {
-        let capacity = options.capacity.saturating_mul(BOOK_PER_TABLE);
-        let book = CountBook::merge(&books, MergeRules { now_ms, capacity, is_informed: false });
+    pub fn new(books: Vec<Checkpoint>, options: CounterOptions, now_ms: u64) -> Self {
+        let capacity = options.capacity.saturating_mul(CHECKPOINT_PER_TABLE);
+        let book = Checkpoint::merge(&books, MergeRules { now_ms, capacity, is_informed: false });
         drop(books);
         let key = book.key.unwrap_or(HashKey { created_ms: now_ms, bytes: options.key });
         let counters = Arc::new(Counters::new(CounterOptions { key: key.bytes, ..options }));
@@ -76,8 +76,8 @@ impl LoadedCounts {
     }
 }
 
-impl BookReplica {
-    pub(super) fn new(loaded: LoadedCounts, me: CountingProcess, host: Box<dyn KeeperHost>, now: Now) -> Self {
+impl CheckpointReplica {
+    pub(super) fn new(loaded: LoadedCounts, me: CountingProcess, host: Box<dyn PersisterHost>, now: Now) -> Self {
         let LoadedCounts { counters, key, book } = loaded;
         let mut replica = Self {
             host,
@@ -97,7 +97,7 @@ impl BookReplica {
             signed_ms: 0,
             saved_ms: now.cluster_ms,
         };
-        replica.publish(book, &CountBook::default(), now);
+        replica.publish(book, &Checkpoint::default(), now);
         replica
     }
 
@@ -109,7 +109,7 @@ impl BookReplica {
     }
 
     /// Writes the changes since the last call to the disk, and queues them for the database.
-    pub(super) fn save(&mut self, peers: &[KeeperPeer], now: Now) {
+    pub(super) fn save(&mut self, peers: &[PersisterPeer], now: Now) {
         if self.has_paused(now) {
             self.informed_ms = now.mono_ms + INFORMED_AFTER_MS;
         }
@@ -120,7 +120,7 @@ impl BookReplica {
         let is_sign_due = self.is_sign_due(now);
         self.collect(is_sign_due, now);
         self.observe(peers, is_sign_due, now);
-        let is_worth_rewriting = self.book.len() <= SMALL_BOOK_LEN.max(self.written_len / 2);
+        let is_worth_rewriting = self.book.len() <= SMALL_CHECKPOINT_LEN.max(self.written_len / 2);
         self.write(is_sign_due && is_worth_rewriting, now);
     }
 
@@ -143,15 +143,15 @@ impl BookReplica {
         self.book.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
     }
 
-    /// Merges the news of peers or of the database (`CountBook::news_for`), and lets the counters decide with the result.
+    /// Merges the news of peers or of the database (`Checkpoint::news_for`), and lets the counters decide with the result.
     /// Returns whether a total has changed.
-    pub(super) fn learn(&mut self, books: Vec<CountBook>, now: Now) -> bool {
+    pub(super) fn learn(&mut self, books: Vec<Checkpoint>, now: Now) -> bool {
         if let Some(key) = books.iter().filter_map(|book| book.key).min().filter(|key| *key < self.key) {
             self.adopt(key, now);
         }
 
         // The lengths spare the comparison when a node starts without counts.
-        let has_news = |book: &CountBook| self.book.len() < book.len() || !book.shared_beyond(&self.book).is_empty();
+        let has_news = |book: &Checkpoint| self.book.len() < book.len() || !book.shared_beyond(&self.book).is_empty();
         if !books.iter().any(has_news) {
             // A process is marked as folded only together with the totals that include it.
             let processes = books.iter().flat_map(|book| book.processes.iter()).filter(|(id, process)| {
@@ -161,13 +161,13 @@ impl BookReplica {
             for (_, process) in processes {
                 ended.insert(CountingProcess { folded_ms: 0, ..process.clone() });
             }
-            self.add(Vec::from_iter((!ended.is_empty()).then(|| CountBook::new(None, ended, Vec::new()))), now);
+            self.add(Vec::from_iter((!ended.is_empty()).then(|| Checkpoint::new(None, ended, Vec::new()))), now);
             self.write(false, now);
             return false;
         }
 
         self.complete(now);
-        let merged = CountBook::merge(books.iter().chain([&*self.book]), self.rules(now));
+        let merged = Checkpoint::merge(books.iter().chain([&*self.book]), self.rules(now));
         drop(books);
         let changed = merged.shared_beyond(&self.book);
         self.publish(merged, &changed, now);
@@ -184,7 +184,7 @@ impl BookReplica {
         if self.book.groups().any(|group| group.is_local && group.process != me) {
             self.restore_local(&self.book.clone(), is_earlier, |local, shared| local.process == shared.process, now);
             // They are own counts from here on.
-            self.publish(self.book.select(|total| !is_earlier(total)), &CountBook::default(), now);
+            self.publish(self.book.select(|total| !is_earlier(total)), &Checkpoint::default(), now);
             self.collect(false, now);
             self.write(true, now);
         }
@@ -193,8 +193,9 @@ impl BookReplica {
     /// Continues the local counts that the database has of this node's earlier processes. If there are none, the node
     /// replaces another one, and continues the greatest counts of the nodes that are no members. Any shared total of the
     /// counter may include them.
-    pub(super) fn inherit(&mut self, stored: &CountBook, peers: &[KeeperPeer], now: Now) {
-        let is_member = |peer: &&KeeperPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
+    pub(super) fn inherit(&mut self, stored: &Checkpoint, peers: &[PersisterPeer], now: Now) {
+        let is_member =
+            |peer: &&PersisterPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
         let members =
             processes_of(stored, |node_id| peers.iter().filter(is_member).any(|peer| peer.node_id == node_id));
         let me = self.me.id();
@@ -223,12 +224,12 @@ impl BookReplica {
     }
 
     /// Queues a book for the database.
-    pub(super) fn queue(&mut self, book: CountBook, now: Now) {
+    pub(super) fn queue(&mut self, book: Checkpoint, now: Now) {
         // These books are only a part of the counts, so they are no basis for folding.
         let rules = MergeRules { is_informed: false, ..self.rules(now) };
         let Some(unsent) = &mut self.unsent else { return };
         if unsent.len() >= UNSENT_MAX {
-            *unsent = [Arc::new(CountBook::merge(unsent.iter().map(|book| &**book), rules))].into();
+            *unsent = [Arc::new(Checkpoint::merge(unsent.iter().map(|book| &**book), rules))].into();
         }
         unsent.push_back(Arc::new(book));
     }
@@ -236,7 +237,7 @@ impl BookReplica {
     pub(super) fn rules(&self, now: Now) -> MergeRules {
         MergeRules {
             now_ms: now.cluster_ms,
-            capacity: self.counters.room().saturating_mul(BOOK_PER_TABLE),
+            capacity: self.counters.room().saturating_mul(CHECKPOINT_PER_TABLE),
             is_informed: now.mono_ms >= self.informed_ms && !self.has_paused(now),
         }
     }
@@ -249,7 +250,7 @@ impl BookReplica {
     /// Adds the selected local totals of a book to the counters, each less the shared totals that include it.
     fn restore_local(
         &self,
-        book: &CountBook,
+        book: &Checkpoint,
         is_selected: impl Fn(&Total) -> bool,
         is_included: impl Fn(&Total, &Total) -> bool,
         now: Now,
@@ -263,7 +264,7 @@ impl BookReplica {
                     shared.clone().filter(|it| it.counter.window == local.counter.window && is_included(local, it));
                 Total { count: including.fold(local.count, |rest, it| rest.saturating_sub(it.count)), ..*local }
             }));
-            CountBook::restore_local(&rests, &self.counters, now.cluster_ms);
+            Checkpoint::restore_local(&rests, &self.counters, now.cluster_ms);
             rests.clear();
         }
     }
@@ -279,7 +280,7 @@ impl BookReplica {
         }
         self.key = key;
         self.counters.set_hash_key(key.bytes);
-        self.add(vec![CountBook::new(Some(key), ProcessTable::default(), Vec::new())], now);
+        self.add(vec![Checkpoint::new(Some(key), ProcessTable::default(), Vec::new())], now);
     }
 
     /// Adds the changed counts of this process and of its peers to the book. `is_sign_due`: whether this process is
@@ -299,7 +300,7 @@ impl BookReplica {
         }
         let mut changes = Vec::new();
         if is_sign_due || !totals.is_empty() {
-            let mut own = CountBook::new(Some(self.key), ProcessTable::default(), totals);
+            let mut own = Checkpoint::new(Some(self.key), ProcessTable::default(), totals);
             own.processes.insert(self.me.clone());
             if self.unsent.is_some() {
                 self.queue(own.clone(), now);
@@ -316,7 +317,7 @@ impl BookReplica {
 
     /// Records the peers that have left, and with each sign of life those that run. A peer that was out of reach at the
     /// last ones, as after a suspension, is recorded at once, because it could be folded before the next.
-    fn observe(&mut self, peers: &[KeeperPeer], is_sign_due: bool, now: Now) {
+    fn observe(&mut self, peers: &[PersisterPeer], is_sign_due: bool, now: Now) {
         if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || self.book.is_empty() {
             return;
         }
@@ -336,7 +337,7 @@ impl BookReplica {
         }
         self.observed_ms = now.mono_ms;
         if !processes.is_empty() {
-            self.add(vec![CountBook::new(None, processes, Vec::new())], now);
+            self.add(vec![Checkpoint::new(None, processes, Vec::new())], now);
         }
     }
 
@@ -354,22 +355,22 @@ impl BookReplica {
             self.written_len = self.book.len();
             self.host.rewrite(&self.book)
         } else {
-            self.written_len += unwritten.iter().map(CountBook::len).sum::<usize>();
+            self.written_len += unwritten.iter().map(Checkpoint::len).sum::<usize>();
             self.host.append(&unwritten)
         };
         self.disk_retry_ms = (!is_durable).then_some(now.mono_ms + DISK_RETRY_PAUSE_MS);
     }
 
     /// Adds changes to the book that the counters have already.
-    fn add(&mut self, changes: Vec<CountBook>, now: Now) {
+    fn add(&mut self, changes: Vec<Checkpoint>, now: Now) {
         if !changes.is_empty() {
-            self.publish(self.book.extended(&changes, self.rules(now)), &CountBook::default(), now);
+            self.publish(self.book.extended(&changes, self.rules(now)), &Checkpoint::default(), now);
             self.unwritten.extend(changes);
         }
     }
 
     /// Replaces the book. The counters with totals in `changed` follow it.
-    fn publish(&mut self, mut book: CountBook, changed: &CountBook, now: Now) {
+    fn publish(&mut self, mut book: Checkpoint, changed: &Checkpoint, now: Now) {
         if book.dropped() > 0 {
             self.counters.record_loss();
         }
@@ -396,6 +397,6 @@ pub(super) fn totals_of(reading: &AnyReading, process: ProcessId) -> impl Iterat
 }
 
 /// Returns the processes of the selected nodes.
-pub(super) fn processes_of(book: &CountBook, is_selected: impl Fn(&str) -> bool) -> BTreeSet<ProcessId> {
+pub(super) fn processes_of(book: &Checkpoint, is_selected: impl Fn(&str) -> bool) -> BTreeSet<ProcessId> {
     book.processes.iter().filter(|(_, process)| is_selected(&process.node_id)).map(|(id, _)| id).collect()
 }

@@ -13,7 +13,7 @@ use crate::counter::strict::{CounterFamily, LostWindows};
 use crate::counter::{AnyPeriod, AnyWindow};
 use crate::escrow::assignment::{Promise, ShareAssignment};
 use crate::escrow::automatic::LEAD_S;
-use crate::escrow::handoff::{Estate, Parcel, Seat};
+use crate::escrow::handoff::{Handoff, Parcel, Seat};
 use crate::escrow::persisted::{AHEAD_S, PersistedShares};
 use crate::escrow::status::StrictStatus;
 
@@ -381,7 +381,7 @@ impl ShareProtocol {
         next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
         self.pending = Some(next.clone());
         let Parcel { key_id, rights, seats, found, .. } = parcel.clone();
-        Some(PersistedShares { saved: Some(Estate { key_id, rights }), seats, found, ..next })
+        Some(PersistedShares { saved: Some(Handoff { key_id, rights }), seats, found, ..next })
     }
 
     /// Records that there was no assignment within `DISCOVERY_S` after the start, so that any later one is new.

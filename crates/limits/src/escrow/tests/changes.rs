@@ -13,8 +13,8 @@ fn daily(family: u64, limit: u64) -> ConfiguredLimit {
 /// Starts a process that has these limits from its start.
 fn configured(name: &str, disk: Option<&str>, limits: &[ConfiguredLimit], standalone: bool) -> Node {
     let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [7; 16] }));
-    let me = RightsIdentity { node_id: name.to_owned(), incarnation: 1, standalone };
-    let rights = Rights::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(0));
+    let me = EscrowIdentity { node_id: name.to_owned(), incarnation: 1, standalone };
+    let rights = Escrow::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(0));
     let mut node = Node { rights, disk: None, counters, promise: None };
     node.rights.confirm_first_disk();
     node.configure(limits, 0);
@@ -24,7 +24,7 @@ fn configured(name: &str, disk: Option<&str>, limits: &[ConfiguredLimit], standa
 impl Node {
     fn configure(&mut self, limits: &[ConfiguredLimit], ms: u64) {
         self.rights.set_limits(limits.iter().copied().collect(), at(ms));
-        self.rights.on(RightsInput::InUse(true), at(ms));
+        self.rights.on(EscrowInput::InUse(true), at(ms));
         self.poll(ms);
     }
 
@@ -70,7 +70,7 @@ fn admitted_by_b(a: &mut Node, b: &mut Node, limit: u64, from_ms: u64, edit: fn(
                 _ => Vec::new(),
             };
             frames.extend(outputs.into_iter().filter_map(|output| match output {
-                RightsOutput::Send { peer, frame } => Some((peer, frame)),
+                EscrowOutput::Send { peer, frame } => Some((peer, frame)),
                 _ => None,
             }));
         }
@@ -115,7 +115,7 @@ fn request_of_b(b: &mut Node, limit: u64, ms: u64) -> RightsRequest {
 /// Returns the grant with which "a" answers a request of "b".
 fn answer_of_a(a: &mut Node, request: RightsRequest, ms: u64) -> RightsGrant {
     match a.receive_request("b", request, ms).pop() {
-        Some(RightsOutput::Send { frame: Frame::RightsGrant(grant), .. }) => grant,
+        Some(EscrowOutput::Send { frame: Frame::RightsGrant(grant), .. }) => grant,
         other => panic!("{other:?}"),
     }
 }

@@ -15,11 +15,11 @@ struct Leased {
 impl Leased {
     fn start(name: &str, standalone: bool, (disk, file): (Option<String>, Vec<u8>), ms: u64) -> Self {
         let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [7; 16] }));
-        let me = RightsIdentity { node_id: name.to_owned(), incarnation: ms + 1, standalone };
+        let me = EscrowIdentity { node_id: name.to_owned(), incarnation: ms + 1, standalone };
         let (shares, stored) =
             (disk.as_deref().and_then(PersistedShares::from_text), StoredLeases::from_bytes(&file, STAMP));
-        let mut rights = Rights::with_leases(me, counters.clone(), shares, stored.ok(), at(ms));
-        rights.on(RightsInput::InUse(true), at(ms));
+        let mut rights = Escrow::with_leases(me, counters.clone(), shares, stored.ok(), at(ms));
+        rights.on(EscrowInput::InUse(true), at(ms));
         if disk.is_none() && standalone {
             rights.confirm_first_disk();
         }
@@ -180,7 +180,7 @@ fn leased_pair() -> [Leased; 2] {
 fn rights_are_sent_when_the_disk_has_recorded_it() {
     let [mut a, mut b] = leased_pair();
     assert_eq!(a.serve(Period::Day, 1_000, 100), 100);
-    assert!(a.node.rights.on(RightsInput::Leaving, at(0)).is_empty() && a.node.poll(0).is_empty());
+    assert!(a.node.rights.on(EscrowInput::Leaving, at(0)).is_empty() && a.node.poll(0).is_empty());
     // The answer to a later request of the same window does not overtake the grant.
     a.node.connect("c", 0);
     let key = Counters::key(5, Period::Day);
@@ -256,10 +256,10 @@ fn a_credit_is_whole_where_the_share_is_lost_and_outlasts_a_crash() {
     assert_eq!(node.serve(Period::Day, 1_000, 1_300), 1_200);
 }
 
-fn peer_of(leased: &Leased) -> Vec<RightsPeer> {
+fn peer_of(leased: &Leased) -> Vec<EscrowPeer> {
     let rights = &leased.node.rights;
     let (facts, standing) = (Some(rights.facts(at(leased.ms))), Some(rights.standing()));
-    vec![RightsPeer {
+    vec![EscrowPeer {
         node_id: rights.me.clone(),
         incarnation: 1,
         is_direct: true,

@@ -16,7 +16,7 @@ const BEGIN_MS: u64 = 1_795_519_380_000;
 
 /// A process with strict limits.
 struct Node {
-    rights: Rights,
+    rights: Escrow,
     /// Content of the file on its disk.
     disk: Option<String>,
     counters: Arc<Counters>,
@@ -31,10 +31,10 @@ fn at(ms: u64) -> Now {
 
 fn node(name: &str, incarnation: u64, disk: Option<&str>, ms: u64, standalone: bool) -> Node {
     let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [7; 16] }));
-    let me = RightsIdentity { node_id: name.to_owned(), incarnation, standalone };
-    let mut rights = Rights::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(ms));
-    rights.on(RightsInput::InUse(true), at(ms));
-    rights.on(RightsInput::Assignment(None), at(ms));
+    let me = EscrowIdentity { node_id: name.to_owned(), incarnation, standalone };
+    let mut rights = Escrow::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(ms));
+    rights.on(EscrowInput::InUse(true), at(ms));
+    rights.on(EscrowInput::Assignment(None), at(ms));
     let mut node = Node { rights, disk: disk.map(str::to_owned), counters, promise: None };
     node.poll(ms);
     node
@@ -47,13 +47,13 @@ impl Node {
         for _ in 0..4 {
             for output in self.rights.poll(at(ms)) {
                 match output {
-                    RightsOutput::Send { peer, frame } => frames.push((peer, frame)),
-                    RightsOutput::Persist(content) => {
+                    EscrowOutput::Send { peer, frame } => frames.push((peer, frame)),
+                    EscrowOutput::Persist(content) => {
                         self.disk = Some(content.to_text());
-                        self.rights.on(RightsInput::Persisted, at(ms));
+                        self.rights.on(EscrowInput::Persisted, at(ms));
                     }
-                    RightsOutput::Promise(promise) => self.promise = Some(promise),
-                    RightsOutput::Status(_) => {}
+                    EscrowOutput::Promise(promise) => self.promise = Some(promise),
+                    EscrowOutput::Status(_) => {}
                 }
             }
         }
@@ -64,13 +64,13 @@ impl Node {
         let weights: BTreeMap<String, f64> =
             weights.iter().map(|(name, weight)| ((*name).to_owned(), *weight)).collect();
         let assignment = ShareAssignment::new(&StrictWeights { epoch, weights, gone: None });
-        self.rights.on(RightsInput::Assignment(Some(assignment)), at(ms));
+        self.rights.on(EscrowInput::Assignment(Some(assignment)), at(ms));
         self.poll(ms);
     }
 
     fn receive_promise(&mut self, peer: &str, other: &Node, ms: u64) {
         if let Some(promise) = other.promise {
-            self.rights.on(RightsInput::Promise { peer: peer.to_owned(), promise }, at(ms));
+            self.rights.on(EscrowInput::Promise { peer: peer.to_owned(), promise }, at(ms));
             self.poll(ms);
         }
     }
@@ -86,15 +86,15 @@ impl Node {
     }
 
     fn connect(&mut self, peer: &str, ms: u64) {
-        self.rights.on(RightsInput::Connected { peer: peer.to_owned(), incarnation: 1 }, at(ms));
+        self.rights.on(EscrowInput::Connected { peer: peer.to_owned(), incarnation: 1 }, at(ms));
     }
 
-    fn receive_request(&mut self, peer: &str, request: RightsRequest, ms: u64) -> Vec<RightsOutput> {
-        self.rights.on(RightsInput::RightsRequest { peer: peer.to_owned(), request }, at(ms))
+    fn receive_request(&mut self, peer: &str, request: RightsRequest, ms: u64) -> Vec<EscrowOutput> {
+        self.rights.on(EscrowInput::RightsRequest { peer: peer.to_owned(), request }, at(ms))
     }
 
-    fn receive_grant(&mut self, peer: &str, grant: RightsGrant, ms: u64) -> Vec<RightsOutput> {
-        self.rights.on(RightsInput::RightsGrant { peer: peer.to_owned(), grant }, at(ms))
+    fn receive_grant(&mut self, peer: &str, grant: RightsGrant, ms: u64) -> Vec<EscrowOutput> {
+        self.rights.on(EscrowInput::RightsGrant { peer: peer.to_owned(), grant }, at(ms))
     }
 }
 
@@ -202,7 +202,7 @@ fn repeated_requests_and_grants_transfer_rights_once() {
     let mut totals = Vec::new();
     for _ in 0..3 {
         for output in b.receive_request("a", request.clone(), ms) {
-            let RightsOutput::Send { frame: Frame::RightsGrant(grant), .. } = output else { panic!() };
+            let EscrowOutput::Send { frame: Frame::RightsGrant(grant), .. } = output else { panic!() };
             totals.push(grant.total);
             for _ in 0..2 {
                 a.receive_grant("b", grant.clone(), ms);
@@ -248,9 +248,9 @@ fn requests_to(receiver: &str, frames: Vec<(String, Frame)>) -> Vec<RightsReques
     frames.into_iter().filter_map(request).collect()
 }
 
-fn grants(outputs: Vec<RightsOutput>) -> Vec<(String, RightsGrant)> {
+fn grants(outputs: Vec<EscrowOutput>) -> Vec<(String, RightsGrant)> {
     let grant = |output| match output {
-        RightsOutput::Send { peer, frame: Frame::RightsGrant(grant) } => Some((peer, grant)),
+        EscrowOutput::Send { peer, frame: Frame::RightsGrant(grant) } => Some((peer, grant)),
         _ => None,
     };
     outputs.into_iter().filter_map(grant).collect()
@@ -261,11 +261,11 @@ fn a_node_that_shuts_down_gives_its_rights_away_once() {
     let (mut a, mut b, ms) = in_a_minute();
     let minute = |node: &Node, times| node.admit_per(Period::Minute, 100, ms, times);
     assert_eq!((minute(&a, 10), a.admit(100, ms, 10)), (10, 10));
-    let given = grants(a.rights.on(RightsInput::Leaving, at(ms)));
+    let given = grants(a.rights.on(EscrowInput::Leaving, at(ms)));
     // Rights of windows of a second are not worth a transfer.
     let [(to, grant)] = &given[..] else { panic!("{given:?}") };
     assert_eq!((to.as_str(), grant.total, grant.spare, grant.period), ("b", 40, 0, 1));
-    assert!(grants(a.rights.on(RightsInput::Leaving, at(ms))).is_empty());
+    assert!(grants(a.rights.on(EscrowInput::Leaving, at(ms))).is_empty());
     assert_eq!(minute(&a, 10), 0);
 
     // Grants for another process, for another window, or without a valid limit are ignored.
@@ -290,7 +290,7 @@ fn an_account_with_the_maximum_number_of_partners_accepts_further_grants_of_the_
     let (mut a, mut b, ms) = in_a_minute();
     a.admit_per(Period::Minute, 100, ms, 1);
     b.admit_per(Period::Minute, 100, ms, 1);
-    let given = grants(a.rights.on(RightsInput::Leaving, at(ms)));
+    let given = grants(a.rights.on(EscrowInput::Leaving, at(ms)));
     let [(_, grant)] = &given[..] else { panic!("{given:?}") };
     for process in 0..2_001 {
         b.receive_grant("a", RightsGrant { donor_incarnation: 1_000 + process, total: 1, ..grant.clone() }, ms);
@@ -304,13 +304,13 @@ fn an_account_with_the_maximum_number_of_partners_accepts_further_grants_of_the_
 fn rights_that_reach_a_node_during_shutdown_go_on_to_another_peer() {
     let (mut a, mut b, ms) = in_a_minute();
     a.admit_per(Period::Minute, 100, ms, 50);
-    assert_eq!(grants(b.rights.on(RightsInput::Leaving, at(ms))).len(), 0, "b has no counter");
+    assert_eq!(grants(b.rights.on(EscrowInput::Leaving, at(ms))).len(), 0, "b has no counter");
     a.connect("c", ms);
-    a.rights.on(RightsInput::Rtt { peer: "c".to_owned(), rtt_ms: 900.0 }, at(ms));
-    a.rights.on(RightsInput::Rtt { peer: "b".to_owned(), rtt_ms: 1.0 }, at(ms));
+    a.rights.on(EscrowInput::Rtt { peer: "c".to_owned(), rtt_ms: 900.0 }, at(ms));
+    a.rights.on(EscrowInput::Rtt { peer: "b".to_owned(), rtt_ms: 1.0 }, at(ms));
     let requests = requests_to("b", a.poll(ms + 10));
     let [request, ..] = &requests[..] else { panic!("{requests:?}") };
-    assert!(grants(a.rights.on(RightsInput::Leaving, at(ms))).is_empty(), "a has no unspent rights");
+    assert!(grants(a.rights.on(EscrowInput::Leaving, at(ms))).is_empty(), "a has no unspent rights");
     // A node that shuts down needs no rights itself, so it gives all that are requested.
     let given = grants(b.receive_request("a", request.clone(), ms));
     let [(_, late)] = &given[..] else { panic!("{given:?}") };
@@ -328,7 +328,7 @@ fn a_node_with_a_skewed_clock_refuses_hits_and_gives_its_rights_to_peers() {
     let (mut a, mut b, ms) = in_a_minute();
     let minute = |node: &Node, times| node.admit_per(Period::Minute, 100, ms, times);
     assert_eq!((minute(&a, 10), minute(&b, 50)), (10, 50));
-    a.rights.on(RightsInput::Skewed(true), at(ms));
+    a.rights.on(EscrowInput::Skewed(true), at(ms));
     let disk = a.disk.clone();
     assert!(a.poll(ms + 30_000).is_empty(), "it sends no requests");
     assert_eq!((minute(&a, 20), a.rights.status(), &a.disk), (0, StrictStatus::Skewed, &disk));
@@ -348,7 +348,7 @@ fn a_node_with_a_skewed_clock_refuses_hits_and_gives_its_rights_to_peers() {
     b.receive_grant("a", grant.clone(), ms);
     assert_eq!(minute(&b, 500), 40);
 
-    a.rights.on(RightsInput::Skewed(false), at(110_000));
+    a.rights.on(EscrowInput::Skewed(false), at(110_000));
     a.poll(110_000);
     assert_eq!((a.rights.status(), a.rights.status().name()), (StrictStatus::Active { epoch: 1 }, "settled"));
     assert_eq!(a.admit_per(Period::Minute, 100, 121_000, 200), 50);
@@ -363,7 +363,7 @@ fn damaged_content_is_not_read() {
 
 impl Node {
     fn set_automatic(&mut self, weights: &AutomaticWeights, ms: u64) {
-        self.rights.on(RightsInput::Assignment(ShareAssignment::in_force(None, Some(weights))), at(ms));
+        self.rights.on(EscrowInput::Assignment(ShareAssignment::in_force(None, Some(weights))), at(ms));
         self.poll(ms);
     }
 
@@ -387,7 +387,7 @@ fn agree(nodes: &mut [&mut Node], weights: &AutomaticWeights, ms: u64) {
     let promises: Vec<_> = nodes.iter().filter_map(|node| Some((node.rights.me.clone(), node.promise?))).collect();
     for node in nodes {
         for (peer, promise) in promises.clone() {
-            node.rights.on(RightsInput::Promise { peer, promise }, at(ms));
+            node.rights.on(EscrowInput::Promise { peer, promise }, at(ms));
         }
         node.poll(ms);
     }
@@ -426,11 +426,11 @@ fn saved_rights_are_taken_once_and_only_with_the_same_key() {
     assert_eq!(node("a", 3, second.disk.as_deref(), 3_000, true).day(3_000, 200), 0, "after a crash");
     assert_eq!(node("a", 3, second.stop(3_000).as_deref(), 3_000, true).day(3_000, 200), 40);
 
-    let me = RightsIdentity { node_id: "a".into(), incarnation: 2, standalone: true };
+    let me = EscrowIdentity { node_id: "a".into(), incarnation: 2, standalone: true };
     let start = |key: u8| {
         let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [key; 16] }));
         let file = saved.as_deref().and_then(PersistedShares::from_text);
-        Node { rights: Rights::new(me.clone(), counters.clone(), file, at(0)), disk: None, counters, promise: None }
+        Node { rights: Escrow::new(me.clone(), counters.clone(), file, at(0)), disk: None, counters, promise: None }
     };
     assert_eq!(start(7).day(0, 200), 0, "the rights are still on the disk");
     let mut rekeyed = start(8);
@@ -504,7 +504,7 @@ fn an_operators_weights_replace_automatic_ones_when_omitted_nodes_have_promised_
     let written = ShareAssignment::new(&StrictWeights { epoch: 1, weights: [("a".into(), 1.0)].into(), gone: None });
     for node in [&mut a, &mut b] {
         let in_force = ShareAssignment::in_force(Some(written.clone()), Some(&automatic));
-        node.rights.on(RightsInput::Assignment(in_force), at(1_000));
+        node.rights.on(EscrowInput::Assignment(in_force), at(1_000));
         node.poll(1_000);
     }
     assert_eq!(a.rights.status(), StrictStatus::MissingNode { epoch: 1, node: "b".to_owned() });
@@ -523,7 +523,7 @@ fn a_new_disk_stays_new_over_a_restart_and_takes_weights_that_were_written_after
 
     let mut quick = node("a", 1, None, 0, false);
     let weights = StrictWeights { epoch: 1, weights: [("a".into(), 1.0)].into(), gone: None };
-    quick.rights.on(RightsInput::Assignment(Some(ShareAssignment::new(&weights).written_at(BEGIN_MS / 1000))), at(300));
+    quick.rights.on(EscrowInput::Assignment(Some(ShareAssignment::new(&weights).written_at(BEGIN_MS / 1000))), at(300));
     quick.poll(300);
     assert_eq!(quick.rights.status(), StrictStatus::Active { epoch: 1 });
 }

@@ -1,7 +1,7 @@
 //! Demand for one strict counter at this node: how many hits per ms arrive.
 
 use crate::counter::AnyPeriod;
-use crate::counter::strict::WindowRights;
+use crate::counter::strict::WindowPermits;
 use crate::escrow::events::Now;
 
 /// Time constant in ms of the average that measures demand.
@@ -30,12 +30,12 @@ impl Demand {
     }
 
     /// Reports no demand until the next hit.
-    pub fn pause(&mut self, rights: &WindowRights<AnyPeriod>) {
+    pub fn pause(&mut self, rights: &WindowPermits<AnyPeriod>) {
         self.paused_at = Some(rights.admitted + rights.refused);
     }
 
     /// Measures the hits since the last call, and returns the average rate per ms.
-    pub fn update(&mut self, rights: &WindowRights<AnyPeriod>, now: Now) -> f64 {
+    pub fn update(&mut self, rights: &WindowPermits<AnyPeriod>, now: Now) -> f64 {
         let hits = rights.admitted + rights.refused;
         if self.paused_at == Some(hits) {
             return 0.0;

@@ -3,15 +3,15 @@
 use tidegate_proto::frame::{Extensions, Frame, RightsGrant, extension};
 
 use crate::counter::AnyWindow;
-use crate::escrow::events::RightsOutput;
-use crate::escrow::transfer::{AccountId, RightsTransfers, key_id, limit_field, period_field};
+use crate::escrow::events::EscrowOutput;
+use crate::escrow::transfer::{AccountId, PermitTransfers, key_id, limit_field, period_field};
 
 /// Extension numbers in both frames, each of 8 bytes little-endian: the sender's `key_id`, and in long windows the latest
 /// reclaim that it has applied.
 pub(super) const KEY_ID: u16 = 3;
 const RECLAIMED: u16 = 7;
 
-impl RightsTransfers {
+impl PermitTransfers {
     /// Returns a grant frame that reports `spare` rights under this `limit`.
     pub(super) fn grant(
         &self,
@@ -21,10 +21,10 @@ impl RightsTransfers {
         total: u64,
         spare: u64,
         limit: u64,
-    ) -> RightsOutput {
+    ) -> EscrowOutput {
         let mut grant = RightsGrant { total, spare, ..self.empty_grant(id, incarnation) };
         grant.extensions.insert(0, limit_field::to_extension(limit));
-        RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
+        EscrowOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
     }
 
     /// Returns a grant of no rights to the process with this incarnation.

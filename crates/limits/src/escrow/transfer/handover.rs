@@ -12,9 +12,9 @@ use tidegate_proto::frame::RightsGrant;
 
 use crate::counter::AnyWindow;
 use crate::counter::strict::STRICT_LIMIT_MAX;
-use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::limit_field::limit_in;
-use crate::escrow::transfer::{AccountId, PARTNERS_MAX, Peer, RightsTransfers};
+use crate::escrow::transfer::{AccountId, PARTNERS_MAX, Peer, PermitTransfers};
 
 /// Maximum number of counters whose rights are given away at shutdown.
 const HANDOVERS_MAX: usize = 4_096;
@@ -24,7 +24,7 @@ const HANDOVERS_PER_PEER_MAX: usize = 400;
 /// Windows that end within this time in ms are skipped, because the receiver could hardly use the rights.
 const REMAINING_MIN_MS: u64 = 1_000;
 
-impl RightsTransfers {
+impl PermitTransfers {
     /// Records that a peer shuts down as well.
     pub fn set_stopping(&mut self, peer: &str) {
         self.peers.get_mut(peer).into_iter().for_each(|peer| peer.is_stopping = true);
@@ -32,7 +32,7 @@ impl RightsTransfers {
 
     /// Gives the unspent rights of all current windows to peers, beginning with the windows that end last. Rights
     /// beyond the maximum numbers stay here.
-    pub fn leave(&mut self, now: Now) -> Vec<RightsOutput> {
+    pub fn leave(&mut self, now: Now) -> Vec<EscrowOutput> {
         self.idle = true;
         self.leaving = true;
         let mut unspent: Vec<(u64, u64, AnyWindow)> = Vec::new();
@@ -59,7 +59,7 @@ impl RightsTransfers {
         id: AccountId,
         from: Option<&str>,
         receivers: &mut BTreeMap<String, usize>,
-    ) -> Option<RightsOutput> {
+    ) -> Option<EscrowOutput> {
         let limit = self.counters.strict().rights(id.0, id.1)?.limit;
         self.account_mut(id)?;
         let account = self.accounts.get(&id)?;

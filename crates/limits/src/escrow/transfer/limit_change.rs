@@ -13,9 +13,9 @@ use tidegate_proto::frame::{RightsGrant, RightsRequest};
 
 use crate::escrow::transfer::family_field::family_in;
 use crate::escrow::transfer::limit_field::limit_in;
-use crate::escrow::transfer::{Account, AccountId, RightsTransfers};
+use crate::escrow::transfer::{Account, AccountId, PermitTransfers};
 
-impl RightsTransfers {
+impl PermitTransfers {
     /// Opens the window of a request unless it is open, and returns the limit under which the request is answered.
     /// `None` if the window may not be opened, or the limit of the request is above its ceiling.
     pub(super) fn apply_limit(&mut self, id: AccountId, request: &RightsRequest) -> Option<u64> {

@@ -34,10 +34,10 @@ use std::sync::Arc;
 use tidegate_proto::frame::{RightsGrant, RightsRequest, extension};
 use uuid::Uuid;
 
-use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::{AnyPeriod, AnyWindow, Counters, Window};
 use crate::escrow::configured::LimitHistory;
-use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::demand::{Demand, available};
 use crate::escrow::transfer::inquiry::{Inquiries, answer_in, inquiry_in};
 
@@ -70,7 +70,7 @@ const DEBT: u16 = 5;
 type AccountId = (u64, AnyWindow);
 
 /// All transfers of this process.
-pub struct RightsTransfers {
+pub struct PermitTransfers {
     /// Node id of this process, and its incarnation, which is greater after each restart.
     me: String,
     pub(super) incarnation: u64,
@@ -159,7 +159,7 @@ impl Account {
     }
 
     /// Whether this node may have rights for a peer whose request it has denied.
-    fn may_offer(&self, rights: &WindowRights<AnyPeriod>) -> bool {
+    fn may_offer(&self, rights: &WindowPermits<AnyPeriod>) -> bool {
         self.denied.values().any(|limit| rights.spare() > 0 || rights.limit < *limit)
     }
 
@@ -170,9 +170,9 @@ impl Account {
     }
 }
 
-impl RightsTransfers {
-    pub fn new(me: &str, incarnation: u64, counters: Arc<Counters>) -> RightsTransfers {
-        RightsTransfers {
+impl PermitTransfers {
+    pub fn new(me: &str, incarnation: u64, counters: Arc<Counters>) -> PermitTransfers {
+        PermitTransfers {
             me: me.to_owned(),
             incarnation,
             reclaimed_s: 0,
@@ -239,7 +239,7 @@ impl RightsTransfers {
     }
 
     /// Answers a peer's request with a grant. Ignores requests to or from another incarnation.
-    pub fn receive_request(&mut self, peer: &str, request: &RightsRequest, now: Now) -> Vec<RightsOutput> {
+    pub fn receive_request(&mut self, peer: &str, request: &RightsRequest, now: Now) -> Vec<EscrowOutput> {
         let is_current = self.peers.get(peer).is_some_and(|peer| peer.incarnation == request.incarnation);
         let Some(window) =
             self.open_window(period_field::window_in(request.period, request.window, &request.extensions), now)
@@ -303,7 +303,7 @@ impl RightsTransfers {
     }
 
     /// Adds the rights of a grant that this process has not received yet, and records the peer's spare rights.
-    pub fn receive_grant(&mut self, peer: &str, grant: &RightsGrant, now: Now) -> Vec<RightsOutput> {
+    pub fn receive_grant(&mut self, peer: &str, grant: &RightsGrant, now: Now) -> Vec<EscrowOutput> {
         let Some(window) =
             self.open_window(period_field::window_in(grant.period, grant.window, &grant.extensions), now)
         else {
@@ -352,7 +352,7 @@ impl RightsTransfers {
     }
 
     /// Sends the requests and offers that are due, and removes expired accounts.
-    pub fn poll(&mut self, now: Now) -> Vec<RightsOutput> {
+    pub fn poll(&mut self, now: Now) -> Vec<EscrowOutput> {
         let mut outputs = Vec::new();
         let mut changed = Vec::new();
         let all_read = self.counters.strict().drain_changed_any(&mut changed, CHANGES_MAX);

@@ -4,9 +4,9 @@ use tidegate_proto::frame::{Frame, RightsRequest};
 
 use crate::counter::AnyPeriod;
 use crate::counter::strict::STRICT_LIMIT_MAX;
-use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::{
-    Account, AccountId, DEBT, REQUEST_MIN_DIVISOR, RightsTransfers, WAITING, family_field, period_field,
+    Account, AccountId, DEBT, PermitTransfers, REQUEST_MIN_DIVISOR, WAITING, family_field, period_field,
 };
 
 /// Maximum number of unanswered requests per account.
@@ -16,9 +16,9 @@ const LOW_ROUND_TRIPS: f64 = 1.5;
 /// Number of round trips for which a request asks for rights.
 const REQUEST_ROUND_TRIPS: f64 = 3.0;
 
-impl RightsTransfers {
+impl PermitTransfers {
     /// Requests rights for the windows of a counter that was hit, if they are low.
-    pub(super) fn counter_hit(&mut self, key: u64, period: AnyPeriod, now: Now, outputs: &mut Vec<RightsOutput>) {
+    pub(super) fn counter_hit(&mut self, key: u64, period: AnyPeriod, now: Now, outputs: &mut Vec<EscrowOutput>) {
         let Some(reading) = self.counters.strict().read(key, period) else { return };
         for rights in reading.windows {
             let id = (key, rights.window);
@@ -38,7 +38,7 @@ impl RightsTransfers {
     }
 
     /// Returns the inquiries after a lowering, and the requests for a debt, for hits that wait, and for expected ones.
-    pub(super) fn requests(&mut self, id: AccountId, now: Now) -> Vec<RightsOutput> {
+    pub(super) fn requests(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         self.notice_raise(id);
         if let Some(mut inquiries) = self.inquire(id, now) {
             if self.has_debt(id) {
@@ -52,7 +52,7 @@ impl RightsTransfers {
     }
 
     /// Returns a request for rights if the unspent ones will soon be used up.
-    fn request_if_low(&mut self, id: AccountId, now: Now) -> Option<RightsOutput> {
+    fn request_if_low(&mut self, id: AccountId, now: Now) -> Option<EscrowOutput> {
         if self.idle || self.peers.is_empty() || self.has_debt(id) {
             return None;
         }
@@ -89,7 +89,7 @@ impl RightsTransfers {
         (limit, more): (u64, u64),
         is_urgent: bool,
         now: Now,
-    ) -> Option<RightsOutput> {
+    ) -> Option<EscrowOutput> {
         let donor_incarnation = self.peers.get(&donor)?.incarnation;
         let mut request = self.empty_request(id, limit, donor_incarnation);
         request.extensions.extend(self.has_debt(id).then(|| (DEBT, Vec::new())));
@@ -105,7 +105,7 @@ impl RightsTransfers {
         self.watched.insert(id);
         self.stats.requests_sent += 1;
         request.wanted_total = (received + more).min(STRICT_LIMIT_MAX);
-        Some(RightsOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
+        Some(EscrowOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
     }
 
     /// Returns a request for no rights to the process with this incarnation.

@@ -10,19 +10,19 @@ use std::collections::BTreeMap;
 use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest, extension};
 
 use crate::counter::strict::Lowering;
-use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::family_field::family_in;
 use crate::escrow::transfer::frames::KEY_ID;
 use crate::escrow::transfer::inquiry::{DebtAnswer, Inquiries, answer_extension, answer_in, inquiry_extension};
-use crate::escrow::transfer::{AccountId, RightsTransfers, SKIP_MS};
+use crate::escrow::transfer::{AccountId, PermitTransfers, SKIP_MS};
 
 /// Time in ms for which a node that has answered accepts no higher limit for the window. Requests of clients and of
 /// peers that are under way with the old limit end within it.
 const CEILING_MS: u64 = 10_000;
 
-impl RightsTransfers {
+impl PermitTransfers {
     /// Returns the inquiries that are due; `None` if the window is settled.
-    pub(super) fn inquire(&mut self, id: AccountId, now: Now) -> Option<Vec<RightsOutput>> {
+    pub(super) fn inquire(&mut self, id: AccountId, now: Now) -> Option<Vec<EscrowOutput>> {
         let (lowering, limit) = self.counters.strict().unsettled(id.0, id.1)?;
         if self.account_mut(id).is_none() {
             self.counters.strict().set_exhausted(id.0, id.1, true);
@@ -52,7 +52,7 @@ impl RightsTransfers {
         let inquiry = |(peer, incarnation)| {
             let mut request = self.empty_request(id, limit, incarnation);
             request.extensions.push(inquiry_extension(lowering));
-            RightsOutput::Send { peer, frame: Frame::RightsRequest(request) }
+            EscrowOutput::Send { peer, frame: Frame::RightsRequest(request) }
         };
         Some(asked.into_iter().map(inquiry).collect())
     }
@@ -64,7 +64,7 @@ impl RightsTransfers {
         (peer, request): (&str, &RightsRequest),
         lowering: Lowering,
         now: Now,
-    ) -> Vec<RightsOutput> {
+    ) -> Vec<EscrowOutput> {
         let has_limit = self.history.limits.as_ref().is_some_and(|limits| limits.contains(&lowering.to));
         if has_limit {
             self.set_ceiling(id, request.limit, now);
@@ -76,7 +76,7 @@ impl RightsTransfers {
             };
         let mut grant = self.empty_grant(id, request.incarnation);
         grant.extensions.push(answer_extension(answer, lowering));
-        outputs.push(RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) });
+        outputs.push(EscrowOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) });
         outputs
     }
 
@@ -120,7 +120,7 @@ impl RightsTransfers {
     }
 
     /// Applies the limit of an inquiry. Returns the answer, and the requests for the debt.
-    fn collect_debt(&mut self, id: AccountId, request: &RightsRequest, now: Now) -> (DebtAnswer, Vec<RightsOutput>) {
+    fn collect_debt(&mut self, id: AccountId, request: &RightsRequest, now: Now) -> (DebtAnswer, Vec<EscrowOutput>) {
         let rights = self.counters.strict().set_limit(id.0, id.1, family_in(request), request.limit);
         if rights.is_none_or(|rights| rights.debt() == 0) {
             return (DebtAnswer::NoDebt, Vec::new());

@@ -7,12 +7,12 @@
 
 use std::cmp::Reverse;
 
-use crate::escrow::events::{Now, RightsOutput};
-use crate::escrow::transfer::{Account, AccountId, REQUEST_MIN_DIVISOR, RightsTransfers};
+use crate::escrow::events::{EscrowOutput, Now};
+use crate::escrow::transfer::{Account, AccountId, PermitTransfers, REQUEST_MIN_DIVISOR};
 
-impl RightsTransfers {
+impl PermitTransfers {
     /// Returns the requests for the hits that wait in an account, and for its debt.
-    pub(super) fn request_for_waiting(&mut self, id: AccountId, now: Now) -> Vec<RightsOutput> {
+    pub(super) fn request_for_waiting(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         let (key, window) = id;
         let Some(rights) = self.counters.strict().rights(key, window) else { return Vec::new() };
         let lacking = self.counters.strict().waiting(key, window.period).saturating_sub(rights.spare()) + rights.debt();

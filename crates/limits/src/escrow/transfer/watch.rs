@@ -1,15 +1,15 @@
 //! The regular check of accounts that have unanswered requests, or peers to offer rights to.
 
-use crate::escrow::events::{Now, RightsOutput};
+use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::demand::available;
-use crate::escrow::transfer::{AccountId, OFFER_MS, Peer, RightsTransfers, SKIP_MS};
+use crate::escrow::transfer::{AccountId, OFFER_MS, Peer, PermitTransfers, SKIP_MS};
 
 /// Number of times that spare rights are offered to a peer that does not request them.
 const OFFERS_MAX: u8 = 5;
 
-impl RightsTransfers {
+impl PermitTransfers {
     /// Handles requests that have timed out, and offers spare rights to peers that lack some.
-    pub(super) fn check_watched(&mut self, id: AccountId, now: Now, outputs: &mut Vec<RightsOutput>) {
+    pub(super) fn check_watched(&mut self, id: AccountId, now: Now, outputs: &mut Vec<EscrowOutput>) {
         let need = self.own_need(id, now);
         // A reservation that waits at a peer gets even the last right.
         let last = self.surplus_of_reservations(id, false).unwrap_or(0).min(1);

@@ -8,7 +8,7 @@
 
 use crate::checkpoint::persister::increments::LateCounts;
 use crate::checkpoint::recall::current_counts;
-use crate::checkpoint::{CountBook, ProcessTable};
+use crate::checkpoint::{Checkpoint, ProcessTable};
 use crate::counter::{Consistency, Counters};
 use crate::usage::head::{PartDetails, PartHead};
 use crate::usage::record::PartIncrement;
@@ -25,7 +25,7 @@ impl LateCounts {
             return None;
         }
 
-        let mut book = CountBook::new(None, ProcessTable::default(), increments);
+        let mut book = Checkpoint::new(None, ProcessTable::default(), increments);
         book.processes.insert(self.me.clone());
         let mut batch = [HEADER, &book.encode()].concat();
         for (day, lines) in days {
@@ -42,7 +42,7 @@ impl LateCounts {
 pub fn adopt(batch: &[u8], counters: &Counters, unix_ms: u64) -> Result<(), String> {
     let now_ms = counters.cluster_ms(unix_ms);
     let mut rest = batch.strip_prefix(HEADER).ok_or("the format is unknown")?;
-    for totals in CountBook::decode(&mut rest)?.keys() {
+    for totals in Checkpoint::decode(&mut rest)?.keys() {
         if let Some((last, window, counts)) = current_counts(totals.iter(), u64::saturating_add, now_ms) {
             let consistency = if last.counter.is_local { Consistency::Local } else { Consistency::Cluster };
             counters.restore(last.counter.key, window, consistency, last.limit, counts, now_ms);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_proto::call::CallError;
 
-use crate::checkpoint::persister::{KeeperPeer, PeerPresence};
+use crate::checkpoint::persister::{PeerPresence, PersisterPeer};
 use crate::database_poll::DatabasePoll;
 use crate::escrow::Now;
 use crate::pacing::Rounds;
@@ -33,7 +33,7 @@ const EAGER_INTERVAL_MS: u64 = 0;
 /// Pause in ms between the offers of a stopping node to a peer that still fetches.
 const HANDOVER_PAUSE_MS: u64 = 100;
 
-/// A question for another copy. Its result goes to `UsageKeeper::on_answer`, with the errand.
+/// A question for another copy. Its result goes to `UsagePersister::on_answer`, with the errand.
 #[derive(Debug)]
 pub struct UsageCall {
     pub errand: UsageErrand,
@@ -72,7 +72,7 @@ enum Purpose {
 /// Times are monotonic.
 #[derive(Default)]
 pub(super) struct CallPlanner {
-    pub members: Vec<KeeperPeer>,
+    pub members: Vec<PersisterPeer>,
     /// Whether a report or a peer has asked for a call.
     pub is_asked: bool,
     /// The database under `None`, and the connected peers.
@@ -103,7 +103,7 @@ impl CallPlanner {
         self.copies.get(&None)
     }
 
-    pub(super) fn copy_of(&self, peer: &KeeperPeer) -> Option<&UsageCopy> {
+    pub(super) fn copy_of(&self, peer: &PersisterPeer) -> Option<&UsageCopy> {
         self.copies.get(&Some(peer.node_id.clone()))
     }
 
@@ -113,10 +113,10 @@ impl CallPlanner {
 
     /// Whether a copy that answers may have earlier days that the shelf lacks.
     pub(super) fn is_catching_up(&self, stock: &Stock, now: Now) -> bool {
-        self.connected().any(|copy| !copy.survey.has_failed() && !copy.is_fetched_before(&stock.shelf, today(now)))
+        self.connected().any(|copy| !copy.survey.has_failed() && !copy.is_fetched_before(&stock.segments, today(now)))
     }
 
-    pub(super) fn set_peers(&mut self, peers: Vec<KeeperPeer>) {
+    pub(super) fn set_peers(&mut self, peers: Vec<PersisterPeer>) {
         let connected = || peers.iter().filter(|peer| peer.presence == PeerPresence::Connected);
         self.copies.retain(|id, copy| {
             let Some(id) = id else { return true };
@@ -154,10 +154,10 @@ impl CallPlanner {
             return;
         }
         let mut surplus = stock.surplus(now);
-        surplus.retain(|id| self.stored.version(*id).rank() == stock.shelf.rank(*id));
+        surplus.retain(|id| self.stored.version(*id).rank() == stock.segments.rank(*id));
         for id in surplus.into_iter().take(EVICTIONS_MAX) {
             // A failing disk is a problem of its own.
-            let _ = stock.shelf.evict(id);
+            let _ = stock.segments.evict(id);
         }
     }
 
@@ -166,18 +166,18 @@ impl CallPlanner {
         self.is_asked = true;
         for piece in &offer.pieces {
             // A piece that is not stored is fetched later.
-            let _ = stock.shelf.take(piece, false);
+            let _ = stock.segments.take(piece, false);
         }
 
         // The offer can arrive before `set_peers` lists its sender. That call then plans to ask for the sender's versions.
         let Some(copy) = self.copies.get_mut(&Some(peer.to_owned())) else { return true };
-        copy.learn(&offer.versions, &stock.shelf, stock.first_day(now));
+        copy.learn(&offer.versions, &stock.segments, stock.first_day(now));
         if offer.invites {
             copy.request_survey(0);
         }
 
-        let can_fetch = !self.is_stopping && stock.shelf.failure.is_none();
-        can_fetch && (copy.is_surveying(now.mono_ms) || copy.has_more(&stock.shelf, &(0..=u32::MAX)))
+        let can_fetch = !self.is_stopping && stock.segments.failure.is_none();
+        can_fetch && (copy.is_surveying(now.mono_ms) || copy.has_more(&stock.segments, &(0..=u32::MAX)))
     }
 
     /// Plans a survey of all copies, and returns its number.
@@ -214,7 +214,7 @@ impl CallPlanner {
             database.request_survey(from_day);
         }
 
-        let needs_confirmation = || !stock.shelf.lost.is_empty() || !stock.surplus(now).is_empty();
+        let needs_confirmation = || !stock.segments.lost.is_empty() || !stock.surplus(now).is_empty();
         if !self.stored.is_confirmed(now) && !database.is_surveying(now.mono_ms) && needs_confirmation() {
             database.request_survey(0);
         }
@@ -280,7 +280,8 @@ impl CallPlanner {
         let are_stubs = matches!(purpose, Purpose::Fetch { are_stubs: true, .. });
         let mut is_stored = true;
         for piece in answer.iter().flat_map(|answer| &answer.pieces) {
-            let taken = if are_stubs { stock.shelf.take_stub(&piece.bytes) } else { stock.shelf.take(piece, false) };
+            let taken =
+                if are_stubs { stock.segments.take_stub(&piece.bytes) } else { stock.segments.take(piece, false) };
             is_stored &= taken.is_ok();
         }
         if matches!(purpose, Purpose::Fetch { .. }) {
@@ -314,12 +315,12 @@ impl CallPlanner {
             }
             self.stored.on_surveyed(*from_day, &answer.versions);
             self.stored.is_write_due |= self.is_stopping || self.stored.is_standby;
-            if stock.shelf.check_stubs(stock.first_day(now), |id| self.stored.version(id)) {
+            if stock.segments.check_stubs(stock.first_day(now), |id| self.stored.version(id)) {
                 self.rounds.hurry(ROUNDS_AFTER_CHANGE);
             }
         }
 
-        copy.learn(&answer.versions, &stock.shelf, stock.first_wanted_day(copy, now));
+        copy.learn(&answer.versions, &stock.segments, stock.first_wanted_day(copy, now));
         match purpose {
             Purpose::Write => self.stored.on_written(&answer.versions),
             Purpose::Offer { collection, invites } => {
@@ -333,7 +334,7 @@ impl CallPlanner {
             Purpose::Survey { refresh, .. } => copy.on_surveyed(refresh, &answer),
             Purpose::Fetch { mut ids, .. } => {
                 ids.truncate(answer.served.max(1) as usize);
-                copy.on_fetched(&ids, &stock.shelf, now.mono_ms);
+                copy.on_fetched(&ids, &stock.segments, now.mono_ms);
                 if answer.pieces.iter().any(|piece| piece.is_whole) {
                     self.rounds.hurry(1);
                 }
@@ -386,12 +387,12 @@ impl CallPlanner {
         let is_for_report = copy.answered_refresh < self.refresh;
         let mut survey = UsageSurvey { days: vec![from_day.max(first_day)], is_for_report, ..UsageSurvey::default() };
         if is_peer {
-            let versions = stock.shelf.ranks(first_day).collect();
+            let versions = stock.segments.ranks(first_day).collect();
             survey.days = spans(first_day, today(now));
             survey.digests = by_span(&survey.days, &versions).map(digest).collect();
         } else if from_day == 0 && copy.is_surveyed {
             // The periods in parts that are not fetched yet may keep earlier days.
-            if copy.is_fetched_before(&stock.shelf, today(now)) {
+            if copy.is_fetched_before(&stock.segments, today(now)) {
                 survey.retention_days = stock.retention_days;
             }
             self.stored.begin_full_survey(now);
@@ -409,14 +410,14 @@ impl CallPlanner {
         if !copy.fetch.is_free(now.mono_ms) || self.is_stopping {
             return None;
         }
-        copy.wanted.retain(|id, rank| stock.shelf.wants(*id, *rank));
+        copy.wanted.retain(|id, rank| stock.segments.wants(*id, *rank));
 
         if copy.wanted.is_empty() || BTreeSet::from_iter(self.fetching.values()).len() >= FETCHES_MAX {
             return None;
         }
 
         // A part of an evicted day would be evicted at once, so only its stub is fetched, from the database.
-        let evicted_day = stock.shelf.last_evicted_day();
+        let evicted_day = stock.segments.last_evicted_day();
         let needs_stub = |id: &PartId| {
             evicted_day.is_some_and(|day| id.day <= day) && self.stored.version(*id).rank() >= copy.wanted[id]
         };
@@ -431,10 +432,10 @@ impl CallPlanner {
             if are_stubs {
                 return PartVersion::for_stub(*id);
             }
-            if stock.shelf.is_stub(*id) {
+            if stock.segments.is_stub(*id) {
                 return PartVersion::new(*id, 0).with_details(true);
             }
-            let own = stock.shelf.rank(*id);
+            let own = stock.segments.rank(*id);
             let lacks_details = own.version > 0 && !own.has_details && copy.wanted[id].has_details;
             PartVersion::new(*id, own.version).with_details(lacks_details)
         };

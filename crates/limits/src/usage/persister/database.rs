@@ -130,22 +130,22 @@ impl StoredParts {
         let mut pieces = Vec::new();
         let mut parts = 0;
         let restores_details = std::mem::take(&mut self.restores_details);
-        for (id, rank) in stock.own.ranks(&stock.shelf, stock.first_day(now)).into_iter().rev() {
-            if stock.shelf.is_stub(id) {
+        for (id, rank) in stock.own.ranks(&stock.segments, stock.first_day(now)).into_iter().rev() {
+            if stock.segments.is_stub(id) {
                 continue;
             }
             let stored = versions.get(&id).copied().unwrap_or_default();
             let lacks_details = stored.version > 0 && !stored.has_details() && rank.has_details;
-            let head = stock.shelf.head(id).filter(|_| stock.shelf.rank(id) >= stored.rank());
+            let head = stock.segments.head(id).filter(|_| stock.segments.rank(id) >= stored.rank());
             let needs_whole = head.is_some_and(|head| {
                 u64::from(stored.added_increments()) > increments_max(head, now)
                     || head.is_folded && !stored.is_folded
                     || lacks_details && (restores_details || head.has_ended || head.day < today(now))
             });
             if needs_whole {
-                pieces.extend(stock.own.whole(&mut stock.shelf, id));
+                pieces.extend(stock.own.whole(&mut stock.segments, id));
             } else if rank.version > stored.version {
-                pieces.extend(stock.own.excerpt(&mut stock.shelf, id, stored.version));
+                pieces.extend(stock.own.excerpt(&mut stock.segments, id, stored.version));
             } else {
                 continue;
             }

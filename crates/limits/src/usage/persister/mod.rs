@@ -17,7 +17,7 @@ use std::sync::Arc;
 use tidegate_proto::call::CallError;
 use uuid::Uuid;
 
-use crate::checkpoint::persister::{KeeperPeer, PeerPresence};
+use crate::checkpoint::persister::{PeerPresence, PersisterPeer};
 use crate::counter::Counters;
 use crate::database_poll::DatabasePoll;
 use crate::escrow::Now;
@@ -36,12 +36,15 @@ use crate::usage::persister::gaps::{damage_sentence, loss_sentence};
 use crate::usage::persister::reviews::{Reviews, TURNS_MAX};
 use crate::usage::persister::stock::{PERIOD_DAYS_MAX, Stock};
 use crate::usage::reading::{ListedPart, UsagePeriod};
-use crate::usage::segments::Shelf;
+use crate::usage::segments::SegmentStore;
 use crate::usage::statements::StatementSheet;
 use crate::usage::terms::PlanSource;
 use tidegate_counters::usage::cuts::DayCuts;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 use tidegate_counters::usage::{day_of, hour_of};
+
+#[doc(hidden)]
+pub use crate::usage::persister::UsagePersister as UsageKeeper;
 
 /// Interval in ms at which the meter is collected. A crash loses the requests of this time.
 const TICK_MS: u64 = 2_000;
@@ -57,7 +60,7 @@ pub struct UsageOptions {
 }
 
 /// The usage that one process keeps.
-pub struct UsageKeeper {
+pub struct UsagePersister {
     counters: Arc<Counters>,
     stock: Stock,
     calls: CallPlanner,
@@ -75,7 +78,7 @@ pub struct UsageRefresh {
     range: Range<u64>,
 }
 
-impl UsageKeeper {
+impl UsagePersister {
     /// Reads the heads of all files. The keeper evicts nothing.
     pub fn new(options: UsageOptions, counters: Arc<Counters>, files: Arc<dyn UsageFiles>, now: Now) -> Self {
         Self::with_eviction(options, counters, files, None, now)
@@ -92,13 +95,13 @@ impl UsageKeeper {
         let UsageOptions { node_id, incarnation, region, retention_days, has_database } = options;
         let me =
             PartHead { node_id, incarnation, region, closed_s: hour_of(now.cluster_ms / 1_000), ..PartHead::default() };
-        let mut shelf = Shelf::load(files, eviction.as_ref().map(|eviction| eviction.stubs.clone()), &me);
+        let mut segments = SegmentStore::load(files, eviction.as_ref().map(|eviction| eviction.stubs.clone()), &me);
         if !has_database {
-            shelf.check_stubs(0, |_| PartVersion::default());
+            segments.check_stubs(0, |_| PartVersion::default());
         }
         Self {
             counters,
-            stock: Stock { shelf, own: OwnParts::new(me), retention_days, eviction },
+            stock: Stock { segments, own: OwnParts::new(me), retention_days, eviction },
             calls: CallPlanner::new(has_database),
             reviews: Reviews::default(),
             is_metered: false,
@@ -119,7 +122,7 @@ impl UsageKeeper {
     }
 
     /// Replaces the members.
-    pub fn set_peers(&mut self, peers: Vec<KeeperPeer>) {
+    pub fn set_peers(&mut self, peers: Vec<PersisterPeer>) {
         if peers != self.calls.members {
             self.calls.set_peers(peers);
         }
@@ -219,23 +222,23 @@ impl UsageKeeper {
 
     /// Returns the period with all that has arrived since `refresh`.
     pub fn period(&self, refresh: &UsageRefresh, now: Now) -> UsagePeriod {
-        let shelf = &self.stock.shelf;
+        let segments = &self.stock.segments;
         let first_day = self.stock.first_day(now);
         let kept = refresh.of(self.readable(&refresh.range, now));
         let days = kept.days();
-        let ids = shelf.ranks(*days.start()).map(|(id, _)| id).take_while(|id| days.contains(&id.day));
+        let ids = segments.ranks(*days.start()).map(|(id, _)| id).take_while(|id| days.contains(&id.day));
 
-        let had_usage = shelf.index.first_day.is_some_and(|day| day <= first_day);
+        let had_usage = segments.index.first_day.is_some_and(|day| day <= first_day);
         UsagePeriod {
             standing: self.standing(&kept, now),
             has_expired: had_usage && day_of(refresh.range.start) < first_day,
-            parts: ids.filter_map(|id| ListedPart::of(shelf, id)).collect(),
+            parts: ids.filter_map(|id| ListedPart::of(segments, id)).collect(),
             range: kept.range,
-            files: shelf.files.clone(),
+            files: segments.files.clone(),
             database: self.stock.eviction.as_ref().and_then(|eviction| eviction.database.clone()),
-            suspects: Arc::clone(&shelf.suspects),
-            erased: shelf.index.erasures.all.clone(),
-            month_sums: Arc::clone(&shelf.month_sums),
+            suspects: Arc::clone(&segments.suspects),
+            erased: segments.index.erasures.all.clone(),
+            month_sums: Arc::clone(&segments.month_sums),
             first_open_day: day_of((now.cluster_ms / 1_000).saturating_sub(HOUR_S)),
         }
     }
@@ -249,7 +252,7 @@ impl UsageKeeper {
         let mut all = hour_of(first_s)..hour_of(last_s).saturating_add(HOUR_S);
         let mut periods = BTreeMap::new();
         for period in
-            self.stock.shelf.index.periods.iter().filter(|period| period.start_s <= last_s && first_s < period.end_s)
+            self.stock.segments.index.periods.iter().filter(|period| period.start_s <= last_s && first_s < period.end_s)
         {
             all = all.start.min(period.start_s)..all.end.max(period.end_s);
             periods.insert(period.clone(), self.standing(&refresh.of(period.start_s..period.end_s), now));
@@ -259,7 +262,7 @@ impl UsageKeeper {
 
     /// Returns the end, in Unix seconds, of the last period with statements that this process has closed.
     pub fn last_closed_period(&self) -> Option<u64> {
-        let ends = self.stock.shelf.index.periods.iter().map(|period| period.end_s);
+        let ends = self.stock.segments.index.periods.iter().map(|period| period.end_s);
         ends.filter(|end_s| *end_s <= self.stock.own.next.closed_s).max()
     }
 
@@ -269,23 +272,23 @@ impl UsageKeeper {
             self.stock.own.add_note(Erasures::note(*customer), now.cluster_ms / 1_000);
         }
         self.collect(now);
-        let _ = self.stock.shelf.erase_some();
+        let _ = self.stock.segments.erase_some();
         self.stock.own.is_written() && self.disk_problem().is_none()
     }
 
     /// Returns the customers whose names are erased.
     pub fn erased(&self) -> Vec<Uuid> {
-        self.stock.shelf.index.erasures.all.ids()
+        self.stock.segments.index.erasures.all.ids()
     }
 
     pub fn has_node(&self, node_id: &str) -> bool {
-        self.stock.shelf.heads(0).any(|(_, head)| head.node_id == node_id)
+        self.stock.segments.heads(0).any(|(_, head)| head.node_id == node_id)
     }
 
     /// Records that the processes of a node have ended. `poll` has to follow.
     pub fn remove_node(&mut self, node_id: &str, now: Now) {
-        if !self.stock.shelf.is_empty() && node_name::is_valid(node_id) {
-            let known = self.stock.shelf.heads(0).filter(|(_, head)| head.node_id == node_id);
+        if !self.stock.segments.is_empty() && node_name::is_valid(node_id) {
+            let known = self.stock.segments.heads(0).filter(|(_, head)| head.node_id == node_id);
             let last_ms = known.map(|(_, head)| head.incarnation).fold(now.cluster_ms, u64::max);
             self.stock.own.record_removal(node_id, last_ms);
             self.is_metered = true;
@@ -300,7 +303,7 @@ impl UsageKeeper {
         self.stock.own.next.has_ended = true;
         self.collect(now);
         for part in self.stock.own.latest_versions() {
-            self.stock.shelf.seal(part.id());
+            self.stock.segments.seal(part.id());
         }
         if self.stock.has_parts() {
             self.calls.stop();
@@ -314,7 +317,7 @@ impl UsageKeeper {
 
     /// Returns a sentence while the disk fails.
     pub fn disk_problem(&self) -> Option<String> {
-        self.stock.shelf.failure.clone().or_else(|| self.stock.shelf.files.failure()).map(|error| {
+        self.stock.segments.failure.clone().or_else(|| self.stock.segments.files.failure()).map(|error| {
             format!(
                 "cannot write to the folder 'usage' under prefix: {error}: repair the disk, or reports are incomplete"
             )
@@ -323,7 +326,7 @@ impl UsageKeeper {
 
     /// Returns a sentence while this node has no intact copy of a damaged file, or of a part that the database has lost.
     pub fn damage_problem(&self) -> Option<String> {
-        let Shelf { damaged, lost, .. } = &self.stock.shelf;
+        let SegmentStore { damaged, lost, .. } = &self.stock.segments;
         let Some(last) = damaged.last() else { return loss_sentence(lost, &(0..=u32::MAX)) };
         let sentence = damage_sentence(*last, &self.stock.own.next.node_id);
         Some(if damaged.len() > 1 { format!("{sentence}; the log names further files") } else { sentence })
@@ -338,7 +341,7 @@ impl UsageKeeper {
 
     /// Rounds the bounds of a period, and leaves out the days that have expired.
     fn readable(&self, period: &Range<u64>, now: Now) -> Range<u64> {
-        let cuts = self.stock.shelf.index.cuts | DayCuts::HOURS;
+        let cuts = self.stock.segments.index.cuts | DayCuts::HOURS;
         let rounded = |unix_s: u64| if cuts.has(unix_s) { unix_s } else { hour_of(unix_s) };
         let is_running = period.end > hour_of(now.cluster_ms / 1_000) && !cuts.has(period.end);
         let end_s = if is_running { DayCuts::HOURS.next(period.end) } else { rounded(period.end) };
@@ -348,7 +351,7 @@ impl UsageKeeper {
     }
 
     fn standing(&self, refresh: &UsageRefresh, now: Now) -> UsageStanding {
-        let closed_s = |peer: &KeeperPeer| {
+        let closed_s = |peer: &PersisterPeer| {
             let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
             if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
         };
@@ -357,18 +360,18 @@ impl UsageKeeper {
 
     /// Returns a sentence for each disk, file or database that keeps a period from being final.
     fn pending_stores(&self, refresh: &UsageRefresh) -> Vec<String> {
-        let Stock { shelf, own, .. } = &self.stock;
+        let Stock { segments, own, .. } = &self.stock;
         let mut pending = Vec::new();
-        if !own.is_written() || shelf.files.failure().is_some() {
+        if !own.is_written() || segments.files.failure().is_some() {
             pending.extend(self.disk_problem());
         }
-        if let Some(error) = &shelf.list_failure {
+        if let Some(error) = &segments.list_failure {
             pending.push(format!("cannot read the folder 'usage' under prefix: {error}: repair the disk"));
         }
 
-        let is_lacking = |id: &&PartId| refresh.days().contains(&id.day) && shelf.head(**id).is_none();
-        pending.extend(shelf.damaged.iter().filter(is_lacking).map(|id| damage_sentence(*id, &own.next.node_id)));
-        pending.extend(loss_sentence(&shelf.lost, &refresh.days()));
+        let is_lacking = |id: &&PartId| refresh.days().contains(&id.day) && segments.head(**id).is_none();
+        pending.extend(segments.damaged.iter().filter(is_lacking).map(|id| damage_sentence(*id, &own.next.node_id)));
+        pending.extend(loss_sentence(&segments.lost, &refresh.days()));
         for peer in &self.calls.members {
             let first = self.calls.copy_of(peer).and_then(|copy| copy.damaged.iter().find(is_lacking));
             pending.extend(first.map(|id| damage_sentence(*id, &peer.node_id)));
@@ -381,13 +384,13 @@ impl UsageKeeper {
     }
 
     fn is_active(&self) -> bool {
-        self.is_metered || self.stock.has_parts() || self.calls.is_asked || self.stock.shelf.list_failure.is_some()
+        self.is_metered || self.stock.has_parts() || self.calls.is_asked || self.stock.segments.list_failure.is_some()
     }
 
     /// Returns the monotonic time in ms at which a review is due.
     fn review_ms(&self, now: Now) -> u64 {
         let me = &self.stock.own.next;
-        let is_older = |peer: &&KeeperPeer| {
+        let is_older = |peer: &&PersisterPeer| {
             peer.presence == PeerPresence::Connected
                 && (peer.incarnation, &peer.node_id) < (me.incarnation, &me.node_id)
         };
@@ -407,27 +410,27 @@ impl UsageKeeper {
 
     fn collect(&mut self, now: Now) {
         self.reviews.observe(&mut self.stock, &self.counters, now);
-        let Stock { shelf, own, .. } = &mut self.stock;
-        let pieces = own.collect(self.counters.meter(), &mut shelf.index, self.is_metered, now.cluster_ms / 1_000);
+        let Stock { segments, own, .. } = &mut self.stock;
+        let pieces = own.collect(self.counters.meter(), &mut segments.index, self.is_metered, now.cluster_ms / 1_000);
         if std::mem::take(&mut own.needs_review) {
             self.reviews.request(now);
         }
-        shelf.files.save();
-        own.write(shelf);
+        segments.files.save();
+        own.write(segments);
         self.calls.on_collected(pieces);
     }
 
     fn maintain(&mut self, now: Now) {
-        if self.stock.shelf.list_failure.is_some() {
-            self.stock.shelf.scan();
+        if self.stock.segments.list_failure.is_some() {
+            self.stock.segments.scan();
         }
-        self.stock.shelf.tidy(day_of(now.cluster_ms / 1_000));
+        self.stock.segments.tidy(day_of(now.cluster_ms / 1_000));
         // A step that fails is repeated, and a failing disk is a problem of its own.
-        let _ = self.stock.shelf.erase_some();
+        let _ = self.stock.segments.erase_some();
         if self.expiry_ms <= now.mono_ms {
             let first_day = self.stock.first_day(now);
             self.expiry_ms = now.mono_ms + EXPIRY_INTERVAL_MS;
-            self.stock.shelf.expire(first_day);
+            self.stock.segments.expire(first_day);
             self.stock.own.expire(first_day);
             for (node_id, incarnation) in self.evidence(|_| None, now).silent() {
                 self.stock.own.record_removal(&node_id, incarnation);
@@ -436,10 +439,10 @@ impl UsageKeeper {
         }
     }
 
-    fn evidence(&self, closed_s: impl Fn(&KeeperPeer) -> Option<u64>, now: Now) -> Evidence<'_> {
+    fn evidence(&self, closed_s: impl Fn(&PersisterPeer) -> Option<u64>, now: Now) -> Evidence<'_> {
         Evidence {
             me: &self.stock.own.next,
-            heads: self.stock.shelf.heads(0).map(|(_, head)| head).collect(),
+            heads: self.stock.segments.heads(0).map(|(_, head)| head).collect(),
             peers: self.calls.members.iter().map(|peer| (peer, closed_s(peer))).collect(),
             now_s: now.cluster_ms / 1_000,
         }
@@ -447,7 +450,8 @@ impl UsageKeeper {
 
     /// Returns the time up to which a copy has closed its hours, if the shelf has all that it had of the period then.
     fn closed_by(&self, copy: &UsageCopy, refresh: &UsageRefresh) -> Option<u64> {
-        let is_merged = copy.answered_refresh >= refresh.number && !copy.has_more(&self.stock.shelf, &refresh.days());
+        let is_merged =
+            copy.answered_refresh >= refresh.number && !copy.has_more(&self.stock.segments, &refresh.days());
         is_merged.then_some(copy.closed_s)
     }
 }

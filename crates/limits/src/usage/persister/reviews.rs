@@ -41,7 +41,7 @@ impl Reviews {
     /// `observe` has to precede it.
     pub(super) fn set_source(&mut self, source: Arc<dyn PlanSource>, stock: &mut Stock, now: Now) {
         if self.source.as_ref().is_none_or(|known| known.identity() != source.identity()) {
-            let terms = &mut stock.shelf.index.terms;
+            let terms = &mut stock.segments.index.terms;
             match self.source.as_ref().and_then(|known| source.changed_since(known.position()?)) {
                 Some(customers) => terms.outdate(customers),
                 None => terms.outdate_all(),
@@ -56,7 +56,7 @@ impl Reviews {
         let key = counters.subject(Uuid::nil(), Uuid::nil(), b"");
         let of_counters = [counters.credits().digest(), key, counters.anchors().version()];
         if std::mem::replace(&mut self.of_counters, of_counters) != of_counters {
-            stock.shelf.index.terms.outdate_all();
+            stock.segments.index.terms.outdate_all();
             self.on_change(now);
         }
 
@@ -64,7 +64,7 @@ impl Reviews {
         let now_s = now.cluster_ms / 1_000;
         if before_s / QUARTER_S != now_s / QUARTER_S {
             self.review(stock, counters, before_s, now);
-            if stock.shelf.index.terms.periods().any(|period| period.contains(before_s) && !period.contains(now_s)) {
+            if stock.segments.index.terms.periods().any(|period| period.contains(before_s) && !period.contains(now_s)) {
                 self.request(now);
             }
         }
@@ -90,7 +90,7 @@ impl Reviews {
             return;
         }
 
-        let index = &mut stock.shelf.index;
+        let index = &mut stock.segments.index;
         let erased = &index.erasures.all;
         let review = TermsReview { source, counters, erased, at_s, as_of_ms: self.as_of_ms, now_ms: now.cluster_ms };
         index.terms.review(&review, |note| {

@@ -6,7 +6,7 @@ use crate::usage::eviction::UsageEviction;
 use crate::usage::head::PartId;
 use crate::usage::message::{DAMAGED_VERSION, PIECES_LEN, PartVersion, UsageAnswer, UsageFetch, UsageSurvey, len_of};
 use crate::usage::own::OwnParts;
-use crate::usage::segments::Shelf;
+use crate::usage::segments::SegmentStore;
 use tidegate_counters::usage::day_of;
 
 /// Number of days that the longest period touches.
@@ -18,7 +18,7 @@ const KEPT_DAYS: u32 = 3;
 const VERSIONS_MAX: usize = 200_000;
 
 pub(super) struct Stock {
-    pub shelf: Shelf,
+    pub segments: SegmentStore,
     pub own: OwnParts,
     pub retention_days: u32,
     pub eviction: Option<UsageEviction>,
@@ -26,18 +26,18 @@ pub(super) struct Stock {
 
 impl Stock {
     pub(super) fn has_parts(&self) -> bool {
-        !self.shelf.is_empty() || self.own.has_parts()
+        !self.segments.is_empty() || self.own.has_parts()
     }
 
     /// Returns the first day that has not expired.
     pub(super) fn first_day(&self, now: Now) -> u32 {
-        self.shelf.index.first_kept_day(today(now), self.retention_days)
+        self.segments.index.first_kept_day(today(now), self.retention_days)
     }
 
     /// Returns the parts to evict once the database has them, the oldest first.
     pub(super) fn surplus(&self, now: Now) -> Vec<PartId> {
         let Some(eviction) = &self.eviction else { return Vec::new() };
-        self.shelf.surplus(eviction.files_len_max, today(now).saturating_sub(KEPT_DAYS))
+        self.segments.surplus(eviction.files_len_max, today(now).saturating_sub(KEPT_DAYS))
     }
 
     /// Returns the first day to fetch from a copy. Before its first survey, it may have periods that keep earlier days.
@@ -48,25 +48,25 @@ impl Stock {
 
     /// A stub counts in the digests, so that equal copies list nothing. It is not listed, because a peer cannot fetch it.
     pub(super) fn answer_survey(&self, survey: &UsageSurvey) -> UsageAnswer {
-        let Self { shelf, own, .. } = self;
-        let known = own.ranks(shelf, 0);
+        let Self { segments, own, .. } = self;
+        let known = own.ranks(segments, 0);
         let differing = by_span(&survey.days, &known)
             .enumerate()
             .filter(|(at, span)| survey.digests.get(*at) != Some(&digest(span.clone())))
             .flat_map(|(_, span)| span)
-            .filter(|version| !shelf.is_stub(version.id()));
-        let damaged = shelf.damaged.union(&shelf.lost).map(|id| PartVersion::new(*id, DAMAGED_VERSION));
+            .filter(|version| !segments.is_stub(version.id()));
+        let damaged = segments.damaged.union(&segments.lost).map(|id| PartVersion::new(*id, DAMAGED_VERSION));
         let versions = damaged.chain(differing).take(VERSIONS_MAX).collect();
         UsageAnswer { versions, closed_s: own.next.closed_s, ..UsageAnswer::default() }
     }
 
     pub(super) fn answer_fetch(&mut self, fetch: &UsageFetch) -> UsageAnswer {
-        let Self { shelf, own, .. } = self;
+        let Self { segments, own, .. } = self;
         let mut answer = UsageAnswer::default();
         for theirs in &fetch.versions {
             answer.pieces.extend(match theirs.has_details() {
-                true => own.whole(shelf, theirs.id()),
-                false => own.excerpt(shelf, theirs.id(), theirs.version),
+                true => own.whole(segments, theirs.id()),
+                false => own.excerpt(segments, theirs.id(), theirs.version),
             });
             answer.served += 1;
             if len_of(&answer.pieces) >= PIECES_LEN {

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::usage::files::{BufferedFiles, PartSource, UsageFiles};
 use crate::usage::head::{PartDetails, PartHead, PartId, PartRank, damage, is_damage};
-use crate::usage::index::ShelfIndex;
+use crate::usage::index::SegmentIndex;
 use crate::usage::message::UsagePiece;
 use crate::usage::month_sums::KeptSums;
 use crate::usage::part::{PartChange, PartReader, PartWriter, WholePart};
@@ -35,11 +35,11 @@ const WRITE_LEN: usize = 16 << 10;
 /// The parts that reports could not read.
 pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
 
-pub(super) struct Shelf {
+pub(super) struct SegmentStore {
     pub files: Arc<BufferedFiles>,
     stubs: Option<Arc<dyn UsageFiles>>,
     parts: BTreeMap<PartId, ShelvedPart>,
-    pub index: ShelfIndex,
+    pub index: SegmentIndex,
     /// Ids of the usage files that are unreadable or missing. An id is removed when a peer or the database supplies an
     /// intact copy, or when the file's day expires.
     pub damaged: BTreeSet<PartId>,
@@ -80,14 +80,14 @@ struct RecentIncrements {
     len: usize,
 }
 
-impl Shelf {
+impl SegmentStore {
     /// `me` is the first head of this process.
     pub(super) fn load(files: Arc<dyn UsageFiles>, stubs: Option<Arc<dyn UsageFiles>>, me: &PartHead) -> Self {
-        let mut shelf = Self {
+        let mut segments = Self {
             files: Arc::new(BufferedFiles::new(files)),
             stubs,
             parts: BTreeMap::new(),
-            index: ShelfIndex::default(),
+            index: SegmentIndex::default(),
             damaged: BTreeSet::new(),
             lost: BTreeSet::new(),
             suspects: Suspects::default(),
@@ -96,14 +96,14 @@ impl Shelf {
             failure: None,
             list_failure: None,
         };
-        shelf.index.terms.close(me.closed_s);
-        shelf.scan();
+        segments.index.terms.close(me.closed_s);
+        segments.scan();
 
-        let own = shelf.parts.values().filter(|part| part.head.node_id == me.node_id);
+        let own = segments.parts.values().filter(|part| part.head.node_id == me.node_id);
         if let Some(latest) = own.max_by_key(|part| (part.head.incarnation, part.head.day)) {
-            shelf.index.erasures.resume(latest.details.erasures);
+            segments.index.erasures.resume(latest.details.erasures);
         }
-        shelf
+        segments
     }
 
     /// Reads the heads of all files, and sets `list_failure`.

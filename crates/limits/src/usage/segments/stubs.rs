@@ -6,9 +6,9 @@ use crate::usage::files::UsageFiles;
 use crate::usage::head::PartId;
 use crate::usage::message::PartVersion;
 use crate::usage::part::{PartChange, PartReader, WholePart};
-use crate::usage::segments::{Shelf, ShelvedPart};
+use crate::usage::segments::{SegmentStore, ShelvedPart};
 
-impl Shelf {
+impl SegmentStore {
     pub(in crate::usage) fn is_stub(&self, id: PartId) -> bool {
         self.parts.get(&id).is_some_and(ShelvedPart::is_stub)
     }

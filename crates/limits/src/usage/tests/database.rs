@@ -34,18 +34,18 @@ impl NearNode {
             has_database: true,
         };
         let eviction = UsageEviction { files_len_max: 0, stubs: stubs.clone(), database: None };
-        node.keeper = UsageKeeper::with_eviction(options, node.counters.clone(), files, Some(eviction), node.now);
-        node.keeper.start_metering();
+        node.persister = UsagePersister::with_eviction(options, node.counters.clone(), files, Some(eviction), node.now);
+        node.persister.start_metering();
 
-        let peer = KeeperPeer { node_id: "b".to_owned(), incarnation: 1, presence: PeerPresence::Connected };
-        node.keeper.set_peers(vec![peer]);
+        let peer = PersisterPeer { node_id: "b".to_owned(), incarnation: 1, presence: PeerPresence::Connected };
+        node.persister.set_peers(vec![peer]);
         Self { node, stubs, database }
     }
 
     fn pass(&mut self, seconds: u64) {
-        let LoneNode { keeper, now, .. } = &mut self.node;
+        let LoneNode { persister, now, .. } = &mut self.node;
         *now = Now { mono_ms: now.mono_ms + seconds * 1_000, cluster_ms: now.cluster_ms + seconds * 1_000 };
-        while let calls = keeper.poll(true, *now)
+        while let calls = persister.poll(true, *now)
             && !calls.is_empty()
         {
             for call in calls {
@@ -53,7 +53,7 @@ impl NearNode {
                     Some(_) => Ok(UsageAnswer::default()),
                     None => self.database.answer(call.question),
                 };
-                keeper.on_answer(call.errand, answer, *now);
+                persister.on_answer(call.errand, answer, *now);
             }
         }
     }
@@ -90,7 +90,7 @@ fn version_of(piece: &UsagePiece) -> PartVersion {
 fn a_node_on_standby_seldom_writes_but_completes_the_database() {
     for (is_standby, expected_writes) in [(false, 60..=62), (true, 4..=7)] {
         let mut near = NearNode::start(Arc::default(), Arc::default(), Versions::default(), START_S);
-        near.node.keeper.set_standby(is_standby);
+        near.node.persister.set_standby(is_standby);
         for _ in 0..60 {
             near.node.request(1, "ann");
             near.pass(2);
@@ -133,7 +133,7 @@ proptest! {
                 prop_assert!(near.node.files.open(*id).is_err());
                 is_lost |= !is_stored;
             }
-            prop_assert_eq!(near.node.keeper.damage_problem().is_some(), is_lost);
+            prop_assert_eq!(near.node.persister.damage_problem().is_some(), is_lost);
         }
 
         near.database.is_read_only = false;

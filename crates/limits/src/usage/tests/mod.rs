@@ -14,12 +14,12 @@ use proptest::prelude::*;
 use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
-use crate::checkpoint::persister::{KeeperPeer, PeerPresence};
+use crate::checkpoint::persister::{PeerPresence, PersisterPeer};
 use crate::counter::{CounterOptions, Counters};
 use crate::escrow::Now;
 use crate::usage::files::{PartSource, UsageFiles};
 use crate::usage::part::PartId;
-use crate::usage::persister::{UsageKeeper, UsageOptions};
+use crate::usage::persister::{UsageOptions, UsagePersister};
 use crate::usage::report::{ReportQuery, UsagePeriod};
 use tidegate_counters::usage::MeteredRequest;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S, UsageCounts, UsageKey};
@@ -46,7 +46,7 @@ struct Files {
 struct LoneNode {
     files: Arc<Files>,
     counters: Arc<Counters>,
-    keeper: UsageKeeper,
+    persister: UsagePersister,
     now: Now,
 }
 
@@ -120,15 +120,15 @@ impl LoneNode {
         let region = "fra".to_owned();
         let options =
             UsageOptions { node_id, incarnation: now.cluster_ms, region, retention_days: 400, has_database: false };
-        let mut keeper = UsageKeeper::new(options, counters.clone(), files.clone(), now);
-        keeper.start_metering();
-        Self { files, counters, keeper, now }
+        let mut persister = UsagePersister::new(options, counters.clone(), files.clone(), now);
+        persister.start_metering();
+        Self { files, counters, persister, now }
     }
 
     fn pass(&mut self, seconds: u64) {
         self.now =
             Now { mono_ms: self.now.mono_ms + seconds * 1_000, cluster_ms: self.now.cluster_ms + seconds * 1_000 };
-        assert!(self.keeper.poll(true, self.now).is_empty());
+        assert!(self.persister.poll(true, self.now).is_empty());
     }
 
     fn request(&self, consumer: u128, name: &str) -> MeteredRequest {
@@ -138,26 +138,26 @@ impl LoneNode {
 
     /// `hours` count from `START_S`.
     fn period(&mut self, hours: Range<u64>) -> UsagePeriod {
-        let refresh = self.keeper.refresh(START_S + hours.start * HOUR_S..START_S + hours.end * HOUR_S, self.now);
-        self.keeper.period(&refresh, self.now)
+        let refresh = self.persister.refresh(START_S + hours.start * HOUR_S..START_S + hours.end * HOUR_S, self.now);
+        self.persister.period(&refresh, self.now)
     }
 
     /// Returns the first day, after all calls to a peer with this name.
     fn first_day_with(&mut self, name: &str, peer: &mut Self) -> UsagePeriod {
         let incarnation = peer.now.cluster_ms;
-        let member = KeeperPeer { node_id: name.to_owned(), incarnation, presence: PeerPresence::Connected };
-        self.keeper.set_peers(vec![member]);
+        let member = PersisterPeer { node_id: name.to_owned(), incarnation, presence: PeerPresence::Connected };
+        self.persister.set_peers(vec![member]);
 
-        let refresh = self.keeper.refresh(START_S..START_S + DAY_S, self.now);
-        while let calls = self.keeper.poll(true, self.now)
+        let refresh = self.persister.refresh(START_S..START_S + DAY_S, self.now);
+        while let calls = self.persister.poll(true, self.now)
             && !calls.is_empty()
         {
             for call in calls {
-                let answer = peer.keeper.answer(&call.errand.sender, call.question, peer.now);
-                self.keeper.on_answer(call.errand, Ok(answer), self.now);
+                let answer = peer.persister.answer(&call.errand.sender, call.question, peer.now);
+                self.persister.on_answer(call.errand, Ok(answer), self.now);
             }
         }
-        self.keeper.period(&refresh, self.now)
+        self.persister.period(&refresh, self.now)
     }
 
     fn units(&mut self, hours: Range<u64>) -> (u64, bool) {
@@ -235,7 +235,7 @@ fn a_damaged_file_fails_a_report_and_keeps_its_day_open_also_after_its_deletion(
     assert_eq!(node.units(0..24), (0, false));
 
     let mut node = LoneNode::start(node.files, START_S + 3 * DAY_S);
-    assert!(node.keeper.damage_problem().unwrap().contains(&id.file_name()));
+    assert!(node.persister.damage_problem().unwrap().contains(&id.file_name()));
     node.files.parts.locked().remove(&id);
     node.pass(2);
     assert_eq!(node.units(0..24), (0, false));
@@ -255,10 +255,10 @@ fn a_damaged_day_is_open_at_the_peers_too_until_one_supplies_it() {
 
     let standing = LoneNode::named("new", Arc::default(), later_s).first_day_with("a", &mut node).standing;
     assert!(!standing.is_final);
-    assert_eq!(standing.pending, [node.keeper.damage_problem().unwrap()]);
+    assert_eq!(standing.pending, [node.persister.damage_problem().unwrap()]);
 
     let period = node.first_day_with("b", &mut LoneNode::named("b", Arc::new(intact), later_s));
-    assert!(period.standing.is_final && node.keeper.damage_problem().is_none());
+    assert!(period.standing.is_final && node.persister.damage_problem().is_none());
     assert_eq!(LoneNode::start(node.files, later_s + 1).units(0..24), (2, true));
 }
 
@@ -292,7 +292,7 @@ fn damage_at_the_end_of_a_file_is_not_taken_for_a_crash_after_a_regular_stop() {
         node.pass(2);
     }
     node.request(1, "ann");
-    node.keeper.stop(node.now);
+    node.persister.stop(node.now);
     let (id, mut bytes) = node.files.parts.locked().clone().pop_first().unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     node.files.replace(id, &bytes).unwrap();
@@ -300,7 +300,7 @@ fn damage_at_the_end_of_a_file_is_not_taken_for_a_crash_after_a_regular_stop() {
     let mut node = LoneNode::start(node.files, START_S + 2 * DAY_S);
     assert!(node.period(0..24).page(&BY_CONSUMER, None, 9).is_err());
     node.pass(2);
-    assert!(node.keeper.damage_problem().is_some());
+    assert!(node.persister.damage_problem().is_some());
 }
 
 #[test]
@@ -337,9 +337,9 @@ fn a_node_whose_files_are_deleted_goes_on_counting() {
 #[test]
 fn the_sample_of_the_first_format_opens() {
     let mut node = LoneNode::start(Files::of_sample("usage-1"), START_S);
-    let refresh = node.keeper.refresh(0..START_S, node.now);
+    let refresh = node.persister.refresh(0..START_S, node.now);
     let query = ReportQuery { by_service: true, by_region: true, ..BY_CONSUMER };
-    let rows = node.keeper.period(&refresh, node.now).page(&query, None, 1_000).unwrap();
+    let rows = node.persister.period(&refresh, node.now).page(&query, None, 1_000).unwrap();
     let (group, sum) = rows.iter().find(|(_, sum)| sum.names.username.as_deref() == Some("ann")).unwrap();
     assert_eq!((rows.len(), &*group.region, sum.names.service.as_deref()), (201, "fra", Some("shop")));
     assert_eq!(sum.counts, UsageCounts { requests: 3, refused: 1, units: 15, ..UsageCounts::default() });

@@ -79,7 +79,7 @@ impl Plans {
         self.limits.remove(&customer);
         self.limits.extend(limit.map(|limit| (customer, limit)));
         self.changes.push(customer);
-        node.keeper.set_plans(Arc::new(self.clone()), node.now);
+        node.persister.set_plans(Arc::new(self.clone()), node.now);
     }
 }
 
@@ -95,7 +95,7 @@ impl Pair {
             Step::SetLimitOfPeer(customer, limit) => self.peer_plans.set(&mut self.peer, customer, limit),
             Step::FetchNotesOfPeer => {
                 self.node.first_day_with("b", &mut self.peer);
-                self.node.keeper.set_peers(Vec::new());
+                self.node.persister.set_peers(Vec::new());
             }
             Step::UnlistedRequest(consumer) => {
                 let key = UsageKey { consumer, ..UsageKey::default() };
@@ -104,7 +104,7 @@ impl Pair {
                 let context = UsageContext::new(None, None, vec![terms(Period::Month, 1, now_ms / 1_000).unlisted()]);
                 drop(self.node.counters.meter().start(start, || (None, context)));
             }
-            Step::Erase(customer) => _ = self.node.keeper.erase(&[customer], self.node.now),
+            Step::Erase(customer) => _ = self.node.persister.erase(&[customer], self.node.now),
             Step::Pass(seconds) => {
                 self.node.pass(seconds);
                 self.peer.pass(seconds);

@@ -36,7 +36,7 @@ fn terms(limit: u64, unix_s: u64) -> LimitTerms {
 
 impl LoneNode {
     fn set_limit(&mut self, limit: u64) {
-        self.keeper.set_plans(Arc::new(MonthlyPlan(limit)), self.now);
+        self.persister.set_plans(Arc::new(MonthlyPlan(limit)), self.now);
     }
 
     fn request_of_ann(&self, limit: u64) -> MeteredRequest {
@@ -48,8 +48,8 @@ impl LoneNode {
 
     /// Returns the included and the used units of each row, and whether it is final.
     fn statements(&mut self, at_s: u64) -> Vec<(u64, u64, bool)> {
-        let refresh = self.keeper.refresh_statements(at_s, self.now);
-        let sheet = self.keeper.statements(&refresh, at_s..=at_s, self.now);
+        let refresh = self.persister.refresh_statements(at_s, self.now);
+        let sheet = self.persister.statements(&refresh, at_s..=at_s, self.now);
         let (rows, _) = sheet.page(None, None, 9).unwrap();
         rows.iter().map(|row| (row.included, row.used, sheet.periods[&row.period].is_final)).collect()
     }
@@ -118,13 +118,13 @@ fn an_erasure_outlasts_a_restart_and_reaches_a_peer_that_was_away() {
         node.pass(2);
         assert!(node.has_a_name_on_disk());
     }
-    assert!(node.keeper.erase(&[ANN], node.now));
+    assert!(node.persister.erase(&[ANN], node.now));
 
     let mut node = LoneNode::start(node.files, START_S + 4);
     node.first_day_with("b", &mut away);
     away.first_day_with("a", &mut node);
     for node in [&mut node, &mut away] {
-        node.keeper.set_peers(Vec::new());
+        node.persister.set_peers(Vec::new());
         node.pass(2);
         assert!(!node.has_a_name_on_disk());
         assert_eq!(node.statements(START_S), [(10, 4, false)]);
@@ -139,12 +139,12 @@ fn the_sample_of_the_first_format_has_no_statements() {
 #[test]
 fn the_sample_with_notes_opens() {
     let mut node = LoneNode::start(Files::of_sample("usage-2"), START_S + HOUR_S);
-    let refresh = node.keeper.refresh_statements(START_S - DAY_S, node.now);
-    let sheet = node.keeper.statements(&refresh, START_S - DAY_S..=START_S - DAY_S, node.now);
+    let refresh = node.persister.refresh_statements(START_S - DAY_S, node.now);
+    let sheet = node.persister.statements(&refresh, START_S - DAY_S..=START_S - DAY_S, node.now);
     let (rows, _) = sheet.page(None, None, 9).unwrap();
     let shown = rows.iter().map(|it| (it.username.as_deref(), it.plan.as_deref(), it.included, it.credited, it.used));
     assert_eq!(Vec::from_iter(shown), [(Some("ann"), Some("pro"), 30, 7, 40), (None, Some("pro"), 30, 0, 40)]);
-    assert_eq!((rows[0].period.end_s, node.keeper.erased()), (START_S - 11 * HOUR_S / 2, vec![rows[1].customer]));
+    assert_eq!((rows[0].period.end_s, node.persister.erased()), (START_S - 11 * HOUR_S / 2, vec![rows[1].customer]));
 
     let by_route =
         sheet.usage.rows(&ReportSelection { by_route: true, ..ReportSelection::default() }, None, 9).unwrap();

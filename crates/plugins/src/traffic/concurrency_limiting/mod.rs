@@ -16,7 +16,7 @@ use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use tidegate_counters::counter::Consistency;
 use tidegate_counters::counter::consumption::Meter;
-use tidegate_counters::in_flight::{Place, PlaceLimit, PlaceOutcome};
+use tidegate_counters::in_flight::{Place, SlotLimit, SlotOutcome};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use uuid::Uuid;
@@ -86,7 +86,7 @@ struct Config {
 struct ConcurrencyLimiting {
     /// Id of the plugin entity. Each entity has places of its own.
     id: Uuid,
-    limit: PlaceLimit,
+    limit: SlotLimit,
     limit_by: LimitBy,
     queue_timeout: Duration,
     responses: Responses,
@@ -105,7 +105,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     Ok(Box::new(ConcurrencyLimiting {
         id: build.id,
-        limit: PlaceLimit { places: config.limit, queue_len: config.queue_size, is_shared: config.policy == "cluster" },
+        limit: SlotLimit { places: config.limit, queue_len: config.queue_size, is_shared: config.policy == "cluster" },
         limit_by: LimitBy::named(&config.limit_by, config.header_name.as_deref(), None)?,
         queue_timeout: Duration::from_millis(config.queue_timeout),
         responses: Responses {
@@ -147,9 +147,9 @@ impl Plugin for ConcurrencyLimiting {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         self.limit_by.forward_only_subject(exchange);
         match exchange.counters.in_progress().take(self.subject(exchange), self.limit) {
-            PlaceOutcome::Taken(place, free) => self.responses.conclude(exchange, Some(place), free),
-            PlaceOutcome::Refused => self.responses.conclude(exchange, None, 0),
-            PlaceOutcome::Queued(queued) => {
+            SlotOutcome::Taken(place, free) => self.responses.conclude(exchange, Some(place), free),
+            SlotOutcome::Refused => self.responses.conclude(exchange, None, 0),
+            SlotOutcome::Queued(queued) => {
                 let responses = self.responses.clone();
                 wait_then(queued.wait(self.queue_timeout), move |exchange, place| {
                     responses.conclude(exchange, place, 0)

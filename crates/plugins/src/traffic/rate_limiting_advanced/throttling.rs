@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tidegate_core::plugin::Exchange;
-use tidegate_counters::in_flight::{Place, PlaceLimit, PlaceOutcome};
+use tidegate_counters::in_flight::{Place, SlotLimit, SlotOutcome};
 use uuid::Uuid;
 
 /// The record `throttling` of the config.
@@ -19,7 +19,7 @@ pub(crate) struct ThrottlingConfig {
 pub(crate) struct Throttling {
     pub interval: Duration,
     /// Maximum number of waiting requests of one subject.
-    queue: PlaceLimit,
+    queue: SlotLimit,
     retries: u32,
 }
 
@@ -34,7 +34,7 @@ impl ThrottlingConfig {
     pub(crate) fn enabled(&self, is_shared: bool) -> Option<Throttling> {
         self.enabled.filter(|is_enabled| *is_enabled).map(|_| Throttling {
             interval: Duration::from_millis((self.interval.unwrap_or(5.0) * 1000.0) as u64),
-            queue: PlaceLimit { places: self.queue_limit.unwrap_or(5.0) as u32, queue_len: 0, is_shared },
+            queue: SlotLimit { places: self.queue_limit.unwrap_or(5.0) as u32, queue_len: 0, is_shared },
             retries: self.retry_times.unwrap_or(3.0) as u32,
         })
     }
@@ -47,8 +47,8 @@ impl Throttling {
         let waiter = waiter.or_else(|| {
             let queue = exchange.counters.subject(Uuid::max(), Uuid::max(), &subject.to_le_bytes());
             match exchange.counters.in_progress().take(queue, self.queue) {
-                PlaceOutcome::Taken(place, _) => Some(Waiter { _place: place, retries_left: self.retries }),
-                PlaceOutcome::Queued(_) | PlaceOutcome::Refused => None,
+                SlotOutcome::Taken(place, _) => Some(Waiter { _place: place, retries_left: self.retries }),
+                SlotOutcome::Queued(_) | SlotOutcome::Refused => None,
             }
         })?;
         Some(Waiter { retries_left: waiter.retries_left.checked_sub(1)?, ..waiter })
