@@ -1,7 +1,7 @@
 //! Decides which local counts become shared ones after a change of the policy.
 //!
 //! A counter is a hash, and does not know its limit. But if no limit of its period is local any more, neither is its own.
-//! Otherwise the tally shares the count when a peer reports requests of the same client.
+//! Otherwise the counter sync shares the count when a peer reports requests of the same client.
 
 use crate::counter::{AnyPeriod, Consistency};
 

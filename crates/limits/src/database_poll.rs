@@ -1,7 +1,7 @@
 //! What the node's regular poll of the database shows of the counts and the usage.
 //!
-//! A keeper that gets these polls has no timer of its own for the database, so one statement serves the configuration,
-//! the counts and the usage, and a database that is polled seldom can sleep.
+//! A persister that gets these polls has no timer of its own for the database, so one statement serves the
+//! configuration, the counts and the usage, and a database that is polled seldom can sleep.
 
 /// The result of the latest successful poll.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

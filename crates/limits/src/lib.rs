@@ -3,7 +3,7 @@
 //!
 //! `counter` decides on the request path. `sync` shares its counts with peers, `rights` does the same for strict limits,
 //! `books` is the stored form of counts, `persister` stores and compares them, `places` counts requests in progress, and
-//! `metering` keeps the usage for invoices that `meter` counts. Both keepers time their calls with `pacing`.
+//! `metering` keeps the usage for invoices that `meter` counts. Both persisters time their calls with `pacing`.
 //!
 //! `counter`, `meter` and `places` are compiled in `tidegate-counters`, so that plugins do not depend on the protocols.
 

@@ -1,4 +1,4 @@
-//! Decides when the keepers of counts and of usage call another copy of their totals. Times are monotonic, in ms.
+//! Decides when the persisters of counts and of usage call another copy of their totals. Times are monotonic, in ms.
 //!
 //! A [`CallLane`] lets one call run at a time, and backs off after failures. [`Rounds`] selects the peers to compare
 //! with: one at a time, and for a while several after anything that may have left a node behind.

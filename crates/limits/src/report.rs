@@ -23,15 +23,15 @@ pub struct CounterSummary<P = Period> {
     pub limit: u64,
     /// Hits admitted by this node.
     pub own: u64,
-    /// Hits that peers reported as admitted. For strict limits: rights given to peers.
+    /// Hits that peers reported as admitted. For strict limits: permits given to peers.
     pub remote: u64,
     /// Hits that peers are expected to have admitted since their reports.
     pub forecast: f64,
-    /// Hits that the limit still admits in the window; 0 after this node has refused one. For strict limits: rights of
+    /// Hits that the limit still admits in the window; 0 after this node has refused one. For strict limits: permits of
     /// this node that are not spent.
     pub remaining: u64,
     /// Number of processes that admitted hits, including this one. For strict limits: this process and those with which
-    /// it exchanged rights.
+    /// it exchanged permits.
     pub sources: u32,
     pub strict: bool,
     /// `None` if this node has no name for the counter: it admitted too few hits itself, or already keeps the maximum
@@ -133,7 +133,7 @@ pub fn keep_most_used<P: Copy + Into<AnyPeriod>>(rows: &mut Vec<CounterSummary<P
 }
 
 /// Returns the `max` fullest among the shared counters in the table and those that peers have sent, without forecasts.
-/// Reads all of them, and needs no access to the tally.
+/// Reads all of them, and needs no access to the counter sync.
 pub fn most_used_cold(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
     let mut fullest = MostUsed::new(max);
     let mut cursor = ScanCursor::default();
@@ -236,11 +236,11 @@ pub struct LimitStats {
     pub disconnected_peers: u32,
     /// Correction of this node's clock now, in ms: cluster time minus Unix time.
     pub offset_ms: i64,
-    /// Rights given to peers.
+    /// Permits given to peers.
     pub rights_given: u64,
-    /// Rights received from peers.
+    /// Permits received from peers.
     pub rights_received: u64,
-    /// Hits under strict limits that were refused, because this node had no rights left.
+    /// Hits under strict limits that were refused, because this node had no permits left.
     pub strict_refused: u64,
     /// State of strict limits on this node now, one of `StrictStatus::NAMES`.
     pub strict_status: &'static str,

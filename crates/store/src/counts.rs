@@ -1,7 +1,8 @@
-//! The file in which a node keeps its count books.
+//! The file in which a node keeps its checkpoints.
 //!
-//! It is a log: small books with the latest changes are appended, and from time to time the merge of all books replaces
-//! them. Not a B-tree with an entry per counter, because keys are hashes, so each change would rewrite a page.
+//! It is a log: small checkpoints with the latest changes are appended, and from time to time the merge of all
+//! checkpoints replaces them. Not a B-tree with an entry per counter, because keys are hashes, so each change would
+//! rewrite a page.
 
 use std::fs;
 use std::io;
@@ -15,7 +16,7 @@ use tidegate_limits::checkpoint::Checkpoint;
 /// The first bytes of the file, with the version of its format.
 const HEADER: &[u8] = b"tidegate counts 1\n";
 
-/// The file `counts`: a header, and encoded books.
+/// The file `counts`: a header, and encoded checkpoints.
 pub struct CountFile {
     file: AppendedFile,
     /// Whether the file may have counts that this process has neither loaded nor set aside.
@@ -26,7 +27,7 @@ pub struct CountFile {
 #[derive(Default)]
 pub struct FoundCounts {
     pub books: Vec<Checkpoint>,
-    /// Why books are missing.
+    /// Why checkpoints are missing.
     pub defect: Option<String>,
 }
 
@@ -48,7 +49,7 @@ impl CountFile {
         self.file.path()
     }
 
-    /// Reads all intact books. A missing file has none.
+    /// Reads all intact checkpoints. A missing file has none.
     pub fn load(&self) -> FoundCounts {
         let defective = |defect: String| FoundCounts { books: Vec::new(), defect: Some(defect) };
         let bytes = match fs::read(self.path()) {
@@ -76,18 +77,18 @@ impl CountFile {
         self.file.can_append()
     }
 
-    /// Whether the file should be rewritten: it is not open, or the appended books are larger than the first one.
+    /// Whether the file should be rewritten: it is not open, or the appended checkpoints are larger than the first one.
     pub fn is_full(&self) -> bool {
         self.file.needs_rewrite()
     }
 
-    /// Appends books. They are durable when this function returns.
+    /// Appends checkpoints. They are durable when this function returns.
     pub fn append(&mut self, books: &[Checkpoint]) -> io::Result<()> {
         let records: Vec<Vec<u8>> = books.iter().map(Checkpoint::encode).collect();
         self.file.append(&records.concat())
     }
 
-    /// Atomically replaces the file with one that has only this book.
+    /// Atomically replaces the file with one that has only this checkpoint.
     pub fn rewrite(&mut self, book: &Checkpoint) -> io::Result<()> {
         if self.is_unread {
             write_watch::watch(self.path(), || match fs::read(self.path()) {

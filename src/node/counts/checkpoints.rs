@@ -1,4 +1,5 @@
-//! Connects the keeper of count books (`tidegate_limits::checkpoint::persister`) with its driver, its file and its calls.
+//! Connects the persister of checkpoints (`tidegate_limits::checkpoint::persister`) with its driver, its file and its
+//! calls.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ pub(super) struct CountRequests {
     is_merge_due: bool,
 }
 
-/// The file and the tally of the keeper. The file reports its own failures.
+/// The file and the counter sync of the persister. The file reports its own failures.
 pub(super) struct NodeHost {
     pub file: CountFile,
     pub cluster: Arc<dyn Cluster>,
@@ -171,7 +172,7 @@ async fn answer(driver: Arc<CountDriver>, question: BookQuestion) -> Result<Vec<
     driver.change(move |persister, now| persister.answer(&question, now)).await.ok_or(CallError::Lost)
 }
 
-/// Writes a book that a peer has sent to the database.
+/// Writes a checkpoint that a peer has sent to the database.
 async fn store_for_peer(driver: Arc<CountDriver>, book: Vec<u8>) -> Result<BookReceipt, CallError> {
     Checkpoint::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
 

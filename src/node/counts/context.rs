@@ -1,4 +1,4 @@
-//! The parts of the node that the keepers of counts and of usage work with.
+//! The parts of the node that the persisters of counts and of usage work with.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,7 +35,7 @@ pub(super) struct PersisterContext {
 pub(super) struct ConfiguredLimits {
     pub periods: PolicyPeriods,
     pub is_metered: bool,
-    /// `PlanSource::identity`, so that a keeper learns in which period a plan has changed.
+    /// `PlanSource::identity`, so that a persister learns in which period a plan has changed.
     plans: usize,
 }
 

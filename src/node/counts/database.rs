@@ -1,4 +1,4 @@
-//! Reads and writes the count books in PostgreSQL.
+//! Reads and writes the checkpoints in PostgreSQL.
 //!
 //! A node that keeps no connection sends its changes to a peer that does, and connects only if that fails.
 
@@ -19,7 +19,7 @@ use crate::node::counts::context::PersisterContext;
 /// Number of totals, and maximum number of bytes, in one call. A `Query` frame has at most 256 KiB.
 const PART_LEN: usize = 12_000;
 const PART_BYTES_MAX: usize = 250 << 10;
-/// Larger books are not sent through a peer, because each part takes a round trip.
+/// Larger checkpoints are not sent through a peer, because each part takes a round trip.
 const FORWARDED_LEN_MAX: usize = 16 * PART_LEN;
 /// Interval at which a starting node checks whether it has reached the database, and the number of checks.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -52,7 +52,7 @@ pub(super) async fn read(
     Ok(stored)
 }
 
-/// Writes one book, through a peer if this node keeps no connection. Returns whether the rows should be merged.
+/// Writes one checkpoint, through a peer if this node keeps no connection. Returns whether the rows should be merged.
 pub(super) async fn store(context: &PersisterContext, book: Arc<Checkpoint>) -> Result<bool, StoreError> {
     let is_forwarded = !context.ledger.store().keeps_connections() && book.len() <= FORWARDED_LEN_MAX;
     if is_forwarded

@@ -1,7 +1,8 @@
-//! The task that polls a keeper of totals, and performs its calls.
+//! The task that polls a persister of totals, and performs its calls.
 //!
-//! A keeper writes its files itself, so it runs on threads that may block. Each keeper has a driver of its own, so
-//! that a long merge of counts delays no usage. Whoever waits for a keeper needs a time limit, because a disk can hang.
+//! A persister writes its files itself, so it runs on threads that may block. Each persister has a driver of its own,
+//! so that a long merge of counts delays no usage. Whoever waits for a persister needs a time limit, because a disk can
+//! hang.
 
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use crate::node::counts::context::{ConfiguredLimits, PersisterContext};
 use crate::node::counts::plans::SnapshotPlans;
 
-/// Time after which the start, the stop and the removal of a node continue without a keeper whose disk hangs.
+/// Time after which the start, the stop and the removal of a node continue without a persister whose disk hangs.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for the last calls to the peers and the database. A node on another continent needs some 20 round trips.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
@@ -29,7 +30,7 @@ pub(super) trait Keeper: Send + Sized + 'static {
     /// A call to a peer or to the database.
     type Call: Send + 'static;
     type Outcome: Send + 'static;
-    /// What other tasks can leave for the keeper without waiting for it.
+    /// What other tasks can leave for the persister without waiting for it.
     type Requests: Default + Send + 'static;
 
     /// The name of the task.
@@ -61,7 +62,7 @@ pub(super) trait Keeper: Send + Sized + 'static {
     /// Whether totals wait for a database that fails.
     fn waits_for_database(&self) -> bool;
 
-    /// Reports the problems that only this keeper has.
+    /// Reports the problems that only this persister has.
     fn report(&self, _problems: &ProblemBoard) {}
 
     /// Saves the totals after the last request, and plans the last calls.
@@ -82,20 +83,20 @@ pub(super) struct Surroundings {
 pub(super) struct NextCalls<Call> {
     /// The calls to begin now.
     pub calls: Vec<Call>,
-    /// Monotonic time in ms at which the keeper has to be polled at the latest.
+    /// Monotonic time in ms at which the persister has to be polled at the latest.
     pub wake_ms: u64,
 }
 
-/// Owns a keeper. Its task polls it; other tasks reach it through `change` and `request`.
+/// Owns a persister. Its task polls it; other tasks reach it through `change` and `request`.
 pub(super) struct PersisterDriver<K: Keeper> {
     pub context: Arc<PersisterContext>,
     persister: Arc<tokio::sync::Mutex<LazyPersister<K>>>,
-    /// As of the keeper's last update.
+    /// As of the persister's last update.
     surroundings: Mutex<Surroundings>,
     requests: Mutex<K::Requests>,
     /// Why the last call to the database has failed.
     database_error: Mutex<String>,
-    /// Has the keeper polled.
+    /// Has the persister polled.
     changed: Notify,
     /// Announces each poll.
     polls: watch::Sender<()>,
@@ -123,7 +124,8 @@ impl<K: Keeper> PersisterDriver<K> {
         driver
     }
 
-    /// Runs `work` on the updated keeper, and has the keeper polled. `None` if it panics, or if the runtime stops.
+    /// Runs `work` on the updated persister, and has the persister polled. `None` if it panics, or if the runtime
+    /// stops.
     pub(super) async fn change<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut K, Now) -> T + Send + 'static,
@@ -137,7 +139,7 @@ impl<K: Keeper> PersisterDriver<K> {
         self.enter(notifying).await.ok()
     }
 
-    /// Adds to the requests for the next update, and has the keeper polled.
+    /// Adds to the requests for the next update, and has the persister polled.
     pub(super) fn request(&self, add: impl FnOnce(&mut K::Requests)) {
         add(&mut self.requests.locked());
         self.changed.notify_one();
@@ -178,7 +180,7 @@ impl<K: Keeper> PersisterDriver<K> {
         tracing::warn!(error, "cannot hand over {} to the peers or the database: keep this node's disk", K::TOTALS);
     }
 
-    /// Waits for the work in progress, and blocks all later work, because the files now belong to another keeper.
+    /// Waits for the work in progress, and blocks all later work, because the files now belong to another persister.
     pub(super) async fn freeze(&self) {
         std::mem::forget(self.persister.lock().await);
     }
@@ -232,7 +234,7 @@ impl<K: Keeper> PersisterDriver<K> {
     ) -> Result<NextCalls<K::Call>, JoinError> {
         let driver = self.clone();
         let advance = move |persister: &mut K, now: Now| {
-            // A new poll of the database needs no wake-up: the keeper reads it here, at its next regular run.
+            // A new poll of the database needs no wake-up: the persister reads it here, at its next regular run.
             let poll = *driver.context.ledger.polls().borrow();
             persister.apply_poll(poll, now);
             let next = persister.advance(outcomes, driver.context.database_reach(), now);
@@ -251,7 +253,7 @@ impl<K: Keeper> PersisterDriver<K> {
         self.enter(advance).await
     }
 
-    /// Updates the keeper and runs `work`, on a thread that may block.
+    /// Updates the persister and runs `work`, on a thread that may block.
     async fn enter<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut K, Now) -> T + Send + 'static,

@@ -1,4 +1,4 @@
-//! Gives the keeper of usage its room on the disk, and lets reports read the evicted days from PostgreSQL.
+//! Gives the persister of usage its room on the disk, and lets reports read the evicted days from PostgreSQL.
 
 use std::path::Path;
 use std::sync::Arc;

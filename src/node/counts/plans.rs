@@ -1,4 +1,4 @@
-//! Gives the keeper of usage the plans of a snapshot, which it records for statements.
+//! Gives the persister of usage the plans of a snapshot, which it records for statements.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Connects the keeper of usage (`tidegate_limits::usage`) with its driver, its calls and the Admin API.
+//! Connects the persister of usage (`tidegate_limits::usage`) with its driver, its calls and the Admin API.
 
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
@@ -28,7 +28,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of round trips to the database that are added to `REFRESH_TIMEOUT`. A node far from the database connects for
 /// each query, which takes about ten round trips, and may have to finish another query first.
 const REFRESH_ROUND_TRIPS: u32 = 20;
-/// Maximum time for which a report waits for the keeper, which reads all its files after a start.
+/// Maximum time for which a report waits for the persister, which reads all its files after a start.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) type UsageDriver = PersisterDriver<UsagePersister>;

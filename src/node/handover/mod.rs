@@ -1,7 +1,7 @@
 //! Replaces the process of a node without closing its ports.
 //!
-//! The files, the id and the rights of a node have one owner at a time. So the old process *releases* the node, and the
-//! successor starts it as after a regular stop. Meanwhile new connections wait in the kernel's queues, because the
+//! The files, the id and the permits of a node have one owner at a time. So the old process *releases* the node, and
+//! the successor starts it as after a regular stop. Meanwhile new connections wait in the kernel's queues, because the
 //! listening sockets stay open. Not two nodes at once: strict limits, sessions and the embedded store would each need a
 //! second protocol.
 //!

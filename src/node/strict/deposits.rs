@@ -1,4 +1,4 @@
-//! Leaves the rights of a node that stops without a peer in PostgreSQL, and claims those that others have left.
+//! Leaves the permits of a node that stops without a peer in PostgreSQL, and claims those that others have left.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const DEPOSIT_RETRY_PAUSE: Duration = Duration::from_millis(200);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Pauses between the searches after a change of the nodes.
 const SEARCH_PAUSES: Backoff = Backoff::from_ms(2_000, 30_000);
-/// Number of such searches by one node if no share is missing. A deposit may have only a seat or transferred rights.
+/// Number of such searches by one node if no share is missing. A deposit may have only a seat or transferred permits.
 const SEARCHES_MIN: u32 = 3;
 /// Time for which a new process may be unable to take a deposit, because it writes its first files.
 const FIRST_WRITES: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ pub(super) struct Claimant {
     context: Arc<StrictContext>,
     progress: FirstSearch,
     id: Uuid,
-    /// The deposit whose claim has no answer. It may be this node's, and then the database no longer has the rights.
+    /// The deposit whose claim has no answer. It may be this node's, and then the database no longer has the permits.
     unanswered: Option<(Uuid, Parcel)>,
 }
 
@@ -105,7 +105,7 @@ impl Claimant {
         self.claim(table).await?;
         let mut after = Uuid::nil();
         while let Some((id, packed)) = table.next(after).await.ok()? {
-            // A reclaim may have replaced the rights, or the database may have been restored.
+            // A reclaim may have replaced the permits, or the database may have been restored.
             if after.is_nil() && !config::read_weights(&self.context).await {
                 return None;
             }

@@ -1,4 +1,4 @@
-//! Sends parcels of rights to peers, and takes theirs.
+//! Sends parcels of permits to peers, and takes theirs.
 //!
 //! A parcel travels in a sequence of calls. No call is repeated, so each sending arrives at most once.
 
@@ -16,26 +16,26 @@ use uuid::Uuid;
 
 use crate::node::strict::context::StrictContext;
 
-/// Bytes of a bequest in one call.
+/// Bytes of a handoff in one call.
 const PART_LEN: usize = 192 << 10;
-/// Maximum number of incomplete bequests. The oldest is dropped for a new one.
+/// Maximum number of incomplete handoffs. The oldest is dropped for a new one.
 const INCOMPLETE_MAX: usize = 8;
-/// Time limits for all calls, and for the first one to each heir.
+/// Time limits for all calls, and for the first one to each recipient.
 const SEND_TIMEOUT: Duration = Duration::from_secs(6);
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Takes the bequests of peers.
+/// Takes the handoffs of peers.
 pub(super) struct HandoffReceiver {
     pub context: Arc<StrictContext>,
-    /// The bytes so far, by the id of the bequest, which begins with its time.
+    /// The bytes so far, by the id of the handoff, which begins with its time.
     pub incomplete: Mutex<BTreeMap<Uuid, Vec<u8>>>,
 }
 
-/// A bequest after one of its parts.
+/// A handoff after one of its parts.
 enum Received {
     Complete(Vec<u8>),
     Incomplete,
-    /// The part does not continue the bequest, which is dropped.
+    /// The part does not continue the handoff, which is dropped.
     Invalid,
 }
 
@@ -54,7 +54,7 @@ pub(super) async fn send(context: &StrictContext, packed: &[u8], peers: &[String
     Receipt::Refused
 }
 
-/// The first part is empty, so that a peer that has just failed costs no rights.
+/// The first part is empty, so that a peer that has just failed costs no permits.
 async fn send_to(context: &StrictContext, recipient: &str, packed: &[u8], deadline: Instant) -> Receipt {
     let id = Uuid::now_v7();
     let mut offset = 0;
@@ -77,7 +77,7 @@ async fn send_to(context: &StrictContext, recipient: &str, packed: &[u8], deadli
 }
 
 impl HandoffReceiver {
-    /// Returns whether the part was stored, or the rights were added.
+    /// Returns whether the part was stored, or the permits were added.
     pub async fn take(self: Arc<Self>, part: BequestPart) -> Result<bool, CallError> {
         let packed = match self.add(part) {
             Received::Complete(packed) => packed,
@@ -89,7 +89,7 @@ impl HandoffReceiver {
             let parcel = Parcel::from_bytes(&packed)?;
             context.rights.change(|rights, _| rights.accept(&parcel)).then(|| parcel.is_gift())
         };
-        // After a panic the rights may have been added.
+        // After a panic the permits may have been added.
         let Some(is_gift) = tokio::task::spawn_blocking(accept).await.map_err(|_| CallError::Lost)? else {
             return Ok(false);
         };

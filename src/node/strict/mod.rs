@@ -35,7 +35,7 @@ use crate::node::strict::handoff::HandoffReceiver;
 use crate::node::strict::reclaim::NodeReclaimer;
 use crate::settings::Settings;
 
-/// Longest time for which the proxy of a starting node waits for the rights that the database may have.
+/// Longest time for which the proxy of a starting node waits for the permits that the database may have.
 const CLAIM_WAIT: Duration = Duration::from_secs(8);
 
 /// The tasks for strict limits.
@@ -48,7 +48,7 @@ pub(crate) struct StrictLimits {
     has_moved: bool,
 }
 
-/// The rights of this node in the running cluster layer, and the channel by which they get their configuration.
+/// The permits of this node in the running cluster layer, and the channel by which they get their configuration.
 pub(crate) struct NodeEscrow {
     pub handle: EscrowHandle,
     pub config: watch::Sender<StrictConfig>,
@@ -80,7 +80,7 @@ impl StrictLimits {
         if context.has_database() {
             context.rights.change(|rights, _| rights.use_database());
         } else if context.stored_weights().automatic.is_none() {
-            // The configuration is on the same disk as the rights, and shows no earlier use of strict limits.
+            // The configuration is on the same disk as the permits, and shows no earlier use of strict limits.
             context.rights.change(|rights, _| rights.confirm_first_disk());
         }
         let state = (context.clone(), rights.config);
@@ -95,7 +95,7 @@ impl StrictLimits {
         Self { context, first_search, reclaimer: None, has_moved: false }
     }
 
-    /// Lets the Admin API reclaim rights, and this node if it `has_moved` to another database.
+    /// Lets the Admin API reclaim permits, and this node if it `has_moved` to another database.
     pub(super) fn with_reclaim(mut self, counts: &LastingCounts, live: &LiveSnapshot, has_moved: bool) -> Self {
         self.has_moved = has_moved;
         let reclaimer = NodeReclaimer { context: self.context.clone(), counts: counts.clone() };
@@ -104,7 +104,7 @@ impl StrictLimits {
         self
     }
 
-    /// Waits until the node has looked for rights in the database, unless it and its peers have all. To be called when
+    /// Waits until the node has looked for permits in the database, unless it and its peers have all. To be called when
     /// the counts have arrived, and before the proxy opens.
     pub async fn wait(self) {
         let context = &self.context;
@@ -120,7 +120,7 @@ impl StrictLimits {
         }
     }
 
-    /// The only node of a cluster has left its rights in its previous database. Its own disk has all counts.
+    /// The only node of a cluster has left its permits in its previous database. Its own disk has all counts.
     async fn reclaim_after_move(&self) {
         let context = &self.context;
         let is_alone = context.cluster.attendance().view.nodes.len() == 1;
@@ -142,8 +142,8 @@ impl StrictLimits {
         handlers.on(reclaim::HOLDINGS, &self.context, reclaim::holdings);
     }
 
-    /// Passes the rights on to a peer, the database or the next process. If no peer answers, tries again until the time
-    /// `last_offer`. To be called when the proxy is closed, and before the node leaves the cluster.
+    /// Passes the permits on to a peer, the database or the next process. If no peer answers, tries again until the
+    /// time `last_offer`. To be called when the proxy is closed, and before the node leaves the cluster.
     pub async fn stop(&self, last_offer: Instant) {
         stop::pass_on(&self.context, last_offer).await;
     }

@@ -28,7 +28,7 @@ pub(super) struct PeerShares {
 }
 
 /// Passes the peers to `Escrow`, and publishes the state of this node. A peer with another database gets no share from
-/// this node's weights, but may hold the rights that this node needs while the cluster moves.
+/// this node's weights, but may hold the permits that this node needs while the cluster moves.
 pub(super) fn exchange(context: &StrictContext) {
     let standings = context.cluster.published(STANDING);
     let described = |(peer, facts): (Member, Option<StrictFacts>)| EscrowPeer {

@@ -88,7 +88,8 @@ impl NodeReclaimer {
         Ok(reclaimed)
     }
 
-    /// Writes the weights of the reclaim, if all nodes answer: they would cancel the rights of one that was just killed.
+    /// Writes the weights of the reclaim, if all nodes answer: they would cancel the permits of one that was just
+    /// killed.
     async fn begin(&self) -> Result<HoldingsQuery, ReclaimError> {
         let context = &self.context;
         let roster = peers::answering_roster(context).await;

@@ -1,4 +1,4 @@
-//! Takes the steps by which a process that stops passes its rights on; `tidegate_limits::escrow` lists them.
+//! Takes the steps by which a process that stops passes its permits on; `tidegate_limits::escrow` lists them.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,10 +18,10 @@ const TRANSIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bounds of the time in which peers that stop at the same time learn of each other.
 const NOTICE_MIN: Duration = Duration::from_millis(100);
 const NOTICE_MAX: Duration = Duration::from_secs(1);
-/// Maximum number of times that the rights are offered to all heirs.
+/// Maximum number of times that the permits are offered to all recipients.
 const OFFERS_MAX: usize = 8;
 
-/// Heirs that do not answer are asked again until `last_offer`.
+/// Recipients that do not answer are asked again until `last_offer`.
 pub(super) async fn pass_on(context: &StrictContext, last_offer: Instant) {
     context.is_stopping.store(true, Ordering::Relaxed);
     if *context.is_needed.borrow() {
@@ -32,7 +32,7 @@ pub(super) async fn pass_on(context: &StrictContext, last_offer: Instant) {
     save(context).await;
 }
 
-/// Takes only the last step, so that the next process has all rights at once.
+/// Takes only the last step, so that the next process has all permits at once.
 pub(super) async fn leave_on_disk(context: &StrictContext) {
     context.is_stopping.store(true, Ordering::Relaxed);
     let _permit = timeout(TRANSIT_TIMEOUT, context.transit.acquire()).await;
@@ -51,7 +51,7 @@ async fn save(context: &StrictContext) {
 async fn depart(context: &StrictContext) {
     let rtt_ms = context.peers().iter().filter_map(|(peer, _)| peer.rtt_ms).reduce(f64::max);
     if let Some(rtt_ms) = rtt_ms {
-        // Otherwise two nodes would give their rights to each other, and both would be gone before they arrive.
+        // Otherwise two nodes would give their permits to each other, and both would be gone before they arrive.
         tokio::time::sleep(Duration::from_millis((2.0 * rtt_ms) as u64).clamp(NOTICE_MIN, NOTICE_MAX)).await;
     }
     if !context.has_mesh || context.stored_weights().is_manual() {
@@ -83,7 +83,8 @@ async fn is_store_reachable(context: &StrictContext) -> bool {
     !context.has_database() || matches!(timeout(limit, context.ledger.catch_up()).await, Ok(Ok(_)))
 }
 
-/// Gives all rights to the first heir that takes them, or else to the database. Otherwise they stay with this node.
+/// Gives all permits to the first recipient that takes them, or else to the database. Otherwise they stay with this
+/// node.
 async fn give_away(context: &StrictContext, last_offer: Instant) {
     if !context.has_mesh {
         return leave_copy(context).await;
@@ -108,8 +109,8 @@ async fn give_away(context: &StrictContext, last_offer: Instant) {
     context.rights.change(|rights, _| rights.keep_parcel(parcel));
 }
 
-/// A node without a cluster keeps its rights on its disk, which works with any database and release. The database gets a
-/// copy, in case the next process has another disk.
+/// A node without a cluster keeps its permits on its disk, which works with any database and release. The database gets
+/// a copy, in case the next process has another disk.
 async fn leave_copy(context: &StrictContext) {
     let Some(table) = deposits::open(context).await else { return };
     if let Some(packed) = context.rights.change(Escrow::copy_for_new_disk).and_then(|parcel| parcel.to_bytes()) {
@@ -117,7 +118,8 @@ async fn leave_copy(context: &StrictContext) {
     }
 }
 
-/// Returns whether an heir or the database may have taken the parcel. `table`: the result of an earlier `deposits::open`.
+/// Returns whether a recipient or the database may have taken the parcel. `table`: the result of an earlier
+/// `deposits::open`.
 async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn DepositTable>, last_offer: Instant) -> bool {
     for offers in 1.. {
         if handoff::send(context, packed, &heirs(context)).await != Receipt::Refused {

@@ -81,7 +81,7 @@ pub fn replace(node: &mut Node) {
     node.change_setting("node_id", &uuid::Uuid::new_v4().to_string());
 }
 
-/// Returns the sum of the totals in books that follow each other.
+/// Returns the sum of the totals in checkpoints that follow each other.
 fn sum_of(mut bytes: &[u8]) -> u64 {
     let books: Vec<Checkpoint> = std::iter::from_fn(|| Checkpoint::decode(&mut bytes).ok()).collect();
     let book = Checkpoint::merge(&books, MergeRules { now_ms: 0, capacity: 100, is_informed: false });

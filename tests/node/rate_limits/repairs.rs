@@ -114,7 +114,7 @@ fn an_evicted_count_is_read_back() {
 
 #[test]
 fn a_merge_keeps_the_rows_of_a_later_version() {
-    // A book with one group of the period 7, which does not exist.
+    // A checkpoint with one group of the period 7, which does not exist.
     const LATER: &str = "0400000035eb5dfc22021007";
     let bytes = (0..LATER.len()).step_by(2).map(|at| u8::from_str_radix(&LATER[at..at + 2], 16).unwrap());
     assert!(Checkpoint::decode(&mut &bytes.collect::<Vec<_>>()[..]).is_ok());

@@ -15,7 +15,7 @@ use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_re
 use crate::scenario::client::Client;
 
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
-/// Longest wait for a right. It is never reached, however busy the machine is.
+/// Longest wait for a permit. It is never reached, however busy the machine is.
 const PERMIT_WAIT_MS: u64 = 10_000;
 
 /// Adds a route with a strict limit per value of `X-Who`. Returns the warning of the write.

@@ -1,4 +1,4 @@
-//! The rights of strict limits belong to the cluster: no stop, deployment or scaling locks a customer out.
+//! The permits of strict limits belong to the cluster: no stop, deployment or scaling locks a customer out.
 
 use std::time::Duration;
 
@@ -202,7 +202,7 @@ fn a_reclaim_returns_the_rights_of_removed_nodes_once() {
     assert!(text.contains(&format!("Requests to {} are unknown from 20", node_name(2))), "{text}");
     fleet.until("the problem stays", |fleet| problem(&fleet.nodes[0], "strict_rights_missing").is_none());
 
-    // Neither a disk that turns up, nor another reclaim, brings the rights a second time.
+    // Neither a disk that turns up, nor another reclaim, brings the permits a second time.
     start(&mut fleet, 2..3);
     fleet.nodes[2].wait_for_log("received a share of strict limits");
     assert_eq!(reclaim(&fleet.nodes[2]), (true, "No share of a strict limit was missing\n".to_owned()));
@@ -237,7 +237,7 @@ fn the_only_node_passes_a_quota_to_an_empty_disk_and_a_refusal_for_lost_rights_h
         first.admin_ok("POST", path, &body);
     }
     let call = |node: &Node| {
-        // In the first 5 s of a node, a request without a right waits for its share.
+        // In the first 5 s of a node, a request without a permit waits for its share.
         let response = Client::new(node.proxy, false).request("GET", "/?apikey=ann", &[], b"", WAIT_MAX).unwrap();
         let number = |name| response.header(name).map(|value| value.parse::<u64>().unwrap());
         let usage = node.get(node.proxy, "/usage?apikey=ann").unwrap().json().unwrap();

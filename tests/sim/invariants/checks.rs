@@ -89,7 +89,7 @@ impl LimitCluster {
         }
     }
 
-    /// Checks the laws that need a calm cluster, also by further requests.
+    /// Checks the invariants that need a calm cluster, also by further requests.
     pub fn finish(&mut self) -> Result<(), Violation> {
         self.calm();
         self.check_never_twice();

@@ -71,7 +71,7 @@ pub struct LimitCluster {
     pub failing_until_ms: u64,
     /// Number of frames that the limits have sent.
     pub frames_sent: u64,
-    /// The frames of the tallies, if a test checks them.
+    /// The frames of the counter syncs, if a test checks them.
     pub frame_log: Option<FrameLog>,
     /// By virtual time in ms, and order.
     planned: BTreeMap<(u64, u64), Planned>,

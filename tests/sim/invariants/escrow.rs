@@ -1,4 +1,4 @@
-//! What running nodes do for the rights of the cluster: they report, claim deposits, make gifts, and reclaim.
+//! What running nodes do for the permits of the cluster: they report, claim deposits, make gifts, and reclaim.
 
 use tidegate_cluster::core::view::{Member, MemberState, Reachability};
 use tidegate_limits::escrow::reclaim::{REPORT_MS, ReclaimError};
@@ -72,7 +72,7 @@ impl LimitCluster {
 
         let mut holdings = Vec::new();
         for asked in self.alive_peers(node).into_iter().chain([node]) {
-            // Rights are spent and transferred between the answers.
+            // Permits are spent and transferred between the answers.
             self.run_ms(200);
             self.run_until(REPORT_MS, |cluster| cluster.process(asked).rights.has_applied(&query));
             holdings.extend(self.enter(asked).0.rights.holdings(&query));

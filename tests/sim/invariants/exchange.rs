@@ -1,4 +1,4 @@
-//! Drives the tally of a process: polls it, sends its frames, and checks the bounds of its work.
+//! Drives the counter sync of a process: polls it, sends its frames, and checks the bounds of its work.
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use crate::network::links::Transport;
 
 /// Maximum length of a frame in a datagram, in bytes.
 const DATAGRAM_LEN_MAX: usize = 1_150;
-/// Maximum number of polls of one tally per second of virtual time. More indicate an endless loop.
+/// Maximum number of polls of one counter sync per second of virtual time. More indicate an endless loop.
 const POLLS_MAX: u64 = 5_000;
 /// Maximum number of frames from one poll.
 const OUTPUTS_MAX: usize = 4_096;
@@ -30,7 +30,7 @@ pub struct FrameLog {
 }
 
 impl LimitCluster {
-    /// Returns the virtual time at which a tally has to be polled. Also enables the wake-up callback.
+    /// Returns the virtual time at which a counter sync has to be polled. Also enables the wake-up callback.
     pub fn sync_due_ms(&self, node: usize) -> u64 {
         let wake_ms = self.process(node).sync.lock().unwrap().sync.wake_ms();
         self.now_ms().saturating_add(wake_ms.saturating_sub(self.now(node).cluster_ms))
@@ -52,7 +52,7 @@ impl LimitCluster {
         }
     }
 
-    /// Passes counts to a tally. Unlike other events, they do not have the whole process polled.
+    /// Passes counts to a counter sync. Unlike other events, they do not have the whole process polled.
     pub fn receive_counts(&mut self, node: usize, from: usize, frame: &Rc<Frame>, counts: &Counts) {
         if let Some(FrameLog { received: Some(received), .. }) = &mut self.frame_log {
             received.push((from, node, frame.clone()));
@@ -62,8 +62,8 @@ impl LimitCluster {
         self.poll_by(node, self.sync_due_ms(node));
     }
 
-    /// To be called after a request that was decided without `enter`. Checks that the counters have woken the tally, if
-    /// it has to read one at once. It finds cold ones with its next regular poll.
+    /// To be called after a request that was decided without `enter`. Checks that the counters have woken the counter
+    /// sync, if it has to read one at once. It finds cold ones with its next regular poll.
     pub fn after_hit(&mut self, node: usize) {
         let process = self.process(node);
         let (is_woken, due_ms) = (process.is_woken.swap(false, Ordering::Relaxed), self.sync_due_ms(node));

@@ -1,4 +1,4 @@
-//! The laws of reports: they have what was served, and a final one never changes.
+//! The invariants of reports: they have what was served, and a final one never changes.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use crate::invariants::statements::StatementRecord;
 const PAGE_ROWS: usize = 7;
 
 thread_local! {
-    /// Number of rows in the final reports of a test's runs, which shows that their law had something to check.
+    /// Number of rows in the final reports of a test's runs, which shows that their invariant had something to check.
     pub static FINAL_ROWS: Cell<usize> = const { Cell::new(0) };
 }
 

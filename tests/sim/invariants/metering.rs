@@ -1,4 +1,4 @@
-//! The usage of a process: its requests, its files, its copy in the database, and the calls of its keeper.
+//! The usage of a process: its requests, its files, its copy in the database, and the calls of its persister.
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor};
@@ -237,7 +237,7 @@ impl LimitCluster {
         }
     }
 
-    /// Answers a call where it arrives, or passes its result to the keeper.
+    /// Answers a call where it arrives, or passes its result to the persister.
     pub fn perform_usage(&mut self, node: usize, job: UsageJob) {
         let UsageCall { errand, question } = match job {
             UsageJob::Call(call) => call,

@@ -1,5 +1,6 @@
-//! The laws of limits, under random moves. The simulated cluster of `world` gets the production code of counters,
-//! tally, rights, keeper, credits, places and metering, with disks, a database and clocks. `oracle` states the laws.
+//! The invariants of limits, under random moves. The simulated cluster of `world` gets the production code of counters,
+//! counter sync, permits, persister, credits, places and metering, with disks, a database and clocks. `oracle` states
+//! the invariants.
 //!
 //! Even seeds have a database. A failure is shrunk to the fewest moves.
 
@@ -34,7 +35,7 @@ use crate::invariants::oracle::Violation;
 use crate::random::Seeds;
 
 const MOVES: usize = 36;
-/// Number of failures of each law that are shrunk and printed, unless `SHRUNK` gives another.
+/// Number of failures of each invariant that are shrunk and printed, unless `SHRUNK` gives another.
 const SHRUNK_MAX: usize = 1;
 
 fn run(seed: u64, moves: &[Move]) -> Result<(), Violation> {
@@ -43,7 +44,7 @@ fn run(seed: u64, moves: &[Move]) -> Result<(), Violation> {
     cluster.finish()
 }
 
-/// Removes moves, and then pauses, as long as the same law is broken.
+/// Removes moves, and then pauses, as long as the same invariant is broken.
 fn shrink(seed: u64, mut moves: Vec<Move>, mut violation: Violation) -> (Vec<Move>, Violation) {
     let mut adopt = |moves: &mut Vec<Move>, fewer: Vec<Move>| {
         let found = run(seed, &fewer).err().filter(|found| found.invariant == violation.invariant);

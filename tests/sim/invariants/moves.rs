@@ -85,7 +85,7 @@ pub enum Action {
     Cut {
         region: usize,
     },
-    /// All faults end, and an operator reclaims the rights that are missing, while a customer sends requests.
+    /// All faults end, and an operator reclaims the permits that are missing, while a customer sends requests.
     Reclaim {
         region: usize,
     },

@@ -32,7 +32,7 @@ struct Operations {
     random: Random,
     /// The region of the killed node, and its share.
     dead: Option<(usize, f64)>,
-    /// The moves and the broken laws so far.
+    /// The moves and the broken invariants so far.
     log: Vec<String>,
     is_broken: bool,
 }
@@ -168,7 +168,7 @@ impl Operations {
         let now_ms = self.cluster.true_ms();
         self.cluster.run_ms((now_ms + SETTLING_MS + LEAD_S * 1_000).next_multiple_of(60_000) + 1_000 - now_ms);
         let limit = Customer::Brief.first_plan().limit;
-        // Shares are rounded to whole rights, so the frozen one may have more than its exact part.
+        // Shares are rounded to whole permits, so the frozen one may have more than its exact part.
         let least = if frozen > 0.0 { (limit as f64 * (1.0 - frozen)) as u64 - 1 } else { limit };
         let admitted = self.use_up(Customer::Brief);
         self.require((least..=limit).contains(&admitted), format!("a minute admits {admitted} instead of {least}"));
@@ -185,7 +185,7 @@ impl Operations {
         }
     }
 
-    /// Removes the dead node, and uses its disk for a new one or reclaims its rights.
+    /// Removes the dead node, and uses its disk for a new one or reclaims its permits.
     fn recover(&mut self, region: usize) {
         let node = self.cluster.regions[region];
         self.make(Action::Remove { region }, 0);
@@ -196,7 +196,7 @@ impl Operations {
             self.log.push("reclaim".to_owned());
             self.require(reclaimed.is_ok(), format!("{reclaimed:?}"));
         }
-        // After a reclaim, the disk must not bring the rights a second time.
+        // After a reclaim, the disk must not bring the permits a second time.
         if way < 2 {
             self.cluster.volumes.swap(node, node + REGIONS);
             self.make(Action::Start { region }, 0);

@@ -150,7 +150,7 @@ impl LimitCluster {
         let key = self.process(node).counters.hash_key();
         self.oracle.excuse_unreported(key);
         (0..40).for_each(|at| self.request_after(at * 30, Customer::Strict, region));
-        // A reclaim that has begun has cancelled the rights of the nodes that do not run.
+        // A reclaim that has begun has cancelled the permits of the nodes that do not run.
         self.oracle.may_lack_permits |= self.reclaim(node).is_err();
     }
 

@@ -1,4 +1,4 @@
-//! The laws, and the record of what was admitted against which they are checked.
+//! The invariants, and the record of what was admitted against which they are checked.
 //!
 //! The oracle does not look at the copies that the nodes have. It follows the copies that they owe: after 5 s the own
 //! disk, the connected peers and the database have a request, and after 15 s without faults everyone has.

@@ -46,11 +46,11 @@ pub struct ProcessOptions {
     pub strict_limits: Option<Vec<BTreeSet<ConfiguredLimit>>>,
     /// Whether cluster time is the median of the clocks, and not the clock of each node.
     pub corrects_clock: bool,
-    /// Whether frames with rights are lost, duplicated and reordered like datagrams.
+    /// Whether frames with permits are lost, duplicated and reordered like datagrams.
     pub loses_permits: bool,
 }
 
-/// The tally, with the time at which it is called.
+/// The counter sync, with the time at which it is called.
 pub struct TimedSync {
     pub sync: CounterSync,
     pub now: Now,
@@ -74,9 +74,9 @@ pub struct LimitProcess {
     pub places: Vec<Place>,
     pub peer_places: BTreeMap<usize, PeerSlots>,
     pub stopping: Option<Stopping>,
-    /// Whether a regular stop looks for a peer that takes all rights.
+    /// Whether a regular stop looks for a peer that takes all permits.
     pub seeks_recipient: bool,
-    /// What peers know about its rights, and the monotonic time at which that is renewed.
+    /// What peers know about its permits, and the monotonic time at which that is renewed.
     pub published: Option<(StrictFacts, EscrowState)>,
     pub tending_ms: u64,
     /// By peer: the virtual time at which the last connection opened.
@@ -84,12 +84,12 @@ pub struct LimitProcess {
     /// The number of its last poll of the database.
     pub poll_number: u64,
     pub started_ms: u64,
-    /// Virtual times of the next poll, and of the next one that concerns more than the tally.
+    /// Virtual times of the next poll, and of the next one that concerns more than the counter sync.
     pub due_ms: u64,
     all_due_ms: u64,
     /// Whether a request has called the wake-up callback of the counters.
     pub is_woken: Arc<AtomicBool>,
-    /// A second of monotonic time, and the number of polls of the tally in it.
+    /// A second of monotonic time, and the number of polls of the counter sync in it.
     pub sync_polls: (u64, u64),
     check_ms: u64,
     is_skewed: bool,

@@ -1,4 +1,4 @@
-//! The laws of statements: they have the units of the report and the last terms, and a final row never changes.
+//! The invariants of statements: they have the units of the report and the last terms, and a final row never changes.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,8 @@ const PAGE_ROWS: usize = 2;
 const LAST_MS: u64 = 1_000;
 
 thread_local! {
-    /// Number of final rows that a test's runs have read again, which shows that their law had something to check.
+    /// Number of final rows that a test's runs have read again, which shows that their invariant had something to
+    /// check.
     pub static COMPARED_ROWS: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -77,7 +78,7 @@ impl Customer {
 }
 
 impl LimitCluster {
-    /// Passes the plans to the keeper, and checks the statements that are ready.
+    /// Passes the plans to the persister, and checks the statements that are ready.
     pub fn poll_statements(&mut self, node: usize) {
         let now_ms = self.now_ms();
         let (process, now) = self.enter(node);

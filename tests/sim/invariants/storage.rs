@@ -1,4 +1,4 @@
-//! The volumes of the nodes, the table `counts`, and the tasks of the keepers.
+//! The volumes of the nodes, the table `counts`, and the tasks of the persisters.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,7 @@ use crate::invariants::cluster::{Job, LimitCluster};
 use crate::invariants::metering::UsageRows;
 use crate::invariants::process::TimedSync;
 
-/// Numbers of appended books from which the file and the rows are merged. Far fewer than in production.
+/// Numbers of appended checkpoints from which the file and the rows are merged. Far fewer than in production.
 const APPENDED_MAX: usize = 6;
 const ROWS_MAX: usize = 20;
 /// Interval in ms at which each of three nodes polls the database in its turn.
@@ -49,14 +49,14 @@ pub struct CountRows {
     pub rows: Vec<(i64, Vec<u8>)>,
     pub last_id: i64,
     pub usage: UsageRows,
-    /// The parcels of rights that no node has claimed, each with its epoch.
+    /// The parcels of permits that no node has claimed, each with its epoch.
     pub deposits: Vec<(u64, Vec<u8>)>,
 }
 
 pub struct Host {
     pub volume: Arc<Mutex<Volume>>,
     pub sync: Arc<Mutex<TimedSync>>,
-    /// Number of books since the file was rewritten; `None` if it is not open.
+    /// Number of checkpoints since the file was rewritten; `None` if it is not open.
     pub appended: Option<usize>,
 }
 
@@ -175,7 +175,7 @@ impl LimitCluster {
         }
     }
 
-    /// The instance never changes, so the keepers have to notice a restore by the tables alone.
+    /// The instance never changes, so the persisters have to notice a restore by the tables alone.
     fn poll_database(&mut self, node: usize) {
         let poll = DatabasePoll {
             number: self.now_ms() / POLL_INTERVAL_MS + 1,

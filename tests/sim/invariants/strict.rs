@@ -1,4 +1,5 @@
-//! What a node does for strict limits: it writes the weights to the configuration, and passes its rights on when it stops.
+//! What a node does for strict limits: it writes the weights to the configuration, and passes its permits on when it
+//! stops.
 
 use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::Consistency;
@@ -212,7 +213,7 @@ impl LimitCluster {
         }
     }
 
-    /// Returns the peers that are asked to take the rights of a node, and those that must not get any.
+    /// Returns the peers that are asked to take the permits of a node, and those that must not get any.
     fn heirs(&self, node: usize) -> (Vec<String>, Vec<String>) {
         let (name, view) = (|node: usize| self.world.nodes[node].name.clone(), self.world.view(node));
         let (stopping, staying): (Vec<usize>, _) =

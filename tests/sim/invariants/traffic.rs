@@ -12,7 +12,7 @@ use crate::invariants::moves::REGIONS;
 use crate::invariants::oracle::Decision;
 use crate::invariants::process::CAPACITY;
 
-/// Time in ms for which a request waits for a right.
+/// Time in ms for which a request waits for a permit.
 const PERMIT_WAIT_MS: u64 = 1_000;
 /// The limit of requests in progress.
 pub const PLACES: SlotLimit = SlotLimit { places: 3, queue_len: 0, is_shared: true };

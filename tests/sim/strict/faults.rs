@@ -30,7 +30,7 @@ pub enum Fault {
         pause_ms: u64,
         new_disk: bool,
     },
-    /// A graceful shutdown, in which the node leaves the automatic weights and passes its rights on, and a restart.
+    /// A graceful shutdown, in which the node leaves the automatic weights and passes its permits on, and a restart.
     Stop {
         node: usize,
         pause_ms: u64,
@@ -72,7 +72,7 @@ pub enum Fault {
 }
 
 /// Returns the faults of a run with their times: periods of up to 30 s with frequent faults, and quiet ones in between,
-/// in which weights and rights can settle.
+/// in which weights and permits can settle.
 pub fn plan(seed: u64, until_ms: u64) -> Vec<(u64, Fault)> {
     let mut random = Random(seed ^ 0x5eed_fa17);
     let mut faults = Vec::new();

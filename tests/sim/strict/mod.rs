@@ -122,7 +122,7 @@ fn the_limit_can_be_used_up_without_faults() {
     assert_used("one node", 300, 2.0, &all_on_node_1(3), 1);
 }
 
-/// Restarts of all nodes within one window. Rights of nodes that shut down gracefully must remain usable; those of
+/// Restarts of all nodes within one window. Permits of nodes that shut down gracefully must remain usable; those of
 /// killed nodes are lost.
 #[test]
 fn the_limit_can_be_used_up_during_a_rolling_restart() {
@@ -232,7 +232,7 @@ fn a_crash_of_a_node_without_requests_costs_neither_an_old_limit_nor_a_new_one()
     assert_eq!((admitted(&world, 0), admitted(&world, 1)), (90, 90));
 }
 
-/// A crash under load loses a lease of 10, and the rights that are on their way from or to the node.
+/// A crash under load loses a lease of 10, and the permits that are on their way from or to the node.
 #[test]
 #[ignore = "simulates 20 clusters"]
 fn crashes_between_stops_cost_little_of_a_quota() {

@@ -1,4 +1,4 @@
-//! Calls that reserve many rights, and later spend a part of them. What is reserved or spent on all nodes together may
+//! Calls that reserve many permits, and later spend a part of them. What is reserved or spent on all nodes together may
 //! never exceed a limit.
 
 use std::sync::Arc;
@@ -122,7 +122,7 @@ fn finish(world: &mut StrictRun, callers: &mut [Caller]) {
     assert!(counters.iter().all(|counters| counters.open_reservations() == 0));
 }
 
-/// Requests that take one right each use the same counters.
+/// Requests that take one permit each use the same counters.
 #[test]
 fn reservations_never_exceed_limits_under_random_faults() {
     let defaults = 1..2;

@@ -15,7 +15,7 @@ use crate::strict::faults::{MEMBERS, NODES, SUBJECTS};
 pub const BEGIN_MS: u64 = 1_795_519_380_000;
 /// Interval in ms at which requests arrive. All requests of an interval have the same time.
 pub const TICK_MS: u64 = 5;
-/// Requests wait for a right if their first limit is at most this, and for at most `WAIT_MS`.
+/// Requests wait for a permit if their first limit is at most this, and for at most `WAIT_MS`.
 const SMALL_LIMIT: f64 = 50.0;
 pub const WAIT_MS: u64 = 1_000;
 
@@ -50,7 +50,7 @@ pub struct NodeLoad {
     pending_requests: f64,
     /// Number of requests so far. They go to the subjects in turn.
     arrived: usize,
-    /// Requests that wait for a right: their subject, and the end of their wait.
+    /// Requests that wait for a permit: their subject, and the end of their wait.
     waiting: Vec<(usize, u64, Box<PermitWait>)>,
 }
 
@@ -65,7 +65,8 @@ pub struct StrictRun {
     hits_per_ms: f64,
     /// For each window: number of admitted requests, and the greatest limit that any node had for it.
     pub windows: HashMap<CounterWindow, (u64, u64)>,
-    /// The greatest limits that a node has now, by subject. A node without requests has them too, and gives their rights.
+    /// The greatest limits that a node has now, by subject. A node without requests has them too, and gives their
+    /// permits.
     greatest_limits: Vec<Vec<u64>>,
     /// Whether a request is also compared with `greatest_limits`.
     pub holds_latest_limit: bool,

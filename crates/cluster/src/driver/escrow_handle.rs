@@ -10,7 +10,7 @@ use crate::driver::strict::StandaloneEscrow;
 #[doc(hidden)]
 pub use crate::driver::escrow_handle::EscrowHandle as RightsHandle;
 
-/// The rights of a node with or without peers.
+/// The permits of a node with or without peers.
 #[derive(Clone)]
 pub struct EscrowHandle(Holder);
 
@@ -33,7 +33,7 @@ impl EscrowHandle {
         self.with(|rights, now| read(rights, now))
     }
 
-    /// Changes the rights, and has them polled.
+    /// Changes the permits, and has them polled.
     pub fn change<T>(&self, change: impl FnOnce(&mut Escrow, Now) -> T) -> T {
         let result = self.with(change);
         match &self.0 {

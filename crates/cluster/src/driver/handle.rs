@@ -63,7 +63,7 @@ pub struct ClusterHandle {
 pub struct ShutdownSenders {
     /// Requests `ClusterTask` to send `Leave` to all peers and to close the connections. Used after `drain`.
     pub leave: mpsc::Sender<oneshot::Sender<()>>,
-    /// Requests `LimitSyncTask` to send all counts and to hand over the rights of strict limits.
+    /// Requests `LimitSyncTask` to send all counts and to hand over the permits of strict limits.
     pub drain: mpsc::Sender<oneshot::Sender<()>>,
 }
 

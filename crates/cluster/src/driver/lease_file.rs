@@ -46,7 +46,7 @@ pub(super) async fn keep(shares: &Path, rights: &Mutex<Escrow>, changed: &Notify
 }
 
 /// Unlike other files, this one is removed after a failure, which works on a full disk. Requests then need not be
-/// refused: with outdated leases, a successor would spend their rights again.
+/// refused: with outdated leases, a successor would spend their permits again.
 fn write_or_remove(path: &Path, next: &LeaseWrite) -> LeaseOutcome {
     match write(path, next) {
         Ok(()) => LeaseOutcome::Written,

@@ -34,7 +34,7 @@ pub struct LimitSync {
     pub(super) clock_changed: Notify,
     /// Wakes `LimitSyncTask`.
     pub(super) wake: Arc<Notify>,
-    /// Makes `LimitSyncTask` poll at once, because another task has changed the rights.
+    /// Makes `LimitSyncTask` poll at once, because another task has changed the permits.
     pub(super) rights_changed: Notify,
 }
 

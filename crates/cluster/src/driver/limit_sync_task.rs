@@ -1,5 +1,6 @@
-//! The task that exchanges the counts of rate limits, and the rights of strict limits, with peers. A right permits one
-//! request under a strict limit. The state machine `CounterSync` decides which counts are sent, and `Escrow` which rights.
+//! The task that exchanges the counts of rate limits, and the permits of strict limits, with peers. A right permits one
+//! request under a strict limit. The state machine `CounterSync` decides which counts are sent, and `Escrow` which
+//! permits.
 //!
 //! It is separate from `ClusterTask`, so that counts never wait for the replication of the configuration. While there
 //! are no requests, the task sleeps and sends nothing. A hit that peers need at once wakes it through
@@ -295,7 +296,7 @@ impl LimitSyncTask {
         }
     }
 
-    /// Sends all counts to the peers, and hands over the rights of strict limits.
+    /// Sends all counts to the peers, and hands over the permits of strict limits.
     fn drain(&mut self, drained: oneshot::Sender<()>) {
         self.step_sync(SyncInput::Drain);
         self.poll();

@@ -92,7 +92,7 @@ pub struct DriverOptions<Live> {
     pub draining: CancellationToken,
 }
 
-/// Starts the transport and all tasks of the cluster layer. Also returns the rights of strict limits.
+/// Starts the transport and all tasks of the cluster layer. Also returns the permits of strict limits.
 ///
 /// `spans` receives the transactions that this node committed or read from its store.
 pub fn spawn(

@@ -1,5 +1,5 @@
 //! IO for strict limits: reads and writes the file with this node's shares of the limits, passes the configured weights
-//! to `Escrow`, and polls the rights of a node without peers.
+//! to `Escrow`, and polls the permits of a node without peers.
 
 use std::fs;
 use std::io;
@@ -22,7 +22,7 @@ use crate::driver::lease_file;
 #[doc(hidden)]
 pub use crate::driver::strict::StandaloneEscrow as StandaloneRights;
 
-/// Interval at which a node without peers checks whether it has to renew its rights to admit requests.
+/// Interval at which a node without peers checks whether it has to renew its permits to admit requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Current share assignment, if there is one, and whether the configuration has strict limits. `None` until the
@@ -37,7 +37,7 @@ pub struct StrictOptions {
     pub config: watch::Receiver<StrictConfig>,
 }
 
-/// The rights of a node without peers, which may use every limit completely.
+/// The permits of a node without peers, which may use every limit completely.
 pub struct StandaloneEscrow {
     rights: Mutex<Escrow>,
     started: Instant,
@@ -62,13 +62,13 @@ pub fn load(file: &Path) -> Option<PersistedShares> {
     shares
 }
 
-/// Like `load`, but a file that exists and cannot be read stands for rights that may have been spent.
+/// Like `load`, but a file that exists and cannot be read stands for permits that may have been spent.
 fn load_at_start(file: &Path) -> Option<PersistedShares> {
     let is_missing = matches!(file.try_exists(), Ok(false));
     load(file).or_else(|| (!is_missing).then(|| PersistedShares::after_loss(unix_ms() / 1000)))
 }
 
-/// Returns the rights with which a process starts, from the file and the leases beside it.
+/// Returns the permits with which a process starts, from the file and the leases beside it.
 pub(super) fn load_escrow(me: EscrowIdentity, counters: Arc<Counters>, file: &Path) -> Escrow {
     let now = Now { mono_ms: 0, cluster_ms: unix_ms() };
     Escrow::with_leases(me, counters, load_at_start(file), lease_file::load(file), now)
@@ -114,7 +114,7 @@ impl StandaloneEscrow {
         Arc::new(StandaloneEscrow { rights: Mutex::new(rights), started: Instant::now(), changed: Notify::new() })
     }
 
-    /// Polls the rights and writes their files. Never returns.
+    /// Polls the permits and writes their files. Never returns.
     pub async fn run(&self, options: &mut StrictOptions) {
         let file = options.file.clone();
         tokio::join!(self.poll(options), lease_file::keep(&file, &self.rights, &self.changed, || self.now()));

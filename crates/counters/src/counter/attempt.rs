@@ -4,7 +4,7 @@
 //! records it like a refused one, so the node tells its peers, receives their counts, and takes its part of the rest
 //! (`sync::caps`). Meanwhile the request waits (`reserved::wait`), as it does if other requests hold the rest.
 //!
-//! **Holding.** A request that may still be refused holds its unit, or its right of a strict limit (`reserved::hold`).
+//! **Holding.** A request that may still be refused holds its unit, or its permit of a strict limit (`reserved::hold`).
 
 use std::sync::Arc;
 
@@ -68,8 +68,8 @@ impl Counters {
         self.attempt((hit, HitKind::First), limits, (unix_ms, unix_ms))
     }
 
-    /// Whether requests hold units of these strict limits that they took while the limits were not strict. Rights do not
-    /// cover such units, so a request has to be `is_held`, which lets `hold_rights` refuse it.
+    /// Whether requests hold units of these strict limits that they took while the limits were not strict. Permits do
+    /// not cover such units, so a request has to be `is_held`, which lets `hold_rights` refuse it.
     pub fn has_holds_without_rights(&self, subject: u64, limits: &[AnyLimit], unix_ms: u64) -> bool {
         let shard = self.reservations.of(subject);
         limits.iter().any(|limit| self.held_without_permits(&shard.held, subject, limit.period, unix_ms) > 0)

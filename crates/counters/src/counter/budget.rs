@@ -3,7 +3,7 @@
 //! A request reserves what it may use, and settles once what it has used (`reserved::hold`). A reservation exists only in
 //! the memory of its process, so none outlives its request.
 //!
-//! - A strict budget takes rights for the reservation, and gets the unused ones back (`strict::reservation`).
+//! - A strict budget takes permits for the reservation, and gets the unused ones back (`strict::reservation`).
 //! - Other budgets count a request when it is settled, because a count never shrinks. Until then its reservation is
 //!   subtracted from what is left on this node, in whichever window. Peers do not see it.
 
@@ -40,7 +40,7 @@ pub struct BudgetClaim {
 /// The state of a budget in its current window, as far as this node has the counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BudgetBalance {
-    /// The limit less the settled amounts, and less the rights that are known to be missing.
+    /// The limit less the settled amounts, and less the permits that are known to be missing.
     pub left: u64,
     /// The part of `left` that a request to this node can reserve now.
     pub free: u64,
@@ -53,7 +53,7 @@ pub struct BudgetBalance {
 pub struct BudgetShortage {
     /// Position of the first claim that its budget does not cover.
     pub position: usize,
-    /// Set if rights for the claim may come soon. The node requests them from its peers while this value exists.
+    /// Set if permits for the claim may come soon. The node requests them from its peers while this value exists.
     pub wait: Option<ReservationWait>,
 }
 
@@ -78,7 +78,7 @@ impl Counters {
         Ok(reservation)
     }
 
-    /// Records that a request was refused for this claim. That is demand for the rights of a strict budget.
+    /// Records that a request was refused for this claim. That is demand for the permits of a strict budget.
     pub fn refuse(&self, BudgetClaim { budget, amount, .. }: &BudgetClaim, unix_ms: u64) {
         match budget.consistency {
             Consistency::Strict => self.strict.refuse(budget.strict_subject(), budget.limit, *amount, unix_ms),

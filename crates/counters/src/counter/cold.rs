@@ -1,8 +1,8 @@
-//! What the tally needs for cold counters, which have no state but their entry in the table.
+//! What the counter sync needs for cold counters, which have no state but their entry in the table.
 //!
-//! A hit on a cold counter only adds it to a feed, which the tally reads once a round. A hit on a *watched* counter wakes
-//! the tally. The tally watches the counters that need a forecast, and a hit that exceeds the allowance of its counter
-//! makes it watched (`admission::alert`).
+//! A hit on a cold counter only adds it to a feed, which the counter sync reads once a round. A hit on a *watched*
+//! counter wakes the counter sync. The counter sync watches the counters that need a forecast, and a hit that exceeds
+//! the allowance of its counter makes it watched (`admission::alert`).
 
 use std::sync::{RwLockReadGuard, RwLockWriteGuard};
 
@@ -20,7 +20,7 @@ impl Counters {
         self.estimated.parameters.set_allowance_divisor(divisor);
     }
 
-    /// Makes every further hit on a counter wake the tally.
+    /// Makes every further hit on a counter wake the counter sync.
     #[doc(hidden)]
     pub fn watch(&self, handle: CounterHandle) {
         if self.estimated.table.with(handle, Counter::watch) == Some(true) {
@@ -78,7 +78,7 @@ impl Counters {
         self.estimated.table.recall.change_received()
     }
 
-    /// Returns the counts of a counter by the book and by the received totals.
+    /// Returns the counts of a counter by the checkpoint and by the received totals.
     #[doc(hidden)]
     pub fn stored(&self, key: u64, window: AnyWindow) -> Option<StoredCount> {
         self.estimated.table.stored(key, window)

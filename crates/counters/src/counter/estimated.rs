@@ -323,7 +323,8 @@ impl EstimatedCounters {
         self.count_ready(ReadyCounter { entry, counter, word, period, consistency: Consistency::Cluster, usage: 0 })
     }
 
-    /// Tells the keeper and the tally about a change of a counter. `alerts`: whether the tally has to read it at once.
+    /// Tells the persister and the counter sync about a change of a counter. `alerts`: whether the counter sync has to
+    /// read it at once.
     #[inline]
     pub(crate) fn announce(
         &self,

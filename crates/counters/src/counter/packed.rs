@@ -111,7 +111,7 @@ pub(crate) struct CounterMetadata {
     pub consistency: Consistency,
     /// Whether the counter was hit since it was last taken from a feed, or from the queue of changed counters.
     pub dirty: bool,
-    /// Whether a hit that makes the counter dirty puts it into that queue, which wakes the tally.
+    /// Whether a hit that makes the counter dirty puts it into that queue, which wakes the counter sync.
     pub is_watched: bool,
     /// Whether the counter has a display name already, or the name table is full.
     pub named: bool,
@@ -225,7 +225,7 @@ impl PackedRate {
 }
 
 /// Packs an admission mode; its kind is in the extra bits, its maximum in the count. `Forecast` has no maximum, and has
-/// the own count that the tally has `noted` instead.
+/// the own count that the counter sync has `noted` instead.
 pub(crate) fn pack_mode(tag: WindowTag, mode: AdmissionMode, noted: u64) -> u64 {
     let (extra, count) = match mode {
         AdmissionMode::Forecast => (0, noted),
@@ -246,7 +246,7 @@ pub(crate) fn mode_in(word: u64, tag: WindowTag) -> AdmissionMode {
     }
 }
 
-/// Returns the own count in the window `tag` that the tally has noted in a packed mode; 0 if there is none.
+/// Returns the own count in the window `tag` that the counter sync has noted in a packed mode; 0 if there is none.
 #[inline(always)]
 pub(crate) fn noted_in(word: u64, tag: WindowTag) -> u64 {
     let mode = TaggedCount::unpack(word);

@@ -104,7 +104,7 @@ impl CounterState {
         HitOutcome { room, is_shown_full, in_next_window: self.window != hit.window, ..HitOutcome::new(usage, refusal) }
     }
 
-    /// Whether the tally has to read a shared counter at once, after a hit with this outcome has `added` to it.
+    /// Whether the counter sync has to read a shared counter at once, after a hit with this outcome has `added` to it.
     pub(crate) fn alerts(&self, hit: &CounterHit<'_>, outcome: &HitOutcome, added: u64) -> bool {
         let check = AlertCheck {
             limit: hit.limit,

@@ -17,7 +17,7 @@ use crate::counter::view::CounterHandle;
 use crate::counter::view::CounterName;
 
 impl Counters {
-    /// Returns the capacity for which there is memory now. The count book and the totals of peers are bounded by it.
+    /// Returns the capacity for which there is memory now. The checkpoint and the totals of peers are bounded by it.
     pub fn room(&self) -> usize {
         self.estimated.table.room()
     }
@@ -65,7 +65,7 @@ impl Counters {
         while self.estimated.table.visit_chunk(&mut cursor, &mut visit_short) {}
     }
 
-    /// Lets counters that are not in the table read their counts from a book. It has all changes so far.
+    /// Lets counters that are not in the table read their counts from a checkpoint. It has all changes so far.
     #[doc(hidden)]
     pub fn use_stored(&self, lookup: StoredLookup, now_ms: u64) {
         self.estimated.table.recall.use_stored(lookup, now_ms);
@@ -76,8 +76,8 @@ impl Counters {
         self.estimated.table.recall.ranking.store(Some(Arc::new(ranking)));
     }
 
-    /// Returns the `max` fullest counters of the count book, each with the count of other processes. The table lacks those
-    /// that have had no request since the start.
+    /// Returns the `max` fullest counters of the checkpoint, each with the count of other processes. The table lacks
+    /// those that have had no request since the start.
     pub fn fullest_stored(&self, max: usize, now_ms: u64) -> Vec<(AnyReading, u64)> {
         let Some(ranking) = self.estimated.table.recall.ranking.load_full() else { return Vec::new() };
         let reading = |(key, window, stored): (u64, AnyWindow, StoredCount)| {

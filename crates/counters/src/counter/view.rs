@@ -59,15 +59,15 @@ pub struct CounterReading<P = Period> {
 /// The numbers of a counter of any period.
 pub type AnyReading = CounterReading<AnyPeriod>;
 
-/// The numbers of a counter, with what the tally needs if it has no state of its own for it.
+/// The numbers of a counter, with what the counter sync needs if it has no state of its own for it.
 #[derive(Clone, Copy, Debug)]
 pub struct ColdReading {
     pub counts: AnyReading,
-    /// The own count in `counts.window` that the tally has read last.
+    /// The own count in `counts.window` that the counter sync has read last.
     pub noted: u64,
     /// The requests that peers have admitted in that window.
     pub peers: u64,
-    /// Whether each hit wakes the tally.
+    /// Whether each hit wakes the counter sync.
     pub is_watched: bool,
 }
 

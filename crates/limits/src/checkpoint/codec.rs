@@ -1,4 +1,4 @@
-//! The encoding of a count book in files, in the database and between nodes. `proto/README.md` specifies it.
+//! The encoding of a checkpoint in files, in the database and between nodes. `proto/README.md` specifies it.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +65,7 @@ struct GroupMessage {
 type Columns = BTreeMap<TotalGroup, [Vec<u8>; 2]>;
 
 impl Checkpoint {
-    /// Returns the book as a record: the length and the checksum of its message, and the message.
+    /// Returns the checkpoint as a record: the length and the checksum of its message, and the message.
     pub fn encode(&self) -> Vec<u8> {
         encode(self.key, &self.processes, self.columns(|_| true))
     }

@@ -1,4 +1,4 @@
-//! The digests by which two nodes compare their books. `proto/README.md` specifies them.
+//! The digests by which two nodes compare their checkpoints. `proto/README.md` specifies them.
 //!
 //! A digest is a sum, so each run adds the difference that it makes to the runs before it. That is computed once, when
 //! it is first needed. So a comparison reads only the runs that are new since the last one.

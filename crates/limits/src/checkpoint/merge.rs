@@ -10,7 +10,7 @@ use crate::counter::Row;
 /// Number of the low bits of a rank that `trim` ignores. Ranks that differ by less than an eighth may be equal then.
 const RANK_SHIFT: u32 = 20;
 
-/// A run, and the position of its book among those that are merged.
+/// A run, and the position of its checkpoint among those that are merged.
 pub(super) struct MergeInput<'a> {
     pub run: &'a Run,
     pub book: usize,
@@ -24,7 +24,7 @@ enum GroupFate {
     Kept(Option<usize>),
 }
 
-/// Returns the merge of runs. `tables` has the processes of each book, and `union` those of the result.
+/// Returns the merge of runs. `tables` has the processes of each checkpoint, and `union` those of the result.
 pub(super) fn merge(inputs: &[MergeInput<'_>], tables: &[&ProcessTable], union: &ProcessTable, now_ms: u64) -> Run {
     let fate = |group: &TotalGroup| match group.window.expires_s() <= now_ms / 1_000 {
         true => GroupFate::Expired,
@@ -98,7 +98,7 @@ pub(super) fn trim(run: &mut Run, len_max: usize) {
 }
 
 impl MergeInput<'_> {
-    /// A folded total gets the position of its book as its process.
+    /// A folded total gets the position of its checkpoint as its process.
     fn total(&self, row: Row) -> Total {
         let total = self.run.total(row);
         Total { process: if total.process == FOLDED { self.book as ProcessId } else { total.process }, ..total }

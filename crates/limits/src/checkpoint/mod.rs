@@ -1,17 +1,19 @@
-//! The count book: the counts of long windows in the form in which they are stored and transferred.
+//! The checkpoint: the counts of long windows in the form in which they are stored and transferred.
 //!
-//! A counter is a grow-only counter whose actors are processes. It has one total for each process. A book keeps the
-//! totals of many counters in a few sorted runs, because a tree for each of a million counters needs fifteen times the
-//! memory. A merge keeps the greatest total of each process, by `crdts::VClock`. So books merge in any order and any number
-//! of times without counting a hit twice, and the disk, the database and peers can all hold parts of the same counts.
+//! A counter is a grow-only counter whose actors are processes. It has one total for each process. A checkpoint keeps
+//! the totals of many counters in a few sorted runs, because a tree for each of a million counters needs fifteen times
+//! the memory. A merge keeps the greatest total of each process, by `crdts::VClock`. So checkpoints merge in any order
+//! and any number of times without counting a hit twice, and the disk, the database and peers can all hold parts of the
+//! same counts.
 //!
-//! The book of a node is a log-structured merge tree: changes become a new run, which merges only with runs of a similar
-//! length. So the work of a change grows with the logarithm of the book's length, and a copy of the book shares its runs.
+//! The checkpoint of a node is a log-structured merge tree: changes become a new run, which merges only with runs of a
+//! similar length. So the work of a change grows with the logarithm of the checkpoint's length, and a copy of the
+//! checkpoint shares its runs.
 //!
 //! The totals of processes that have ended are folded into one, so that a counter does not grow with each deployment. A
-//! book lists the processes that it has folded, and ignores their totals from then on. Nodes fold without agreement.
-//! When two books have folded different processes, each fold is completed by the totals that it lacks, and the greater
-//! result is kept. That result is never too high, and exact if one of the books had all totals.
+//! checkpoint lists the processes that it has folded, and ignores their totals from then on. Nodes fold without
+//! agreement. When two checkpoints have folded different processes, each fold is completed by the totals that it lacks,
+//! and the greater result is kept. That result is never too high, and exact if one of the checkpoints had all totals.
 
 mod codec;
 mod digest;
@@ -38,9 +40,10 @@ use crate::checkpoint::run::{Run, RunBuilder, RunReader};
 #[doc(hidden)]
 pub use crate::checkpoint::Checkpoint as CountBook;
 
-/// Maximum number of totals of a book, per counter of its capacity.
+/// Maximum number of totals of a checkpoint, per counter of its capacity.
 const TOTALS_PER_COUNTER: usize = 4;
-/// A full book frees one in this many totals, and may exceed its bound by as many. So not every change has to trim it.
+/// A full checkpoint frees one in this many totals, and may exceed its bound by as many. So not every change has to
+/// trim it.
 const SLACK_DIVISOR: usize = 8;
 /// Each run is more than this many times as long as the next one. A larger number means fewer runs to search, and more
 /// merges.
@@ -62,7 +65,7 @@ pub struct Checkpoint {
     pub processes: ProcessTable,
     /// The longest and oldest first; none is empty. Of several rows for one counter and process, the greatest counts.
     runs: Vec<Arc<Run>>,
-    /// Number of totals that the merge which made this book has dropped for lack of room.
+    /// Number of totals that the merge which made this checkpoint has dropped for lack of room.
     dropped: usize,
     /// All totals, for the methods of earlier releases that lend them.
     pub(crate) unpacked: OnceLock<Vec<Total>>,
@@ -73,15 +76,16 @@ pub struct Checkpoint {
 pub struct MergeRules {
     /// Counters that have expired at this time are removed.
     pub now_ms: u64,
-    /// Number of counters for which the book has room, with four totals each. Beyond it, those with the smallest counts
-    /// in the shortest windows are removed.
+    /// Number of counters for which the checkpoint has room, with four totals each. Beyond it, those with the smallest
+    /// counts in the shortest windows are removed.
     pub capacity: usize,
-    /// Whether the books have had the time to receive the last totals of processes that ended long ago.
+    /// Whether the checkpoints have had the time to receive the last totals of processes that ended long ago.
     pub is_informed: bool,
 }
 
 impl Checkpoint {
-    /// Creates a book from totals in any order. Of several for the same counter and process, the greatest is kept.
+    /// Creates a checkpoint from totals in any order. Of several for the same counter and process, the greatest is
+    /// kept.
     pub fn new(key: Option<HashKey>, processes: ProcessTable, totals: Vec<Total>) -> Self {
         let mut builder = RunBuilder::with_capacity(totals.len());
         for total in totals {
@@ -90,13 +94,13 @@ impl Checkpoint {
         Self::of_run(key, processes, builder.sort())
     }
 
-    /// Merges books into one. Later books have the more recent limits.
+    /// Merges checkpoints into one. Later checkpoints have the more recent limits.
     pub fn merge<'a>(books: impl IntoIterator<Item = &'a Checkpoint>, rules: MergeRules) -> Self {
         let books: Vec<&Checkpoint> = books.into_iter().collect();
         Self::merge_after(&books, 0, union(&books, rules), rules)
     }
 
-    /// Like `merge` of this book and its changes. It reads all totals only if some have to be folded or removed.
+    /// Like `merge` of this checkpoint and its changes. It reads all totals only if some have to be folded or removed.
     pub(crate) fn extended(&self, changes: &[Checkpoint], rules: MergeRules) -> Self {
         let books: Vec<&Checkpoint> = std::iter::once(self).chain(changes).collect();
         let processes = union(&books, rules);
@@ -116,7 +120,7 @@ impl Checkpoint {
         Self::merge_after(&books, kept.len(), processes, rules)
     }
 
-    /// Returns the number of totals. In the book of a node, it includes some that greater ones have replaced.
+    /// Returns the number of totals. In the checkpoint of a node, it includes some that greater ones have replaced.
     pub fn len(&self) -> usize {
         self.runs.iter().map(|run| run.rows.len()).sum()
     }
@@ -135,12 +139,12 @@ impl Checkpoint {
         self.beyond(other, |total| !total.counter.is_local)
     }
 
-    /// Returns a book with the selected totals.
+    /// Returns a checkpoint with the selected totals.
     pub fn select(&self, is_selected: impl FnMut(&Total) -> bool) -> Self {
         self.with_totals(self.iter().filter(is_selected), self.len())
     }
 
-    /// Splits the book into books of at most `len_max` totals; at least one.
+    /// Splits the checkpoint into checkpoints of at most `len_max` totals; at least one.
     pub fn parts(&self, len_max: usize) -> Vec<Self> {
         if self.len() <= len_max {
             return vec![self.clone()];
@@ -184,7 +188,7 @@ impl Checkpoint {
         self.select(|total| is_selected(total) && !other.is_among(&reader.totals_of(total.counter.key), total))
     }
 
-    /// Returns a book that has the same effect as the shared totals of this one when it is merged into `other`.
+    /// Returns a checkpoint that has the same effect as the shared totals of this one when it is merged into `other`.
     ///
     /// Unlike `shared_beyond`, it has all processes, and all totals of each key that differs, which folds need.
     pub(crate) fn news_for(&self, other: &Self) -> Self {
@@ -200,7 +204,7 @@ impl Checkpoint {
         Self::of_run(self.key, self.processes.clone(), builder.finish())
     }
 
-    /// Merges all runs of `books`, except the first `kept` runs of the first book.
+    /// Merges all runs of `books`, except the first `kept` runs of the first checkpoint.
     fn merge_after(books: &[&Checkpoint], kept: usize, processes: ProcessTable, rules: MergeRules) -> Self {
         let runs = books.iter().enumerate().flat_map(|(book, it)| it.runs.iter().map(move |run| (book, run)));
         let inputs: Vec<MergeInput<'_>> = runs.clone().skip(kept).map(|(book, run)| MergeInput { run, book }).collect();
@@ -225,7 +229,7 @@ impl Checkpoint {
         Self { key, processes, runs, dropped: 0, unpacked: OnceLock::new() }
     }
 
-    /// Returns a book with at most `len_max` of this book's totals, which are in their order.
+    /// Returns a checkpoint with at most `len_max` of this checkpoint's totals, which are in their order.
     fn with_totals(&self, totals: impl Iterator<Item = Total>, len_max: usize) -> Self {
         let mut builder = RunBuilder::with_capacity(len_max);
         for total in totals {
@@ -235,7 +239,7 @@ impl Checkpoint {
         Self::of_run(self.key, self.processes.needed_for(run.groups.iter().map(TotalGroup::part)), run)
     }
 
-    /// Like `includes`, with the totals that this book has for the key.
+    /// Like `includes`, with the totals that this checkpoint has for the key.
     fn is_among(&self, of_key: &KeyTotals, total: &Total) -> bool {
         of_key.count_of(total.counter, total.process) >= total.count.max(1)
             || self.processes.is_folded(total.process, total.counter.window)
@@ -262,7 +266,7 @@ impl std::fmt::Debug for HashKey {
     }
 }
 
-/// Returns the processes of all books, of which those that are due are marked as folded.
+/// Returns the processes of all checkpoints, of which those that are due are marked as folded.
 fn union(books: &[&Checkpoint], rules: MergeRules) -> ProcessTable {
     let mut processes = ProcessTable::default();
     for (_, process) in books.iter().flat_map(|book| book.processes.iter()) {

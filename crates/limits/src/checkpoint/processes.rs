@@ -1,4 +1,4 @@
-//! The processes whose totals a count book has, and when their totals are folded into one.
+//! The processes whose totals a checkpoint has, and when their totals are folded into one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -22,7 +22,8 @@ const ENDED_MS: u64 = 2 * SIGN_OF_LIFE_MS;
 const SILENT_MS: u64 = 7 * 86_400_000;
 /// A sign of life up to this many ms after the end of a process is put down to clocks and delays.
 const LATE_SIGN_MS: u64 = 60_000;
-/// A process is folded at once when its node has had this many later ones, so that a crash loop cannot fill the book.
+/// A process is folded at once when its node has had this many later ones, so that a crash loop cannot fill the
+/// checkpoint.
 const SUCCESSORS_MAX: usize = 3;
 /// Maximum number of folded processes that are remembered; beyond it, the oldest are removed.
 const FOLDED_MAX: usize = 65_536;
@@ -101,7 +102,7 @@ impl ProcessTable {
     }
 
     /// Records that processes with a successor have ended, and marks those that are due as folded. `is_informed`:
-    /// whether the book has had the time to receive the last totals of other nodes.
+    /// whether the checkpoint has had the time to receive the last totals of other nodes.
     pub(super) fn mark_folded(&mut self, now_ms: u64, is_informed: bool) {
         let mut all: Vec<&mut CountingProcess> = self.0.values_mut().collect();
         all.sort_unstable_by(|a, b| (&a.node_id, b.incarnation).cmp(&(&b.node_id, a.incarnation)));

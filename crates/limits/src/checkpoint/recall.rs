@@ -1,4 +1,4 @@
-//! Reads the counts of single counters from a book, for the table of counters.
+//! Reads the counts of single counters from a checkpoint, for the table of counters.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ impl Checkpoint {
         }
     }
 
-    /// Lets the counters of the process `me` read this book. It has all totals that were taken from them so far.
+    /// Lets the counters of the process `me` read this checkpoint. It has all totals that were taken from them so far.
     pub(crate) fn lend_to(self: &Arc<Self>, counters: &Counters, me: ProcessId, now_ms: u64) {
         let book = self.clone();
         let lookup =
@@ -28,7 +28,7 @@ impl Checkpoint {
         counters.use_ranking(Box::new(move |max, now_ms| book.fullest(me, max, now_ms)));
     }
 
-    /// Returns the counts of a counter by its `totals` in this book, and by those that were `received` since.
+    /// Returns the counts of a counter by its `totals` in this checkpoint, and by those that were `received` since.
     fn recall(
         &self,
         me: ProcessId,

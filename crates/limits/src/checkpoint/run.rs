@@ -172,7 +172,7 @@ impl<'a> RunReader<'a> {
     }
 }
 
-/// Returns the totals of each key in the runs of one book.
+/// Returns the totals of each key in the runs of one checkpoint.
 pub(super) fn by_key(runs: &[Arc<Run>]) -> impl Iterator<Item = KeyTotals> {
     let mut rows = MergedRows::new(runs.iter().map(|run| &**run));
     std::iter::from_fn(move || {

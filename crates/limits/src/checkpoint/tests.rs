@@ -33,7 +33,7 @@ fn checkpoint_of(rows: impl IntoIterator<Item = (CountingProcess, u64, u64)>) ->
     checkpoint_in(year(), false, rows)
 }
 
-/// Returns a book with a total for each process, key and count.
+/// Returns a checkpoint with a total for each process, key and count.
 fn checkpoint_in(
     window: AnyWindow,
     is_local: bool,
@@ -63,7 +63,7 @@ fn cached(counters: &Counters, key: u64) -> u64 {
     counters.window_counts(Counters::subject_of(key, Period::Year), Consistency::Cluster, year().period, NOW_MS).current
 }
 
-/// Returns a tally that is connected to the node `peer`.
+/// Returns a counter sync that is connected to the node `peer`.
 fn sync(counters: &Arc<Counters>) -> CounterSync {
     let me = SyncIdentity { node_id: "me".to_owned(), incarnation: 1 };
     let options = SyncOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
@@ -95,7 +95,7 @@ fn learn(book: &mut Arc<Checkpoint>, new: &Checkpoint, sync: &mut CounterSync, c
 }
 
 proptest! {
-    /// Totals arrive in any order, from peers and from stored books.
+    /// Totals arrive in any order, from peers and from stored checkpoints.
     #[test]
     fn the_packed_cell_and_the_book_merge_like_a_gcounter(
         reports in prop::collection::vec((0..5_usize, 1..4_u64, 1..500_u64, any::<bool>()), 1..40),
@@ -148,7 +148,7 @@ proptest! {
         prop_assert_eq!(Checkpoint::merge([&other.news_for(&own), &own], RULES), Checkpoint::merge([&other, &own], RULES));
     }
 
-    /// Each book has a part of the hits of some processes, and has folded some of them.
+    /// Each checkpoint has a part of the hits of some processes, and has folded some of them.
     #[test]
     fn folds_never_count_twice_and_lose_nothing_of_a_complete_book(
         truth in prop::collection::vec(1..100_u64, 6),

@@ -1,4 +1,4 @@
-//! The rows of a count book, and how the rows of one counter merge.
+//! The rows of a checkpoint, and how the rows of one counter merge.
 
 use std::ops::{Deref, Range};
 
@@ -23,7 +23,7 @@ pub struct CounterId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Total {
     pub counter: CounterId,
-    /// `FOLDED` for all processes that the book has folded.
+    /// `FOLDED` for all processes that the checkpoint has folded.
     pub process: ProcessId,
     pub count: u64,
     /// Hits that the limit admits per window; 0 if unknown.
@@ -43,7 +43,8 @@ pub(crate) struct TotalGroup {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyTotals(SmallVec<[Total; 2]>);
 
-/// While books are merged, the process of a folded total is the position of its book. No `ProcessId` is that small.
+/// While checkpoints are merged, the process of a folded total is the position of its checkpoint. No `ProcessId` is
+/// that small.
 const CHECKPOINT_POSITIONS: Range<ProcessId> = 0..1 << 63;
 
 impl CounterId {
@@ -108,8 +109,9 @@ impl IntoIterator for KeyTotals {
     }
 }
 
-/// Merges the totals of one counter from several books, and returns them sorted by process. `tables` has the processes
-/// of each book, and `union` those of the result. `counter` is empty before and after, and keeps its memory.
+/// Merges the totals of one counter from several checkpoints, and returns them sorted by process. `tables` has the
+/// processes of each checkpoint, and `union` those of the result. `counter` is empty before and after, and keeps its
+/// memory.
 pub(super) fn merge(
     totals: &[Total],
     counter: &mut VClock<ProcessId>,

@@ -37,7 +37,7 @@ pub struct Roster {
     pub may_begin: bool,
 }
 
-/// A roster, with what the rights of this node add to it.
+/// A roster, with what the permits of this node add to it.
 #[derive(Clone, Debug, Default)]
 pub struct WeightsWriter {
     pub(super) roster: Roster,

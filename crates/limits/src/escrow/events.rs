@@ -12,7 +12,7 @@ pub struct EscrowIdentity {
     pub node_id: String,
     /// Number of the process: greater after each restart of the node.
     pub incarnation: u64,
-    /// Whether the node runs without peers. It then has all rights of every limit.
+    /// Whether the node runs without peers. It then has all permits of every limit.
     pub standalone: bool,
 }
 
@@ -57,9 +57,9 @@ pub enum EscrowInput {
     /// Whether the configuration contains strict limits.
     InUse(bool),
     /// Whether this node's clock differs too much from those of its peers to determine windows. While it does, the node
-    /// refuses all hits and gives its rights to peers that request them.
+    /// refuses all hits and gives its permits to peers that request them.
     Skewed(bool),
-    /// The process shuts down and admits no more hits. Its rights go to peers.
+    /// The process shuts down and admits no more hits. Its permits go to peers.
     Leaving,
     /// The content of the last `Persist` is on the disk.
     Persisted,

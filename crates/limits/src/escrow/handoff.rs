@@ -1,4 +1,4 @@
-//! The forms in which rights pass from one process to another: through a disk, a call or the database.
+//! The forms in which permits pass from one process to another: through a disk, a call or the database.
 
 use std::collections::VecDeque;
 use std::io::Read;
@@ -12,7 +12,7 @@ use crate::escrow::weights::AutomaticWeights;
 /// Maximum length in bytes of the JSON of a parcel.
 const TEXT_LEN_MAX: u64 = 128 << 20;
 
-/// All rights of a process that has stopped.
+/// All permits of a process that has stopped.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handoff {
     /// Fingerprint of the key with which the subjects of the counters were hashed.
@@ -20,7 +20,8 @@ pub struct Handoff {
     pub rights: SavedPermits,
 }
 
-/// Rights on their way to a peer, or in the database. Release 0.2.0 reads and writes the first two fields, as an `Handoff`.
+/// Permits on their way to a peer, or in the database. Release 0.2.0 reads and writes the first two fields, as an
+/// `Handoff`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Parcel {
     pub(super) key_id: u64,
@@ -56,7 +57,7 @@ pub(super) struct Seat {
     pub is_retiring: bool,
 }
 
-/// The rights that a killed node has left on a disk with which another node has started.
+/// The permits that a killed node has left on a disk with which another node has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FoundPermits {
     pub node_id: String,
@@ -71,7 +72,7 @@ pub(super) struct RebalanceLabel {
     pub lease_id: u64,
 }
 
-/// What the file `leases` records besides the rights that the process may spend.
+/// What the file `leases` records besides the permits that the process may spend.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Custody {
@@ -120,7 +121,7 @@ impl Parcel {
         serde_json::from_slice(&text).ok()
     }
 
-    /// Whether the sender keeps a copy until the receiver confirms that its disk has the rights.
+    /// Whether the sender keeps a copy until the receiver confirms that its disk has the permits.
     pub fn is_gift(&self) -> bool {
         self.label.is_some()
     }

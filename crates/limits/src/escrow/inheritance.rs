@@ -1,4 +1,4 @@
-//! Adds the rights of other processes: from a peer, from the database, or from a disk that another node has used.
+//! Adds the permits of other processes: from a peer, from the database, or from a disk that another node has used.
 
 use crate::counter::strict::share::{SHARE_PLACES, Share};
 use crate::counter::strict::{InheritedShare, LostWindows, SavedPermits};
@@ -9,15 +9,15 @@ use crate::escrow::handoff::{FoundPermits, Handoff, Parcel};
 use crate::escrow::transfer::key_id;
 use crate::escrow::weights::NODES_MAX;
 
-/// Maximum number of inherited shares. A node that has as many refuses further bequests.
+/// Maximum number of inherited shares. A node that has as many refuses further handoffs.
 pub(super) const INHERITED_MAX: usize = 1_024;
-/// Maximum number of killed nodes whose rights wait for their removal. Those of further ones need a reclaim.
+/// Maximum number of killed nodes whose permits wait for their removal. Those of further ones need a reclaim.
 const FOUND_MAX: usize = 32;
 /// Number of received gifts whose ids are kept. Each peer repeats at most one.
 const RECEIVED_MAX: usize = 256;
 
 impl Escrow {
-    /// Adds the bequest of a peer to this node's rights. Returns `false`, and adds nothing, if it cannot use them.
+    /// Adds the handoff of a peer to this node's permits. Returns `false`, and adds nothing, if it cannot use them.
     pub fn inherit(&mut self, estate: &Handoff) -> bool {
         self.can_add(estate.key_id, &estate.rights) && self.add(&estate.rights)
     }
@@ -49,7 +49,7 @@ impl Escrow {
     /// Changes a deposit to what this node has to `accept` once it has claimed it. Returns whether it can do that now.
     pub fn prepare_claim(&self, deposit: &mut Parcel) -> bool {
         if deposit.reclaimed_s.is_some_and(|reclaimed_s| reclaimed_s < self.shares.reclaimed_s) {
-            // A reclaim has replaced the rights.
+            // A reclaim has replaced the permits.
             *deposit = Parcel { seats: std::mem::take(&mut deposit.seats), ..self.parcel_of(SavedPermits::default()) };
         }
 
@@ -70,7 +70,7 @@ impl Escrow {
         self.can_accept(deposit)
     }
 
-    /// Drops the rights in the deposit of a node without peers if that node's disk has brought them already. Returns
+    /// Drops the permits in the deposit of a node without peers if that node's disk has brought them already. Returns
     /// whether this is known now.
     pub fn drop_if_held(&self, deposit: &mut Parcel, now: Now) -> bool {
         if deposit.unused_from_s.is_none() {
@@ -93,18 +93,18 @@ impl Escrow {
         true
     }
 
-    /// Whether the rights of this process are in its counters, and it is known not to have been removed.
+    /// Whether the permits of this process are in its counters, and it is known not to have been removed.
     pub(super) fn is_holding(&self) -> bool {
         !self.is_closed && !self.shares.has_old_rights() && self.shares.is_confirmed()
     }
 
-    /// Returns a parcel of this process with these rights.
+    /// Returns a parcel of this process with these permits.
     pub(super) fn parcel_of(&self, rights: SavedPermits) -> Parcel {
         let reclaimed_s = Some(self.shares.reclaimed_s);
         Parcel { key_id: key_id(&self.counters), rights, reclaimed_s, ..Parcel::default() }
     }
 
-    /// Adds the found rights of a node that has been removed. If that node runs, the disk was a copy.
+    /// Adds the found permits of a node that has been removed. If that node runs, the disk was a copy.
     pub(super) fn continue_found(&mut self, now: Now) {
         let is_copy = |found: &FoundPermits| self.peers.iter().any(|it| it.node_id == found.node_id && it.is_direct);
         if let Some(at) = self.custody.found.iter().position(is_copy) {
@@ -149,7 +149,7 @@ impl Escrow {
     }
 
     /// Whether the weights no longer list the node, and the cluster lacks as much as the node has left. It does not if
-    /// the disk is a copy, and the original has passed the rights on.
+    /// the disk is a copy, and the original has passed the permits on.
     fn may_continue(&self, found: &FoundPermits, now: Now) -> bool {
         let Some(assignment) = self.shares.assignment() else { return false };
         let is_gone = found.node_id == self.me || !assignment.has_share(&found.node_id);

@@ -47,9 +47,9 @@ pub enum LeaseWrite {
 pub enum LeaseOutcome {
     /// It is durable.
     Written,
-    /// It has failed, and the file is durably removed. Rights are then spent without records, and lost in a crash.
+    /// It has failed, and the file is durably removed. Permits are then spent without records, and lost in a crash.
     Removed,
-    /// It has failed, and the file may have any part of it. Rights beyond the records are not spent.
+    /// It has failed, and the file may have any part of it. Permits beyond the records are not spent.
     Failed,
 }
 
@@ -104,7 +104,7 @@ impl StoredLeases {
         Ok(stored)
     }
 
-    /// Returns the rights that the crashed process has left. Its shares become inherited ones, so they are lost in
+    /// Returns the permits that the crashed process has left. Its shares become inherited ones, so they are lost in
     /// `state`, as after any crash. `None` if the file does not belong to `state` and this key.
     pub(super) fn recover(self, state: &mut PersistedShares, key_id: u64, now_s: u64) -> Option<SavedPermits> {
         let has_other_key = self.estate.key_id != key_id && !self.estate.rights.windows.is_empty();

@@ -1,4 +1,4 @@
-//! Decides the writes to the file `leases`, and holds grants back until their rights are recorded there.
+//! Decides the writes to the file `leases`, and holds grants back until their permits are recorded there.
 //!
 //! The caller creates `Escrow::with_leases`. Whenever `leases_due` is notified, it performs the writes of `poll_leases`
 //! one by one, reports each to `leases_written`, and calls `Escrow::poll` after either call.
@@ -91,13 +91,14 @@ impl Escrow {
         self.unsent.extend(leases.held.drain(..recorded).map(|(.., grant)| grant));
     }
 
-    /// Whether `strict.json` is not written yet, because a crash would then find neither saved rights nor leases.
+    /// Whether `strict.json` is not written yet, because a crash would then find neither saved permits nor leases.
     pub(super) fn awaits_leases(&self) -> bool {
         self.shares.is_in_use() && !self.is_closed && self.leases.as_ref().is_some_and(|it| it.outcome.is_none())
     }
 
-    /// Returns the outputs without the grants whose rights have no record yet. These are sent when they have one. Later
-    /// frames about their windows wait too: otherwise a peer would report no rights while some are on their way to it.
+    /// Returns the outputs without the grants whose permits have no record yet. These are sent when they have one.
+    /// Later frames about their windows wait too: otherwise a peer would report no permits while some are on their way
+    /// to it.
     pub(super) fn hold_unrecorded(&mut self, outputs: Vec<EscrowOutput>) -> Vec<EscrowOutput> {
         let Some(leases) = &mut self.leases else { return outputs };
         let pass = |output: EscrowOutput| {
@@ -123,7 +124,7 @@ impl Escrow {
         outputs.into_iter().filter_map(pass).collect()
     }
 
-    /// Has the file replaced if that is due. Returns the held grants if saved rights have replaced the leases.
+    /// Has the file replaced if that is due. Returns the held grants if saved permits have replaced the leases.
     pub(super) fn tend_leases(&mut self, now: Now) -> Vec<EscrowOutput> {
         let Some(leases) = &mut self.leases else { return Vec::new() };
         if self.shares.is_saved() {
@@ -144,7 +145,7 @@ impl Escrow {
         }
     }
 
-    /// Continues from the leases of a killed process, and returns their id. If that was another node, its rights wait
+    /// Continues from the leases of a killed process, and returns their id. If that was another node, its permits wait
     /// for its removal, and its share in later windows remains its own.
     fn recover(&mut self, mut stored: StoredLeases, now: Now) -> Option<u64> {
         let key_id = key_id(&self.counters);

@@ -40,7 +40,7 @@ impl Escrow {
         }
     }
 
-    /// Returns the peers that can give rights to this node, with their facts if they report any.
+    /// Returns the peers that can give permits to this node, with their facts if they report any.
     pub fn donors(&self) -> BTreeMap<String, Option<StrictFacts>> {
         self.reachable_peers().map(|peer| (peer.node_id.clone(), peer.facts.clone())).collect()
     }

@@ -76,7 +76,7 @@ const PEERS_SETTLING_MS: u64 = 700;
 /// Maximum number of requests of peers that wait for a write to the disk. Further ones may get no answer.
 const DEFERRED_MAX: usize = 1_024;
 
-/// Strict limits of this process: its shares, and the transfers of rights.
+/// Strict limits of this process: its shares, and the transfers of permits.
 pub struct Escrow {
     me: String,
     counters: Arc<Counters>,
@@ -97,14 +97,14 @@ pub struct Escrow {
     /// Earliest time of the next write to the disk.
     retry_ms: u64,
     has_disk_failed: bool,
-    /// The rights that are not in the counters: those of the previous process until they are removed from the disk, or
+    /// The permits that are not in the counters: those of the previous process until they are removed from the disk, or
     /// those of this process while it stops.
     estate: Option<Handoff>,
     /// Whether the counters were closed, because the process stops.
     is_closed: bool,
-    /// The lost windows when the counters were closed for an heir.
+    /// The lost windows when the counters were closed for a recipient.
     lost_at_close: Option<[LostWindows; 2]>,
-    /// Time until which requests without a right wait for this node's share.
+    /// Time until which requests without a permit wait for this node's share.
     settling_until_ms: u64,
     prospect: PermitProspect,
     /// Frames that the next `poll` returns.
@@ -131,7 +131,7 @@ pub struct Escrow {
 
 impl Escrow {
     /// Creates the state at the start of the process. `persisted`: content of the file on the disk; `None` if there is
-    /// none. A crash loses all rights of such a process; see `with_leases`.
+    /// none. A crash loses all permits of such a process; see `with_leases`.
     pub fn new(
         me: EscrowIdentity,
         counters: Arc<Counters>,
@@ -148,7 +148,7 @@ impl Escrow {
         let mut seats = std::mem::take(&mut state.seats);
         let mut found = std::mem::take(&mut state.found);
         if estate.is_none() {
-            // Only saved rights make the process remove them from the disk first.
+            // Only saved permits make the process remove them from the disk first.
             seats.clear();
             found.clear();
         }
@@ -319,7 +319,7 @@ impl Escrow {
         if let Some(assignment) = &assignment {
             if assignment.reclaimed_s() > self.shares.reclaimed_s {
                 if self.is_closed {
-                    // A promise would let the next process keep rights that the reclaim has cancelled.
+                    // A promise would let the next process keep permits that the reclaim has cancelled.
                     return;
                 }
                 self.apply_reclaim(assignment, now);

@@ -1,4 +1,4 @@
-//! What nodes report to each other about their rights, besides `StrictFacts`.
+//! What nodes report to each other about their permits, besides `StrictFacts`.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use crate::escrow::assignment::Promise;
 use crate::escrow::handoff::{FoundPermits, Handoff, Seat};
 
 /// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the next
-/// process has base rights only in later windows.
+/// process has base permits only in later windows.
 pub(super) const AHEAD_S: u64 = 15;
 /// Value of `format` in files that have all fields.
 const FORMAT: u8 = 1;
@@ -39,7 +39,7 @@ pub struct PersistedShares {
     pub(super) standalone: bool,
     #[serde(default)]
     pub(super) history: DiskHistory,
-    /// The rights of a process that has stopped regularly. The next process removes them before it uses them.
+    /// The permits of a process that has stopped regularly. The next process removes them before it uses them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) saved: Option<Handoff>,
     /// What that process has kept for other nodes. Written and removed together with `saved`.
@@ -77,7 +77,8 @@ pub(super) struct DiskHistory {
     pub lost: LostWindows,
     #[serde(skip_serializing_if = "RecordedFamilies::is_empty")]
     pub families: RecordedFamilies,
-    /// The id of the file `leases` that is valid. Releases that do not write it drop the id before they spend its rights.
+    /// The id of the file `leases` that is valid. Releases that do not write it drop the id before they spend its
+    /// permits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leases: Option<u64>,
     /// The term that the last departure has ended. Only its seat is taken back.
@@ -86,7 +87,7 @@ pub(super) struct DiskHistory {
     /// The latest automatic weights that all their nodes have promised, with the latest start in these promises.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled: Option<Promise>,
-    /// The latest reclaim that was applied to the rights on this disk.
+    /// The latest reclaim that was applied to the permits on this disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reclaimed_s: Option<u64>,
 }
@@ -123,7 +124,7 @@ impl PersistedShares {
         let until_s = state.until_s;
         state.history.is_unused |= is_new;
         if state.history.format == 0 {
-            // Such a file has neither the earlier shares nor the rights that were left.
+            // Such a file has neither the earlier shares nor the permits that were left.
             let is_unused = !state.standalone && state.promised.is_none();
             state.history = DiskHistory { format: FORMAT, floor_s: until_s, is_unused, ..DiskHistory::default() };
             let current = (until_s, state.schedule().share(until_s).bounds());

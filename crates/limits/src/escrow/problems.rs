@@ -50,9 +50,9 @@ pub struct Surroundings<'a> {
 }
 
 impl StrictFacts {
-    /// Returns the peers that a node which stops asks in turn to take its rights. Those with the least shares come
+    /// Returns the peers that a node which stops asks in turn to take its permits. Those with the least shares come
     /// first, because they may replace it. `rank`: the number of peers that stop too and have lower ids, so that nodes
-    /// which stop together begin with different heirs.
+    /// which stop together begin with different recipients.
     pub fn heirs(mut staying: Vec<(String, StrictFacts)>, rank: usize) -> Vec<String> {
         staying.sort_by_key(|(_, facts)| facts.held.values().copied().map(u64::from).sum::<u64>());
         let first = rank.checked_rem(staying.len()).unwrap_or(0);

@@ -30,8 +30,8 @@ const RESTART_MS: u64 = 20_000;
 pub(super) const TRIAL_MS: u64 = 45_000;
 /// Time in ms after a refused gift in which no other is made.
 const REFUSED_MS: u64 = 5_000;
-/// Time in ms for which a gift is expected to be on its way, and after which its receiver has offered the rights to the
-/// peers that wait for some.
+/// Time in ms for which a gift is expected to be on its way, and after which its receiver has offered the permits to
+/// the peers that wait for some.
 const TRANSIT_MS: u64 = 3_000;
 const OFFERED_MS: u64 = 300;
 /// Time in ms after which a write to the disk counts as hanging.
@@ -153,7 +153,7 @@ impl Escrow {
         };
     }
 
-    /// Ends the delivery of the gift. Its rights are given up unless it has certainly not arrived.
+    /// Ends the delivery of the gift. Its permits are given up unless it has certainly not arrived.
     pub(super) fn take_rebalance_back(&mut self) {
         let Some(gift) = self.custody.gift.take() else { return };
         self.rewrite_leases();

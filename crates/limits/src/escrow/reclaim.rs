@@ -1,10 +1,11 @@
-//! Issues again the rights in long windows that no running node has: those of removed nodes, less what they have spent.
+//! Issues again the permits in long windows that no running node has: those of removed nodes, less what they have
+//! spent.
 //!
 //! On an operator's command, one node takes these steps:
 //!
-//! 1. It writes the weights of `begin_reclaim`. They cancel the rights of every node
+//! 1. It writes the weights of `begin_reclaim`. They cancel the permits of every node
 //!    that they do not list, also those on its disk and in the database.
-//! 2. It collects the `holdings` of all listed nodes. They go on spending and transferring rights meanwhile.
+//! 2. It collects the `holdings` of all listed nodes. They go on spending and transferring permits meanwhile.
 //! 3. After `REPORT_MS` its counts include all that was spent before, and `reclaim` adds what is neither held nor counted.
 
 use std::cmp::Reverse;
@@ -76,7 +77,7 @@ pub struct HoldingsQuery {
     pub nodes: BTreeMap<String, u64>,
 }
 
-/// The rights of one node in the long windows of a reclaim.
+/// The permits of one node in the long windows of a reclaim.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Holdings {
     key_id: u64,
@@ -90,8 +91,8 @@ struct HeldWindow {
     /// `AnyPeriod::code`, and the number of the window.
     period: u32,
     number: u32,
-    /// Number of rights that the node has less than its shares give it, as if it had made no transfer with another node
-    /// that is asked. So rights that are on their way count once.
+    /// Number of permits that the node has less than its shares give it, as if it had made no transfer with another
+    /// node that is asked. So permits that are on their way count once.
     deficit: i64,
     admitted: u64,
 }
@@ -160,7 +161,7 @@ impl Escrow {
         Some(Holdings { key_id: key_id(&self.counters), shares, windows })
     }
 
-    /// Adds the rights that are neither among the `holdings` of all asked nodes, nor spent by the `counts`.
+    /// Adds the permits that are neither among the `holdings` of all asked nodes, nor spent by the `counts`.
     pub fn reclaim(
         &mut self,
         query: &HoldingsQuery,
@@ -202,7 +203,7 @@ impl Escrow {
         Ok(Reclaimed { shares, unknown_since_s: last_signs_of_life(counts, query) })
     }
 
-    /// Applies a later reclaim than the last one. This node keeps its rights if the weights have listed its present
+    /// Applies a later reclaim than the last one. This node keeps its permits if the weights have listed its present
     /// term before and after, because the reclaim then needs its holdings.
     pub(super) fn apply_reclaim(&mut self, assignment: &ShareAssignment, now: Now) {
         let reclaimed_s = assignment.reclaimed_s();
@@ -228,7 +229,7 @@ impl Escrow {
             self.divide(until_s, &kept, Vec::new());
             self.rebalance_from_ms = now.mono_ms + COLLECTION_MS;
         } else if !is_counted {
-            // The saved rights of the previous process say what it has spent of its shares.
+            // The saved permits of the previous process say what it has spent of its shares.
             let saved = self.estate.as_mut().map(|estate| std::mem::take(&mut estate.rights));
             let cancelled_s = if saved.is_some() { until_s } else { reclaimed_s };
             self.shares.lost = self.shares.lost.union(LostWindows::before(cancelled_s));

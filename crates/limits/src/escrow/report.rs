@@ -1,4 +1,4 @@
-//! What peers and operators see of the rights of this process.
+//! What peers and operators see of the permits of this process.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +86,7 @@ impl Escrow {
         let mut rows = strict_usage(&self.counters, max, now.cluster_ms);
         for row in &mut rows {
             let window = Window::at(row.period, row.window_start_s);
-            // After a limit was lowered, a node may have rights that the debts of its peers need.
+            // After a limit was lowered, a node may have permits that the debts of its peers need.
             row.remaining = row.remaining.min(self.counters.strict().left(row.key, window, row.limit, now.cluster_ms));
             row.sources = u32::try_from(self.transfers.partners(row.key, window)).unwrap_or(u32::MAX);
         }
@@ -95,8 +95,8 @@ impl Escrow {
 }
 
 /// Returns the usage of strict counters in current windows: those that have used the largest part of their limit, at
-/// most `max`. `own` is the number of requests admitted here, `remote` the rights given to peers, and `remaining` the
-/// unspent rights of this node.
+/// most `max`. `own` is the number of requests admitted here, `remote` the permits given to peers, and `remaining` the
+/// unspent permits of this node.
 fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
     let mut fullest = MostUsed::new(max);
     counters.strict().for_each_any(|reading| {

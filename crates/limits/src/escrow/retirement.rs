@@ -1,6 +1,6 @@
 //! Retires the nodes that have left without taking themselves out of the weights, or gives them their seats back.
 //!
-//! A node that stops ends its term on its disk, and its `Seat` travels with its rights. The holder retires the node as
+//! A node that stops ends its term on its disk, and its `Seat` travels with its permits. The holder retires the node as
 //! soon as weights can be written. If the node is back before that, it gets the seat, and continues with its share.
 
 use crate::counter::strict::SavedPermits;
@@ -15,7 +15,7 @@ impl Escrow {
         self.has_database = true;
     }
 
-    /// Whether any heir would keep the seat of this node, and any peer follows frozen shares.
+    /// Whether any recipient would keep the seat of this node, and any peer follows frozen shares.
     pub fn are_peers_current(&self) -> bool {
         self.peers.iter().all(|peer| peer.standing.is_some())
     }

@@ -1,14 +1,14 @@
-//! What becomes of the rights of a process that stops regularly.
+//! What becomes of the permits of a process that stops regularly.
 //!
 //! The caller takes these steps in order, and polls between them:
 //!
 //! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
-//!    without the node. If it cannot, whoever gets the rights does that (`seats`).
+//!    without the node. If it cannot, whoever gets the permits does that (`seats`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
-//!    then returns all rights for the first heir that takes them, or else for the database. So they remain if the node
-//!    never returns. Otherwise `hand_over` gives the unspent rights of the open counters to peers. A node without
-//!    a cluster keeps its rights, and leaves `copy_for_new_disk` in the database.
-//! 3. `save` writes the remaining rights to the disk for the next process.
+//!    then returns all permits for the first recipient that takes them, or else for the database. So they remain if the
+//!    node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to peers. A node without
+//!    a cluster keeps its permits, and leaves `copy_for_new_disk` in the database.
+//! 3. `save` writes the remaining permits to the disk for the next process.
 
 use crate::counter::strict::InheritedShare;
 use crate::counter::{AnyPeriod, Window};
@@ -27,7 +27,7 @@ impl Escrow {
     }
 
     /// Closes the counters, and gives up the shares in all windows that may be open. Returns `false`, and changes
-    /// nothing, if they are closed, or the rights are still those on the disk.
+    /// nothing, if they are closed, or the permits are still those on the disk.
     pub fn give_up(&mut self) -> bool {
         let has_permits = !self.is_closed && !self.shares.has_old_rights();
         if has_permits {
@@ -42,8 +42,8 @@ impl Escrow {
         self.shares.persisted().history.departure_s
     }
 
-    /// Takes all rights for an heir, once the disk has recorded `give_up`. If it is known that no heir has taken them,
-    /// they may be passed to `keep`.
+    /// Takes all permits for a recipient, once the disk has recorded `give_up`. If it is known that no recipient has
+    /// taken them, they may be passed to `keep`.
     pub fn bequest(&mut self, now: Now) -> Option<Handoff> {
         let until_s = self.shares.given_up_s()?;
         let lost = self.lost_at_close.take()?;
@@ -53,7 +53,7 @@ impl Escrow {
         Some(estate)
     }
 
-    /// Takes a bequest back, so that `save` writes it.
+    /// Takes a handoff back, so that `save` writes it.
     pub fn keep(&mut self, estate: Handoff) {
         self.estate = Some(estate);
     }
@@ -66,8 +66,8 @@ impl Escrow {
         Some(Parcel { unused_from_s, settled: self.shares.settled(), ..self.with_custody(estate) })
     }
 
-    /// Closes the counters of a node without peers, and returns a copy of all that `save` will write. `None` if the rights
-    /// are still those on the disk, or the disk fails.
+    /// Closes the counters of a node without peers, and returns a copy of all that `save` will write. `None` if the
+    /// permits are still those on the disk, or the disk fails.
     pub fn copy_for_new_disk(&mut self, now: Now) -> Option<Parcel> {
         let has_permits = !self.is_closed && !self.shares.has_old_rights() && self.held_shares(now).is_some();
         if !has_permits || !self.shares.persisted().standalone {
@@ -94,7 +94,7 @@ impl Escrow {
         self.keep(Handoff { key_id: parcel.key_id, rights: parcel.rights });
     }
 
-    /// Gives the unspent rights of open counters to peers, except to those that are `stopping`.
+    /// Gives the unspent permits of open counters to peers, except to those that are `stopping`.
     pub fn hand_over(&mut self, stopping: &[String], now: Now) {
         stopping.iter().for_each(|peer| self.transfers.set_stopping(peer));
         let grants = self.transfers.leave(now);
@@ -102,7 +102,7 @@ impl Escrow {
         self.unsent.extend(grants);
     }
 
-    /// Closes the counters and has their rights written to the disk.
+    /// Closes the counters and has their permits written to the disk.
     pub fn save(&mut self, now: Now) {
         self.close();
         let mut estate = self.bequest(now).or_else(|| self.estate.take()).unwrap_or_default();
@@ -133,7 +133,7 @@ impl Escrow {
         });
     }
 
-    /// Returns a parcel with this estate, and takes the seats and the found rights out for it.
+    /// Returns a parcel with this handoff, and takes the seats and the found permits out for it.
     fn with_custody(&mut self, estate: Handoff) -> Parcel {
         let has_departed = self.departure_s().is_some();
         let mut seats = std::mem::take(&mut self.seats);
@@ -142,7 +142,7 @@ impl Escrow {
         Parcel { key_id: estate.key_id, seats, found, ..self.parcel_of(estate.rights) }
     }
 
-    /// Moves the rights from the counters to `estate`, unless that still has those of the previous process.
+    /// Moves the permits from the counters to `estate`, unless that still has those of the previous process.
     fn close(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
             self.take_rebalance_back();

@@ -1,7 +1,7 @@
 //! The passes over the table by which a peer gets all cold totals of this process, after it may have missed some.
 //!
 //! A pass sends a part at a time, so that it fills neither the queue of a peer nor the byte budget. Short windows have a
-//! pass of their own, because a starting peer waits for them, while it gets those of long windows in count books too.
+//! pass of their own, because a starting peer waits for them, while it gets those of long windows in checkpoints too.
 
 use std::collections::BTreeSet;
 

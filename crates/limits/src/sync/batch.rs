@@ -20,7 +20,7 @@ type GroupKey = (Option<(String, u64)>, AnyWindow, u64);
 /// The frames in which the slots of a hot counter travel, unless they are urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// Rounds, and batches while a counter of this lane is pressed.
+    /// Rounds, and batches while a counter of this lane is contended.
     Brief,
     /// Rounds.
     Long,
@@ -59,7 +59,7 @@ impl SlotGroups {
     }
 }
 
-/// Returns the time in ms within which a node of any release sends a change of a pressed counter, by the class of its
+/// Returns the time in ms within which a node of any release sends a change of a contended counter, by the class of its
 /// period: a fiftieth of the length of the calendar period, between 20 ms and 4 s.
 pub fn batch_interval_ms(class: usize) -> u64 {
     (Period::ALL[class].length_s() * 20).clamp(20, 4_000)

@@ -89,7 +89,7 @@ impl CounterSync {
         for key in future {
             self.remove_counter(key);
         }
-        // The book may have totals of the window in which the step ends.
+        // The checkpoint may have totals of the window in which the step ends.
         for key in &kept {
             self.restore_slots(*key, now_ms);
         }

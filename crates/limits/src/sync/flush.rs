@@ -2,8 +2,8 @@
 //! one counter in one window.
 //!
 //! - Urgent slots: a counter near its limit is sent at once. One datagram every few ms contains all urgent slots.
-//! - Batches: while a counter of a brief window is pressed, the hot ones that were hit are sent every 20 ms. Batches and
-//!   rounds (`round`) use reliable streams.
+//! - Batches: while a counter of a brief window is contended, the hot ones that were hit are sent every 20 ms. Batches
+//!   and rounds (`round`) use reliable streams.
 //! - Home nodes: in a cluster of more than `ALL_PEERS_MAX` nodes, or after the byte budget was exceeded, these slots are
 //!   sent only to its two home nodes and to peers that are known to count it as well. A home node that receives slots
 //!   of several peers relays each slot to the other peers, which from then on send to each other directly. Slots are

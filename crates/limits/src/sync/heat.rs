@@ -1,10 +1,10 @@
 //! Decides how much attention a counter needs.
 //!
-//! | the counter is | while | the tally reads it | its count is sent |
+//! | the counter is | while | the counter sync reads it | its count is sent |
 //! |---|---|---|---|
 //! | cold | its hits stay within the allowance (`counter::cold`) | once a round, if it was hit | in that round |
 //! | hot | a node's hits exceed the allowance, and `COOLING_MS` longer | also after each allowance | also at once if it has grown much |
-//! | pressed | requests are refused, or nodes compete for the rest of the limit | after each hit | also in frequent batches |
+//! | contended | requests are refused, or nodes compete for the rest of the limit | after each hit | also in frequent batches |
 //!
 //! A counter that several nodes count stays cold while it is far below its limit: the allowances of all nodes together
 //! cannot use up its room.
@@ -19,12 +19,12 @@ use crate::sync::shared_counter::SharedCounter;
 
 /// Time in ms after the last reason to be hot at which a counter cools.
 const COOLING_MS: u64 = 10_000;
-/// Time in ms after its last hit or report for which a counter may be pressed.
+/// Time in ms after its last hit or report for which a counter may be contended.
 const CONTENDED_MS: u64 = 3_000;
 /// Time in ms, and number of network delays, within which nodes that compete could use up the limit.
 const CONTEST_MS: u64 = 3_000;
 const CONTEST_DELAYS: u64 = 8;
-/// Factor by which a demand may grow before the tally notices.
+/// Factor by which a demand may grow before the counter sync notices.
 const DEMAND_MARGIN: f64 = 2.0;
 
 impl SharedCounter {

@@ -7,7 +7,7 @@ use crate::sync::rate::Rate;
 use crate::sync::shared_counter::SharedCounter;
 use crate::sync::{CounterSync, FullScan};
 
-/// Time in ms after its last hit for which a pressed counter is active, that is, updated with every scan.
+/// Time in ms after its last hit for which a contended counter is active, that is, updated with every scan.
 const ACTIVE_MS: u64 = 200;
 /// Maximum number of changed counters read in one scan.
 const DRAIN_MAX: usize = 65_536;
@@ -116,7 +116,8 @@ impl CounterSync {
         has_room
     }
 
-    /// Makes a cold counter hot. Its first rate of requests is estimated from the hits that the tally has not read yet.
+    /// Makes a cold counter hot. Its first rate of requests is estimated from the hits that the counter sync has not
+    /// read yet.
     fn heat(&mut self, handle: CounterHandle, reading: &ColdReading, (window, limit): (AnyWindow, u64), now_ms: u64) {
         let ColdReading { counts, noted, is_watched, .. } = *reading;
         let mut counter = SharedCounter::new(handle, window, limit, now_ms);

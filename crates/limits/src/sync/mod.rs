@@ -93,7 +93,7 @@ const ALL_PEERS_MAX: u64 = 64;
 pub const CLOCK_STEP_MIN_MS: u64 = 100;
 /// Minimum time in ms between two urgent datagrams, and between two scans of active counters.
 const URGENT_INTERVAL_MS: u64 = 5;
-/// Time in ms between two updates of pressed counters that are not active.
+/// Time in ms between two updates of contended counters that are not active.
 const SWEEP_INTERVAL_MS: u64 = 100;
 /// Number of peer slots of a counter above which a received frame updates its forecast only if the last update was
 /// `URGENT_INTERVAL_MS` ago. Otherwise the next scan updates it. The cost of an update grows with the number of slots,
@@ -143,14 +143,14 @@ struct FullScan {
 /// when it makes a step.
 pub struct CounterSync {
     me: SyncIdentity,
-    /// The id of this process in count books.
+    /// The id of this process in checkpoints.
     id: ProcessId,
     counters: Arc<Counters>,
     options: SyncOptions,
     sources: CountSources,
     /// The hot counters by key.
     shared: HashMap<u64, SharedCounter, FixedState>,
-    /// Keys of the hot counters that are pressed.
+    /// Keys of the hot counters that are contended.
     contended: BTreeSet<u64>,
     /// Keys of those that are updated with every scan, because they were just hit.
     active: BTreeSet<u64>,

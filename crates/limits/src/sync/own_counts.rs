@@ -65,7 +65,7 @@ impl OwnCounts {
     }
 
     /// Adds `hits` to the demand. Calls within the same millisecond are measured together. `are_new`: whether the hits
-    /// have woken the tally, so that they cannot be much older than `now_ms`.
+    /// have woken the counter sync, so that they cannot be much older than `now_ms`.
     pub fn measure(&mut self, hits: u64, are_new: bool, period: AnyPeriod, now_ms: u64) {
         self.unmeasured += hits;
         let elapsed_ms = now_ms.saturating_sub(self.measured_ms);

@@ -1,4 +1,4 @@
-//! Decides when the tally sends its rounds, and the batches between them. Times are cluster time in ms.
+//! Decides when the counter sync sends its rounds, and the batches between them. Times are cluster time in ms.
 
 use crate::sync::batch::{Lane, batch_interval_ms};
 
@@ -14,7 +14,7 @@ const PHASE_MS: u64 = 500;
 /// Time in ms after the last hit of a hot counter for which rounds are sent even if they are empty. They show the peers
 /// that its demand has ended.
 const TRAILING_MS: u64 = 4_000;
-/// The same for batches, after the last hit of a pressed counter.
+/// The same for batches, after the last hit of a contended counter.
 const BATCHES_TRAILING_MS: u64 = 1_060;
 
 #[derive(Debug, Default)]

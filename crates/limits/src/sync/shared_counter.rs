@@ -63,7 +63,7 @@ pub struct SharedCounter {
     pub needs_relay: bool,
     /// Number of the last window that was checked for an overshoot.
     pub checked_window: Option<u32>,
-    /// Number of the window whose totals were last read from the book.
+    /// Number of the window whose totals were last read from the checkpoint.
     pub restored_window: u32,
     /// Earliest time at which a peer's report makes a local count a shared one.
     pub share_due_ms: u64,
@@ -73,7 +73,7 @@ pub struct SharedCounter {
 #[derive(Debug)]
 pub struct Heat {
     pub is_contended: bool,
-    /// Whether each hit wakes the tally. An alert sets that in the table without the tally.
+    /// Whether each hit wakes the counter sync. An alert sets that in the table without the counter sync.
     pub is_watched: bool,
     /// The last time at which the counter had a reason to be hot.
     pub needed_ms: u64,

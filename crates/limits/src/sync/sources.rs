@@ -17,8 +17,8 @@ const SOURCES_MAX: usize = 4_096;
 /// batches are further apart.
 const STALE_MS: u64 = 1_000;
 
-/// Node id of the source that has the folded totals of the count book. Its slots are never sent, because the receiver may
-/// have their parts.
+/// Node id of the source that has the folded totals of the checkpoint. Its slots are never sent, because the receiver
+/// may have their parts.
 pub const FOLDED_NODE_ID: &str = "";
 
 /// Index of a process in `CountSources`.
@@ -29,7 +29,7 @@ pub type SourceIndex = u16;
 pub struct CountSource {
     pub node_id: String,
     pub incarnation: u64,
-    /// The id of the process in count books.
+    /// The id of the process in checkpoints.
     pub(crate) id: ProcessId,
     pub connected: bool,
     /// Cluster time since which the process is known to be dead, to have left, or to be replaced; also set for a

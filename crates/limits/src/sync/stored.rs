@@ -1,4 +1,5 @@
-//! Connects the tally with the totals outside its hot counters: those in the count book, and those that it has received.
+//! Connects the counter sync with the totals outside its hot counters: those in the checkpoint, and those that it has
+//! received.
 //!
 //! Such a total becomes the slot of its process when the counter heats, so it merges with the reports of that process by
 //! maximum.
@@ -12,8 +13,8 @@ use crate::sync::peer_slot::{SlotChange, SlotReport};
 use crate::sync::sources::{FOLDED_NODE_ID, SourceIndex};
 
 impl CounterSync {
-    /// Replaces the count book, which has all that `take_received` has returned. Hot counters that have totals in
-    /// `changed` receive those of the new book.
+    /// Replaces the checkpoint, which has all that `take_received` has returned. Hot counters that have totals in
+    /// `changed` receive those of the new checkpoint.
     pub fn use_book(&mut self, book: Arc<Checkpoint>, changed: &Checkpoint, now_ms: u64) {
         book.lend_to(&self.counters, self.id, now_ms);
         self.has_local_counts = book.groups().any(|group| group.is_local && group.process == self.id);
@@ -40,7 +41,7 @@ impl CounterSync {
         (std::mem::take(&mut self.received_from), totals)
     }
 
-    /// Whether the folded total of the book has the totals of a process in this window.
+    /// Whether the folded total of the checkpoint has the totals of a process in this window.
     pub(super) fn is_folded(&self, process: ProcessId, window: AnyWindow) -> bool {
         window.period.is_lasting() && self.book.as_ref().is_some_and(|book| book.processes.is_folded(process, window))
     }

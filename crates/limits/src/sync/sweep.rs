@@ -1,4 +1,4 @@
-//! The work of the tally that no hit and no frame causes. It reads the hot counters, and never the whole table.
+//! The work of the counter sync that no hit and no frame causes. It reads the hot counters, and never the whole table.
 
 use crate::counter::Window;
 use crate::sync::batch::Lane;
@@ -10,7 +10,7 @@ const EXPIRY_INTERVAL_MS: u64 = 1_000;
 const EXPIRE_MAX: usize = 1_024;
 
 impl CounterSync {
-    /// Updates the pressed counters whose state changes with time alone.
+    /// Updates the contended counters whose state changes with time alone.
     pub(super) fn sweep(&mut self, now_ms: u64) {
         self.last_sweep_ms = now_ms;
         let contended = Vec::from_iter(self.contended.iter().copied());

@@ -1,8 +1,9 @@
 //! What a node needs in order to leave its oldest parts to the database, and to read them from there.
 //!
-//! An *evicted* part leaves a *stub* on the shelf: a part with the same head and periods, whose only lines are the notes that
-//! still apply. So the node still compares equal with its peers and the database, and neither sends the part again. It also
-//! knows which version a report needs, and notices if a restore of the database has lost that version.
+//! An *evicted* part leaves a *stub* on the segment store: a part with the same head and periods, whose only lines are
+//! the notes that still apply. So the node still compares equal with its peers and the database, and neither sends the
+//! part again. It also knows which version a report needs, and notices if a restore of the database has lost that
+//! version.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -14,7 +15,7 @@ use crate::usage::files::UsageFiles;
 use crate::usage::head::{PartDetails, PartHead, PartId};
 use tidegate_counters::usage::line::UsageLine;
 
-/// Where a keeper leaves the parts that do not fit.
+/// Where a persister leaves the parts that do not fit.
 pub struct UsageEviction {
     /// Maximum number of bytes of all parts and stubs. The last days, and the parts that the database lacks, may exceed it.
     pub files_len_max: u64,

@@ -12,7 +12,7 @@ use crate::usage::part::PartHead;
 use tidegate_counters::usage::PATIENCE_S;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 
-/// Time in seconds without a sign of life after which a node counts as ended, as in the count books.
+/// Time in seconds without a sign of life after which a node counts as ended, as in the checkpoints.
 const SILENT_S: u64 = 7 * DAY_S;
 /// Maximum time in seconds for which a running process keeps an hour open.
 const OPEN_MAX_S: u64 = HOUR_S + PATIENCE_S;

@@ -1,4 +1,4 @@
-//! What the parts of the shelf say together, kept in memory: their periods, and the notes that still apply.
+//! What the parts of the segment store say together, kept in memory: their periods, and the notes that still apply.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Seek};

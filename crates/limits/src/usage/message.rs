@@ -1,4 +1,5 @@
-//! What a keeper asks another copy of the usage, and what that answers. Peers and the database get the same questions.
+//! What a persister asks another copy of the usage, and what that answers. Peers and the database get the same
+//! questions.
 
 use prost::{Message, Oneof};
 

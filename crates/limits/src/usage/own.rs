@@ -109,7 +109,7 @@ impl OwnParts {
         std::mem::take(&mut self.fresh)
     }
 
-    /// Puts the increments on the shelf, until that fails.
+    /// Puts the increments on the segment store, until that fails.
     pub(super) fn write(&mut self, segments: &mut SegmentStore) {
         while let Some(increment) = self.unwritten.front() {
             if segments.take(&increment.piece(), true).is_err() {

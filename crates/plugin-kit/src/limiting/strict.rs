@@ -9,7 +9,7 @@ use uuid::Uuid;
 pub const GUARANTEE_FIELD: Field =
     Field::string("guarantee").tidegate_only().checks(&[Check::OneOf(&["forecast", "strict"])]);
 
-/// The field of the config with the longest wait for a right.
+/// The field of the config with the longest wait for a permit.
 pub const WAIT_FIELD: Field = Field::integer("strict_wait_ms").tidegate_only().checks(&[Check::Between(0, 10_000)]);
 
 /// Longest wait if the field is null: two round trips between the most distant regions, with a margin.

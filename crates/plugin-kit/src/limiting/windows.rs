@@ -1,4 +1,4 @@
-//! Decides a request under limits in windows, and lets it wait for the rights or the reports of peers.
+//! Decides a request under limits in windows, and lets it wait for the permits or the reports of peers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::steps::wait_then;
 pub struct WindowLimits {
     /// Shortest window first.
     pub limits: Box<[AnyLimit]>,
-    /// Only for strict limits: their family, and the longest wait for a right.
+    /// Only for strict limits: their family, and the longest wait for a permit.
     pub strict: (CounterFamily, Duration),
 }
 

@@ -1,7 +1,7 @@
-//! The table `counts`: encoded count books, apart from the configuration and its revisions.
+//! The table `counts`: encoded checkpoints, apart from the configuration and its revisions.
 //!
-//! Books merge in any order and any number of times, so rows need no lock, and a repeated insertion does no harm. Each
-//! operation takes one round trip.
+//! Checkpoints merge in any order and any number of times, so rows need no lock, and a repeated insertion does no harm.
+//! Each operation takes one round trip.
 
 use std::time::Duration;
 

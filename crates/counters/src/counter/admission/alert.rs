@@ -1,8 +1,8 @@
-//! Decides whether a hit has to wake the tally, or can wait for its next round.
+//! Decides whether a hit has to wake the counter sync, or can wait for its next round.
 //!
-//! Each node may admit an *allowance* of hits that the tally has not read: so few that those of all nodes together leave
-//! half of the limit's room. The hit that exceeds it alerts the tally. The allowance shrinks with the room, so near the
-//! limit every hit does.
+//! Each node may admit an *allowance* of hits that the counter sync has not read: so few that those of all nodes
+//! together leave half of the limit's room. The hit that exceeds it alerts the counter sync. The allowance shrinks with
+//! the room, so near the limit every hit does.
 
 use crate::counter::view::AdmissionMode;
 
@@ -18,7 +18,7 @@ pub(crate) struct AlertCheck {
     /// The limit minus the counts of this node and of its peers.
     pub room: u64,
     pub own: u64,
-    /// The own count that the tally has read last; only in `AdmissionMode::Forecast`.
+    /// The own count that the counter sync has read last; only in `AdmissionMode::Forecast`.
     pub noted: u64,
     pub mode: AdmissionMode,
     /// Whether the window is so short that a crash takes longer.
@@ -35,7 +35,7 @@ impl AlertCheck {
             AdmissionMode::Forecast => {
                 unread.saturating_mul(self.divisor) >= self.room || !self.is_brief && unread >= unread_max(self.limit)
             }
-            // The tally has to raise the cap before the hits reach it.
+            // The counter sync has to raise the cap before the hits reach it.
             AdmissionMode::Capped(cap) => {
                 cap.saturating_sub(self.own).saturating_mul(self.divisor) <= self.limit || self.room <= self.divisor
             }

@@ -18,7 +18,7 @@ pub(crate) enum HoldTerm {
     Window(AnyWindow),
     /// The window in which the request is settled. Until then the units use each window.
     UntilSettled,
-    /// The window from which the request has taken rights of a strict limit.
+    /// The window from which the request has taken permits of a strict limit.
     Rights(AnyWindow),
 }
 
@@ -117,7 +117,7 @@ impl HeldOfCounter<'_> {
         self.without_rights(window).saturating_add(self.with_term(HoldTerm::Rights(window)))
     }
 
-    /// Returns the units that use a window and have taken no rights, because the limit was not strict.
+    /// Returns the units that use a window and have taken no permits, because the limit was not strict.
     #[inline]
     pub(crate) fn without_rights(self, window: AnyWindow) -> u64 {
         self.with_term(HoldTerm::Window(window)).saturating_add(self.with_term(HoldTerm::UntilSettled))

@@ -67,7 +67,7 @@ pub(crate) struct HitOutcome {
     pub is_shown_full: bool,
     /// Whether the counter should get a display name.
     pub needs_name: bool,
-    /// Whether the tally has to read the counter at once.
+    /// Whether the counter sync has to read the counter at once.
     pub alerts: bool,
     /// Whether the request was counted in the window after the requested one.
     pub in_next_window: bool,

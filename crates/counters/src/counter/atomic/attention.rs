@@ -12,7 +12,7 @@ use crate::counter::view::{AdmissionMode, AnyReading, ColdReading};
 pub(crate) struct Attention {
     /// Whether to add the counter to its feeds.
     pub is_newly_dirty: bool,
-    /// Whether to put it into the queue that wakes the tally.
+    /// Whether to put it into the queue that wakes the counter sync.
     pub wakes: bool,
 }
 
@@ -36,7 +36,7 @@ impl Counter {
         }
     }
 
-    /// Returns whether the caller has to wake the tally for the counter: it is dirty already, so no hit would.
+    /// Returns whether the caller has to wake the counter sync for the counter: it is dirty already, so no hit would.
     pub(crate) fn watch(&self) -> bool {
         self.metadata.fetch_or(WATCHED_BIT, SeqCst) & (DIRTY_BIT | WATCHED_BIT) == DIRTY_BIT
     }

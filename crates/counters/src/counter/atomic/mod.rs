@@ -64,7 +64,7 @@ pub(crate) struct Counter {
     /// `PackedRate`.
     forecast: AtomicU64,
     /// Which caps apply in addition to the limit (`AdmissionMode`), and in which window. Without a cap: the own
-    /// count that the tally has read last.
+    /// count that the counter sync has read last.
     mode: AtomicU64,
     /// Forecast rate of peers in the next window, and the maximum own count before they report; a `PackedRate`. A
     /// sliding counter has the count of peers in the previous window instead of that maximum.

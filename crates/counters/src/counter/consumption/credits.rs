@@ -29,7 +29,7 @@ use crate::counter::strict::carry::CreditParts;
 pub const CREDITS_MAX: usize = 100_000;
 /// Maximum number of credits and revocations of ended windows. Each takes 1 to 3 kB of memory.
 const ENDED_MAX: usize = 20_000;
-/// The member of a note that marks a credit for which no process got the rights of a strict limit.
+/// The member of a note that marks a credit for which no process got the permits of a strict limit.
 const WITHOUT_PERMITS: &str = r#""without_rights":true"#;
 /// The bits in which the id of a revocation differs from that of its credit.
 const REVOCATION_BITS: u128 = 0xffff_ffff_ffff;

@@ -52,7 +52,7 @@ pub struct NodeCounts {
     pub total: [u64; 2],
     /// The requests that wait for a place.
     pub waiting: u64,
-    /// The unspent rights of a strict limit.
+    /// The unspent permits of a strict limit.
     pub spare: u64,
 }
 

@@ -32,7 +32,7 @@ const LASTING_ATTEMPTS: u64 = 8;
 const PAUSE_MIN_MS: f64 = 1_000.0;
 const PAUSE_MAX_MS: f64 = 3_600_000.0;
 const PAUSE_GROWTH: f64 = 1.3;
-/// Time in ms in which a mark reaches the peers: a batch of the tally, and its way.
+/// Time in ms in which a mark reaches the peers: a batch of the counter sync, and its way.
 const REPORT_MS: u64 = 5_000;
 /// Interval in ms at which the mark of a waiting message is read.
 pub const CHECK_MS: u64 = 1_000;

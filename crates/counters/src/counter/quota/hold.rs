@@ -62,7 +62,7 @@ impl Counters {
         let _shard = self.reservations.of(payer);
         let subject = limit.subject;
         if limit.is_strict() {
-            // Opens the window. Without enough rights, the units become a debt.
+            // Opens the window. Without enough permits, the units become a debt.
             drop(self.strict.reserve(limit.strict_subject(), limit.any(), 0, unix_ms));
             let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
             self.strict.release(subject, (limit.any(), window), (0, units), unix_ms);

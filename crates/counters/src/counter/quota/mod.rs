@@ -28,7 +28,7 @@ const SIMPLE_LIMITS_MAX: usize = 4;
 pub enum QuotaMode {
     /// Refuses by the counts and forecasts of `Consistency::Cluster`.
     Hard,
-    /// Refuses by rights.
+    /// Refuses by permits.
     Strict,
     /// Counts like `Hard`, and refuses nothing.
     Soft,
@@ -60,7 +60,7 @@ pub struct QuotaRequest<'a> {
     pub is_shadow: bool,
     /// Time since the first try; `None` in that one.
     pub waited: Option<Duration>,
-    /// Longest wait for rights.
+    /// Longest wait for permits.
     pub rights_wait: Duration,
 }
 
@@ -69,7 +69,7 @@ pub struct QuotaRequest<'a> {
 pub struct QuotaUse {
     /// The counted units less the credits.
     pub used: u64,
-    /// The units that are neither counted nor held, nor known to lack rights.
+    /// The units that are neither counted nor held, nor known to lack permits.
     pub remaining: u64,
     /// Whether the limit has refused the request.
     pub refuses: bool,
@@ -302,7 +302,7 @@ impl Counters {
         let counts = self.estimated.counts(limit.subject, Consistency::Cluster, limit.period, unix_ms);
         let credit = self.credits.here(limit.subject, counts.window, counts.at_ms).current;
         let strict = self.strict.carryover.strict_count(limit.subject, Consistency::Cluster, limit.period, unix_ms);
-        // A short strict window has only its rights.
+        // A short strict window has only its permits.
         ((counts.current + strict).max(self.quota_use(payer, limit, unix_ms).used), credit)
     }
 
@@ -336,7 +336,7 @@ impl Counters {
         QuotaOutcome::Refused { is_provisional }
     }
 
-    /// Lets a request wait for the rights of the limit at a position, if they may come in time. Otherwise refuses it.
+    /// Lets a request wait for the permits of the limit at a position, if they may come in time. Otherwise refuses it.
     #[cold]
     fn wait_for_permits(
         &self,
@@ -383,7 +383,7 @@ impl Counters {
 }
 
 /// Marks the strict limits that are used up as refusing. Returns whether the counts of all limits have room for the
-/// request; `room` is what the other limits, or the rights within reach, leave.
+/// request; `room` is what the other limits, or the permits within reach, leave.
 fn refusal_is_provisional(request: &QuotaRequest<'_>, uses: &mut [QuotaUse], mut room: u64) -> bool {
     for (limit, state) in request.limits.iter().zip(uses).filter(|(limit, _)| limit.is_strict()) {
         let left = limit.limit.saturating_sub(state.used).max(state.remaining);

@@ -41,8 +41,8 @@ impl Hold {
         self.parts.push((claim, term));
     }
 
-    /// Takes and holds rights of a strict limit. Returns whether the counter needs a name. The error has a wait if the
-    /// rights may come soon.
+    /// Takes and holds permits of a strict limit. Returns whether the counter needs a name. The error has a wait if the
+    /// permits may come soon.
     pub(crate) fn take_permits(
         &mut self,
         held: &mut HeldAmounts,

@@ -13,25 +13,25 @@ pub const STRICT_LIMIT_MAX: u64 = (1 << 40) - 1;
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ShareSchedule {
     /// Start time and share, ascending by start time in Unix seconds. A window has the last share whose start time is
-    /// not after the window's start. Windows that start before the first time have no base rights.
+    /// not after the window's start. Windows that start before the first time have no base permits.
     pub shares: Vec<(u64, Share)>,
     /// Windows that start at this Unix time in seconds or later must not be opened yet; requests in them are refused.
     pub until_s: u64,
 }
 
-/// The rights of this node in one window of a counter. One right admits one request.
+/// The permits of this node in one window of a counter. One right admits one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowPermits<P = Period> {
     pub window: Window<P>,
     /// The latest limit, rounded up, less the requests that were admitted while it was not strict.
     pub limit: u64,
-    /// Rights from this node's share of the limit.
+    /// Permits from this node's share of the limit.
     pub base: u64,
-    /// Rights received from peers.
+    /// Permits received from peers.
     pub received: u64,
-    /// Rights given to peers.
+    /// Permits given to peers.
     pub given: u64,
-    /// Rights spent or reserved: requests that this node admitted.
+    /// Permits spent or reserved: requests that this node admitted.
     pub admitted: u64,
     /// Requests that this node refused.
     pub refused: u64,
@@ -48,16 +48,16 @@ pub struct StrictReading<P = Period> {
     pub name: Option<CounterName>,
 }
 
-/// How many rights this node gave when a peer requested some, and how many it has left.
+/// How many permits this node gave when a peer requested some, and how many it has left.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Donation {
-    /// Rights taken from this node for the peer.
+    /// Permits taken from this node for the peer.
     pub given: u64,
-    /// Unspent rights that are left on this node.
+    /// Unspent permits that are left on this node.
     pub spare: u64,
 }
 
-/// The rights of a credit that is not stored yet. They cannot be copied, so they are added at most once.
+/// The permits of a credit that is not stored yet. They cannot be copied, so they are added at most once.
 #[derive(Debug)]
 pub struct CreditPermits {
     pub(super) key: u64,
@@ -65,7 +65,7 @@ pub struct CreditPermits {
     pub(super) amount: u64,
 }
 
-/// From where a request without a right may get one soon. It waits for the right unless the answer is `None`.
+/// From where a request without a permit may get one soon. It waits for the right unless the answer is `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PermitProspect {
     /// The node has no connected peers.
@@ -90,22 +90,22 @@ pub struct StrictStats {
 }
 
 impl<P> WindowPermits<P> {
-    /// Returns the rights that are neither spent nor given away.
+    /// Returns the permits that are neither spent nor given away.
     pub fn spare(&self) -> u64 {
         (self.base + self.received).saturating_sub(self.admitted + self.given)
     }
 
-    /// Returns how many rights this node has spent or given beyond those that it has, because the limit was lowered.
+    /// Returns how many permits this node has spent or given beyond those that it has, because the limit was lowered.
     pub fn debt(&self) -> u64 {
         (self.admitted + self.given).saturating_sub(self.base + self.received)
     }
 
-    /// Returns the unspent rights, or the debt as a negative number.
+    /// Returns the unspent permits, or the debt as a negative number.
     pub(super) fn balance(&self) -> i64 {
         self.spare().cast_signed() - self.debt().cast_signed()
     }
 
-    /// Returns these rights with `more` received ones. Of a negative number, what was not received counts as given.
+    /// Returns these permits with `more` received ones. Of a negative number, what was not received counts as given.
     pub(super) fn plus(self, more: i64) -> Self {
         let received = self.received.cast_signed().saturating_add(more);
         let given = self.given + received.min(0).unsigned_abs();

@@ -33,11 +33,11 @@ pub(crate) struct CreditParts {
 /// What the credits of a window, and the requests under limits that were not strict, change in a strict limit.
 #[derive(Default)]
 pub(super) struct CarriedAmounts {
-    /// The requests that no credit makes up for. They lower the base rights.
+    /// The requests that no credit makes up for. They lower the base permits.
     pub carried: u64,
-    /// The unused credits that were given while the limit was not strict. They raise the base rights.
+    /// The unused credits that were given while the limit was not strict. They raise the base permits.
     pub raised: u64,
-    /// The other unused credits, which have rights of their own.
+    /// The other unused credits, which have permits of their own.
     pub credit: u64,
 }
 
@@ -96,7 +96,7 @@ impl Carryover {
     /// Counts requests that strict limits have admitted, or the used part of a reservation.
     pub(crate) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], amount: u64, unix_ms: u64) {
         let Some(estimated) = self.estimated.as_ref().filter(|_| self.is_on()) else { return };
-        // After the clocks have gone back, the twin may be in a later window than the rights.
+        // After the clocks have gone back, the twin may be in a later window than the permits.
         let now_s = estimated.parameters.past_cluster_ms(unix_ms) / 1_000;
         let window = |period| estimated.counts(subject ^ TWIN_MASK, Consistency::Cluster, period, unix_ms).window;
         let has_twin = |period| is_long(period) && window(period) == Window::at(period, now_s);

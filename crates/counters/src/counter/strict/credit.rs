@@ -1,8 +1,8 @@
-//! Credits of strict limits: further rights in one window, which only the process that stores the credit gets.
+//! Credits of strict limits: further permits in one window, which only the process that stores the credit gets.
 //!
 //! They are not divided by the shares, so they are whole even if a share is lost. Peers request them like any others.
 //! The stored credit only raises the count at which all nodes refuse. As far as requests were admitted while the limit
-//! was not strict, it makes up for these instead (`carry`), and has no rights of its own. Nor has a credit that was
+//! was not strict, it makes up for these instead (`carry`), and has no permits of its own. Nor has a credit that was
 //! given before the limit became strict: its unused part raises the limit that the shares divide.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::counter::strict::decision::StrictHitOutcome;
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::RECORD_WAIT;
 
-/// Interval at which a credit checks whether the disk has its rights.
+/// Interval at which a credit checks whether the disk has its permits.
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 impl StrictCounters {
@@ -31,8 +31,8 @@ impl StrictCounters {
         Some(CreditPermits { key: limit.key(), window: limit.window, amount: amount.saturating_sub(limit.carried) })
     }
 
-    /// Adds the rights of a credit that this process has stored. The future ends when the disk has them, or after
-    /// `RECORD_WAIT`; the rights do not depend on it.
+    /// Adds the permits of a credit that this process has stored. The future ends when the disk has them, or after
+    /// `RECORD_WAIT`; the permits do not depend on it.
     pub fn add_credit(&self, CreditPermits { key, window, amount }: CreditPermits) -> impl Future<Output = ()> {
         let mut shard = self.shard_by(key, window.period);
         let mut outcome = StrictHitOutcome::default();

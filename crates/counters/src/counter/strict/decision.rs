@@ -14,7 +14,7 @@ use crate::counter::strict::shard::{OpenError, StrictCounter, StrictShard};
 /// Number of admitted requests at which a counter without a display name requests one. It also requests one at each
 /// request from a tenth of its limit on.
 const NAMING_THRESHOLD: u64 = 8;
-/// Maximum number of requests that wait for the rights of one counter, and of those that wait in one shard for their
+/// Maximum number of requests that wait for the permits of one counter, and of those that wait in one shard for their
 /// windows to open. Further requests are refused at once.
 pub(super) const WAITING_MAX: usize = 1_024;
 
@@ -29,13 +29,13 @@ pub(super) struct WindowLimit {
     pub carried: u64,
     /// The unused credits of that time, which the shares divide like the limit.
     pub raised: u64,
-    /// The credits that have rights of their own.
+    /// The credits that have permits of their own.
     pub credit: u64,
     /// Number of requests that strict limits have admitted on all nodes, as far as it was reported.
     pub counted: u64,
 }
 
-/// Effects of a request that have to be reported to the task which exchanges rights with peers.
+/// Effects of a request that have to be reported to the task which exchanges permits with peers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StrictHitOutcome {
     /// Whether a counter was added to `StrictShard::changed`.
@@ -48,12 +48,12 @@ pub(super) struct StrictHitOutcome {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Room {
     Right,
-    /// There is a right, but the disk has not recorded it yet.
+    /// There is a permit, but the disk has not recorded it yet.
     Unrecorded,
     NoPermit,
     /// The limit was lowered, and peers may have debts.
     Unsettled,
-    /// The counts have reached the limit, so no right would help.
+    /// The counts have reached the limit, so no permit would help.
     UsedUp,
 }
 
@@ -62,12 +62,12 @@ impl WindowLimit {
         keys::key_of(self.subject.hash, self.window.period)
     }
 
-    /// Returns the number of base rights in the window, on all nodes.
+    /// Returns the number of base permits in the window, on all nodes.
     pub fn rights(&self) -> u64 {
         (self.configured + self.raised).saturating_sub(self.carried)
     }
 
-    /// Returns the usage by the counts and by this node's rights.
+    /// Returns the usage by the counts and by this node's permits.
     fn used(&self, rights: &WindowPermits<AnyPeriod>) -> u64 {
         (self.carried + self.counted.max(rights.admitted + rights.given)).saturating_sub(self.credit + self.raised)
     }
@@ -154,8 +154,9 @@ impl StrictShard {
         Some(verdict)
     }
 
-    /// Returns a channel for each limit that has no right now but may get one soon. Empty if the request can be decided:
-    /// it has all rights, or one limit refuses it in any case. Without `awaits_permits`, it waits only for the disk.
+    /// Returns a channel for each limit that has no permit now but may get one soon. Empty if the request can be
+    /// decided: it has all permits, or one limit refuses it in any case. Without `awaits_permits`, it waits only for
+    /// the disk.
     pub(super) fn changes_to_await(
         &mut self,
         limits: &[WindowLimit],
@@ -243,7 +244,7 @@ impl StrictShard {
         if is_closed { used.max(limit.configured) } else { used }
     }
 
-    /// Returns the channel on which a request waits for a right, or for its record; `None` if it cannot get one.
+    /// Returns the channel on which a request waits for a permit, or for its record; `None` if it cannot get one.
     fn await_permit(
         &mut self,
         limit: &WindowLimit,
@@ -257,7 +258,7 @@ impl StrictShard {
             PermitProspect::FromPeers => counter.exhausted_in != Some(limit.window.number),
             PermitProspect::FromShare => true,
         };
-        // More requests than the limit has left cannot all get a right.
+        // More requests than the limit has left cannot all get a permit.
         let left = (limit.rights() + limit.credit).saturating_sub(counter.windows[at].admitted).min(WAITING_MAX as u64);
         if !(has_permit || may_come) || counter.waiting_count() >= left {
             return None;

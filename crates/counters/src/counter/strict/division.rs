@@ -1,4 +1,4 @@
-//! Divides, counts and cancels the rights of a process that goes on running.
+//! Divides, counts and cancels the permits of a process that goes on running.
 
 use tidegate_base::lock::Lock;
 
@@ -47,7 +47,7 @@ impl StrictCounters {
         })
     }
 
-    /// Gives up the inherited shares, and all rights and debts in the windows that start before `until_s`.
+    /// Gives up the inherited shares, and all permits and debts in the windows that start before `until_s`.
     #[doc(hidden)]
     pub fn cancel(&self, until_s: u64) {
         for shard in &self.shards {
@@ -60,8 +60,8 @@ impl StrictCounters {
         }
     }
 
-    /// Visits each open window with its key, the number of rights that it has less than `shares` give it, and its
-    /// admitted requests. Reserved rights count as unspent, because they may be returned.
+    /// Visits each open window with its key, the number of permits that it has less than `shares` give it, and its
+    /// admitted requests. Reserved permits count as unspent, because they may be returned.
     #[doc(hidden)]
     pub fn visit_deficits(&self, shares: &[InheritedShare], mut visit: impl FnMut(u64, AnyWindow, i64, u64)) {
         for shard in &self.shards {

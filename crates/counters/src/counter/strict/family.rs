@@ -27,7 +27,7 @@ pub struct StrictSubject {
     pub family: CounterFamily,
 }
 
-/// The families and periods whose rights the processes on one disk may spend or give.
+/// The families and periods whose permits the processes on one disk may spend or give.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedFamilies {
     /// Whether every family counts as recorded.

@@ -1,8 +1,8 @@
-//! Leases: in windows of an hour and longer, a counter spends and gives only as many rights as the disk has recorded.
+//! Leases: in windows of an hour and longer, a counter spends and gives only as many permits as the disk has recorded.
 //!
-//! A *record* is a `SavedWindow` in which the rights that this node expects to spend next, its *lease*, count as given.
-//! The next record is due when half of the lease is used, so steady requests do not wait for it. A window without a
-//! record spends nothing, and so loses nothing in a crash. `tidegate_limits::escrow` has the records written.
+//! A *record* is a `SavedWindow` in which the permits that this node expects to spend next, its *lease*, count as
+//! given. The next record is due when half of the lease is used, so steady requests do not wait for it. A window
+//! without a record spends nothing, and so loses nothing in a crash. `tidegate_limits::escrow` has the records written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::counter::strict::shard::{ShardLeases, StrictCounter, StrictShard, inh
 const LEASE_DIVISOR: u64 = 100;
 
 impl StrictCounters {
-    /// Makes rights need records. Returns what is notified when one is due.
+    /// Makes permits need records. Returns what is notified when one is due.
     #[doc(hidden)]
     pub fn require_records(&self) -> Arc<Notify> {
         let wake = Arc::new(Notify::new());
@@ -32,7 +32,7 @@ impl StrictCounters {
         wake
     }
 
-    /// Returns the records that are due, or with `is_whole` those of all windows. Rights need records afterwards.
+    /// Returns the records that are due, or with `is_whole` those of all windows. Permits need records afterwards.
     #[doc(hidden)]
     pub fn take_records(&self, is_whole: bool) -> SavedPermits {
         let mut records = SavedPermits::default();
@@ -72,7 +72,7 @@ impl StrictCounters {
 }
 
 impl StrictShard {
-    /// Whether the disk permits a window to spend `more` rights.
+    /// Whether the disk permits a window to spend `more` permits.
     pub(super) fn is_recorded(&self, key: u64, window: AnyWindow, more: u64) -> bool {
         let permits = |counter: &StrictCounter| {
             let mut windows = counter.windows.iter().zip(counter.lease.recorded);
@@ -147,7 +147,7 @@ impl StrictCounter {
 }
 
 impl SavedPermits {
-    /// Returns the rights that a process continues with, given the records of one that has crashed, oldest first. It
+    /// Returns the permits that a process continues with, given the records of one that has crashed, oldest first. It
     /// inherits the `own` shares of that process, and has none of the `unrecorded` windows. `None`: a record is invalid.
     #[doc(hidden)]
     pub fn after_crash(self, own: &[InheritedShare], unrecorded: LostWindows, now_s: u64) -> Option<Self> {

@@ -1,18 +1,18 @@
 //! Counters of limits with `Consistency::Strict`: the whole cluster never admits more than the limit.
 //!
-//! Each node may admit as many requests as it has rights. In each window of a counter it begins with its share of the
-//! limit, and it can give rights to peers and receive some. `tidegate_limits::escrow` moves the rights between nodes; its
-//! module page describes the model and proves the bound. The proof relies on seven properties of this module:
+//! Each node may admit as many requests as it has permits. In each window of a counter it begins with its share of the
+//! limit, and it can give permits to peers and receive some. `tidegate_limits::escrow` moves the permits between nodes;
+//! its module page describes the model and proves the bound. The proof relies on seven properties of this module:
 //!
 //! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.
 //! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
-//! - A window has the base rights of its latest limit. What was spent or given stays so when the limit changes.
+//! - A window has the base permits of its latest limit. What was spent or given stays so when the limit changes.
 //! - No right is spent or given unless `set_families` has recorded the family of its counter.
-//! - A request returns reserved rights at most once, and only to the window from which it took them.
-//! - With leases, no right of a long window is spent unless the disk has recorded it (`lease`).
-//! - After `close`, no right is spent or given.
+//! - A request returns reserved permits at most once, and only to the window from which it took them.
+//! - With leases, no permit of a long window is spent unless the disk has recorded it (`lease`).
+//! - After `close`, no permit is spent or given.
 //!
-//! All numbers of a counter, and the schedule, are changed under one lock per shard, so no right can be spent twice.
+//! All numbers of a counter, and the schedule, are changed under one lock per shard, so no permit can be spent twice.
 //! Strict limits do not use atomics as other limits do, because five numbers change together here.
 //!
 //! Memory is bounded: the number of strict counters follows from `CounterOptions::capacity`. When the table
@@ -132,7 +132,7 @@ impl StrictCounters {
     }
 
     /// Replaces the schedule. For windows that start before the current `until_s`, each share of the new schedule must
-    /// contain that of the current one: they may be open already. Open windows get the additional base rights.
+    /// contain that of the current one: they may be open already. Open windows get the additional base permits.
     pub fn set_schedule(&self, schedule: &ShareSchedule) {
         for shard in &self.shards {
             shard.locked().set_schedule(schedule);
@@ -140,7 +140,7 @@ impl StrictCounters {
     }
 
     /// Sets the length in seconds of the longest windows that may be opened, and adds windows in which the schedule
-    /// gives no rights. Waiting requests notice it at the next `set_schedule`.
+    /// gives no permits. Waiting requests notice it at the next `set_schedule`.
     pub fn set_longest(&self, longest_s: u64, lost: LostWindows) {
         for shard in &self.shards {
             let mut shard = shard.locked();
@@ -148,7 +148,7 @@ impl StrictCounters {
         }
     }
 
-    /// Sets the families whose rights may be spent and given. Waiting requests notice it at the next `set_schedule`.
+    /// Sets the families whose permits may be spent and given. Waiting requests notice it at the next `set_schedule`.
     pub fn set_families(&self, families: &RecordedFamilies) {
         let families = Arc::new(families.clone());
         self.shards.iter().for_each(|shard| shard.locked().families = families.clone());
@@ -186,8 +186,8 @@ impl StrictCounters {
         }
     }
 
-    /// Opens a window unless it is open, and gives it this limit. Returns its rights; `None` if it may not be opened or
-    /// the table is full.
+    /// Opens a window unless it is open, and gives it this limit. Returns its permits; `None` if it may not be opened
+    /// or the table is full.
     pub fn set_limit(
         &self,
         key: u64,
@@ -223,7 +223,7 @@ impl StrictCounters {
         key ^ TWIN_MASK
     }
 
-    /// Returns the windows in which the schedule gives no rights to some or all counters, whatever their family is.
+    /// Returns the windows in which the schedule gives no permits to some or all counters, whatever their family is.
     pub fn lost(&self) -> LostWindows {
         self.shards.iter().fold(LostWindows::default(), |lost, shard| lost.union(shard.locked().lost))
     }
@@ -240,24 +240,24 @@ impl StrictCounters {
         }
     }
 
-    /// Sets whether requests without a right wait for one.
+    /// Sets whether requests without a permit wait for one.
     pub fn set_prospect(&self, prospect: PermitProspect) {
         for shard in &self.shards {
             shard.locked().set_prospect(prospect);
         }
     }
 
-    /// Returns the number of rights of a counter for which requests wait.
+    /// Returns the number of permits of a counter for which requests wait.
     pub fn waiting(&self, key: u64, period: AnyPeriod) -> u64 {
         self.shard_by(key, period).waiting(key)
     }
 
-    /// Sets whether no peer has a right to give in a window. Requests without a right are then refused at once.
+    /// Sets whether no peer has a permit to give in a window. Requests without a permit are then refused at once.
     pub fn set_exhausted(&self, key: u64, window: Window<AnyPeriod>, is_exhausted: bool) {
         self.shard_by(key, window.period).set_exhausted(key, window, is_exhausted);
     }
 
-    /// Takes all rights out. Afterwards, every request is refused and no right is given.
+    /// Takes all permits out. Afterwards, every request is refused and no permit is given.
     pub fn close(&self) -> SavedPermits {
         let mut saved = SavedPermits::default();
         for shard in &self.shards {
@@ -267,8 +267,8 @@ impl StrictCounters {
         saved
     }
 
-    /// Takes the rights that `close` returned in the previous process, before any window is opened. `until_s` is that of
-    /// its schedule. Where the table has no room for them, the shares in windows before `until_s` are lost.
+    /// Takes the permits that `close` returned in the previous process, before any window is opened. `until_s` is that
+    /// of its schedule. Where the table has no room for them, the shares in windows before `until_s` are lost.
     pub fn restore(&self, saved: &SavedPermits, until_s: u64) {
         let Some(windows) = by_shard(saved) else {
             return self.shards.iter().for_each(|shard| shard.locked().lose(until_s));
@@ -278,8 +278,8 @@ impl StrictCounters {
         }
     }
 
-    /// Adds the rights of a peer that has stopped. Its own shares must be among `saved.inherited`. Returns `false`, and
-    /// adds nothing, if they are invalid.
+    /// Adds the permits of a peer that has stopped. Its own shares must be among `saved.inherited`. Returns `false`,
+    /// and adds nothing, if they are invalid.
     pub fn inherit(&self, saved: &SavedPermits) -> bool {
         let Some(windows) = by_shard(saved) else { return false };
         let limited = |share: &InheritedShare| InheritedShare { ended_s: share.ended_s.max(saved.ended_s), ..*share };
@@ -303,7 +303,7 @@ impl StrictCounters {
     }
 
     /// While suspended, the node refuses all requests with strict limits, because its clock differs too much from those
-    /// of the other nodes. Its rights remain and can be given to peers.
+    /// of the other nodes. Its permits remain and can be given to peers.
     pub fn suspend(&self, suspended: bool) {
         for shard in &self.shards {
             shard.locked().suspended = suspended;
@@ -341,7 +341,7 @@ impl StrictCounters {
         self.shard_by(key, period).read(key).map(|reading| reading.with_period(period))
     }
 
-    /// Returns this node's rights in one window of a counter; `None` if this node has not opened it.
+    /// Returns this node's permits in one window of a counter; `None` if this node has not opened it.
     pub fn rights<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>) -> Option<WindowPermits<P>> {
         self.shard_by(key, window.period).rights(key, window.any()).map(|rights| rights.with_period(window.period))
     }
@@ -352,13 +352,13 @@ impl StrictCounters {
         self.shard_by(key, window.period).open(key, window.any(), limit.min(STRICT_LIMIT_MAX)).is_ok()
     }
 
-    /// Adds rights that a peer gave to this node. Returns `false` if the window is not open here; the rights are lost
+    /// Adds permits that a peer gave to this node. Returns `false` if the window is not open here; the permits are lost
     /// then.
     pub fn receive<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>, more: u64) -> bool {
         self.shard_by(key, window.period).receive(key, window.any(), more)
     }
 
-    /// Removes up to `wish` unspent rights from this node, to be given to a peer. This node keeps at least `need`
+    /// Removes up to `wish` unspent permits from this node, to be given to a peer. This node keeps at least `need`
     /// unspent ones, or half of them if that is less. If this node has not opened the window, it is opened with the
     /// limit `limit`. `None` if it may not be opened or the table is full.
     pub fn give<P: Copy + Into<AnyPeriod>>(

@@ -19,12 +19,12 @@ use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::{PermitWait, RECORD_WAIT};
 
 impl StrictCounters {
-    /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].
+    /// Decides a request and spends its permits if it is admitted; see [`crate::counter::Counters::hit_any`].
     pub fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: StrictSubject, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
         self.hit_usual(subject, limits, false, unix_ms).unwrap_or_else(|| self.decide(subject, limits, false, unix_ms))
     }
 
-    /// Admits a request that has one limit and a right to spend, with one lookup of its counter. `None`: nothing was
+    /// Admits a request that has one limit and a permit to spend, with one lookup of its counter. `None`: nothing was
     /// changed, and the general path has to decide.
     #[inline]
     fn hit_usual<P: Copy + Into<AnyPeriod>>(
@@ -61,7 +61,7 @@ impl StrictCounters {
         verdict
     }
 
-    /// Decides a request like `hit`, unless it lacks a right that it may get soon.
+    /// Decides a request like `hit`, unless it lacks a permit that it may get soon.
     pub fn hit_or_wait<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: StrictSubject,
@@ -71,7 +71,7 @@ impl StrictCounters {
         self.attempt(subject, limits, true, unix_ms)
     }
 
-    /// Like `hit_or_wait`. Without `awaits_permits`, the request waits only if it has all rights, and the disk has not
+    /// Like `hit_or_wait`. Without `awaits_permits`, the request waits only if it has all permits, and the disk has not
     /// recorded them yet.
     pub fn attempt<P: Copy + Into<AnyPeriod>>(
         &self,
@@ -108,8 +108,8 @@ impl StrictCounters {
         verdict.ok_or_else(|| Box::new(PermitWait { subject, limits: limits.collect(), is_held, unix_ms, changes }))
     }
 
-    /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest. If
-    /// it has them then, it waits up to `RECORD_WAIT` longer for the disk.
+    /// Decides a waiting request as soon as it has its permits or cannot get them, and after `timeout` at the latest.
+    /// If it has them then, it waits up to `RECORD_WAIT` longer for the disk.
     pub async fn wait(&self, mut wait: Box<PermitWait>, timeout: Duration) -> Verdict {
         let began = Instant::now();
         let arrival_ms = wait.unix_ms;
@@ -136,7 +136,7 @@ impl StrictCounters {
         }
     }
 
-    /// Returns the rights that a request under this limit would find, and changes nothing.
+    /// Returns the permits that a request under this limit would find, and changes nothing.
     pub(crate) fn available(
         &self,
         subject: StrictSubject,
@@ -148,7 +148,7 @@ impl StrictCounters {
         self.shard_of(subject.hash).permits_with(limit.key(), limit.window, subject.family, limit.rights())
     }
 
-    /// Returns how many requests the reported counts leave of the base rights of a counter, and of its credits.
+    /// Returns how many requests the reported counts leave of the base permits of a counter, and of its credits.
     #[doc(hidden)]
     pub fn left(&self, key: u64, window: AnyWindow, base_permits: u64, now_ms: u64) -> u64 {
         let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
@@ -158,7 +158,7 @@ impl StrictCounters {
         base_permits.saturating_add(credit).saturating_sub(counted)
     }
 
-    /// Returns the credits of a counter that have rights of their own.
+    /// Returns the credits of a counter that have permits of their own.
     #[doc(hidden)]
     pub fn credit(&self, key: u64, window: AnyWindow, now_ms: u64) -> u64 {
         let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
@@ -200,7 +200,7 @@ impl StrictCounters {
         limits.iter().map(|it| self.window_limit(subject, it.period.into(), it.max_requests(), unix_ms)).collect()
     }
 
-    /// Reports the effects of a request to the task that exchanges rights with peers.
+    /// Reports the effects of a request to the task that exchanges permits with peers.
     pub(super) fn report(&self, outcome: StrictHitOutcome) {
         if outcome.early_length_s > 0 {
             self.early_length_s.fetch_max(outcome.early_length_s, Ordering::AcqRel);

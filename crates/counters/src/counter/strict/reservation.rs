@@ -1,7 +1,7 @@
-//! Requests that take many rights at once, and return those that they do not use.
+//! Requests that take many permits at once, and return those that they do not use.
 //!
-//! Reserved rights count as admitted, so they can be neither spent again nor given. A return lowers that number, in the
-//! window from which the rights came, and only while this process has the window open. Otherwise they stay spent.
+//! Reserved permits count as admitted, so they can be neither spent again nor given. A return lowers that number, in
+//! the window from which the permits came, and only while this process has the window open. Otherwise they stay spent.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,15 +20,15 @@ use crate::counter::strict::shard::{OpenError, StrictShard};
 use crate::counter::strict::wait::ReservationWait;
 
 impl StrictCounters {
-    /// Returns the number of rights for which reservations wait; `None` unless requests to this node reserve rights of
-    /// the counter.
+    /// Returns the number of permits for which reservations wait; `None` unless requests to this node reserve permits
+    /// of the counter.
     pub fn awaited(&self, key: u64, period: AnyPeriod) -> Option<u64> {
         let shard = self.shard_by(key, period);
         Some(shard.counters.get(&key)?.reserved.as_ref()?.awaited.load(Ordering::Relaxed))
     }
 
-    /// Takes `amount` rights. Returns their window, and whether the counter needs a name. The error has a wait if the
-    /// rights may come soon.
+    /// Takes `amount` permits. Returns their window, and whether the counter needs a name. The error has a wait if the
+    /// permits may come soon.
     pub(crate) fn reserve(
         &self,
         subject: StrictSubject,
@@ -43,8 +43,8 @@ impl StrictCounters {
         reserved.map(|needs_name| (limit.window, needs_name))
     }
 
-    /// Ends a reservation of `amount` rights in a window, of which the request has used `spent`. More than `amount`
-    /// takes further rights, or causes a debt.
+    /// Ends a reservation of `amount` permits in a window, of which the request has used `spent`. More than `amount`
+    /// takes further permits, or causes a debt.
     pub(crate) fn release(
         &self,
         subject: u64,
@@ -68,7 +68,7 @@ impl StrictCounters {
                 None => {}
             }
             if spent < amount {
-                // Responses show the returned rights as remaining.
+                // Responses show the returned permits as remaining.
                 counter.refused_in.take_if(|number| *number == window.number);
             }
             counter.wake();

@@ -1,4 +1,4 @@
-//! The rights of a process that has stopped, in the form in which its successor or a peer takes them.
+//! The permits of a process that has stopped, in the form in which its successor or a peer takes them.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use crate::counter::calendar::AnyWindow;
 use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::strict::share::Share;
 
-/// All rights of a process, apart from those that its `ShareSchedule` gives it in windows that it has not opened.
+/// All permits of a process, apart from those that its `ShareSchedule` gives it in windows that it has not opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedPermits {
     /// Windows that end no later than this Unix time in seconds may have been opened without being in `windows`.
@@ -19,7 +19,7 @@ pub struct SavedPermits {
 }
 
 /// An open window: key, code of the period, number of the window, and its limit, base, received, given and admitted
-/// rights.
+/// permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedWindow(u64, u32, u32, [u64; 5]);
 
@@ -36,7 +36,7 @@ pub struct InheritedShare {
     pub ended_s: u64,
 }
 
-/// The windows that start before `until_s` and are at most `length_s` long. A share gives no rights in them, because
+/// The windows that start before `until_s` and are at most `length_s` long. A share gives no permits in them, because
 /// these may have been spent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostWindows {
@@ -46,7 +46,7 @@ pub struct LostWindows {
 }
 
 impl SavedPermits {
-    /// Drops the rights in the windows that start at this Unix time in seconds or later.
+    /// Drops the permits in the windows that start at this Unix time in seconds or later.
     #[doc(hidden)]
     pub fn truncate(&mut self, until_s: u64) {
         self.inherited = self.inherited.iter().filter_map(|share| share.within(0..until_s)).collect();
@@ -66,14 +66,14 @@ impl SavedWindow {
         SavedWindow(key, rights.window.period.code(), rights.window.number, numbers)
     }
 
-    /// Returns a window that has these unspent rights under this limit, or with a negative number this debt.
+    /// Returns a window that has these unspent permits under this limit, or with a negative number this debt.
     #[doc(hidden)]
     pub fn with_balance(key: u64, window: AnyWindow, limit: u64, balance: i64) -> SavedWindow {
         let none = WindowPermits { window, limit, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
         SavedWindow::new(key, &none.plus(balance))
     }
 
-    /// Returns the key and the rights; `None` if a number is out of range.
+    /// Returns the key and the permits; `None` if a number is out of range.
     pub(super) fn read(self) -> Option<(u64, WindowPermits<AnyPeriod>)> {
         let SavedWindow(key, code, number, numbers) = self;
         let window = AnyWindow { period: AnyPeriod::from_code(code)?, number };

@@ -26,7 +26,7 @@ use crate::counter::strict::saved::LostWindows;
 use crate::counter::strict::share::Share;
 use crate::counter::view::CounterName;
 
-/// Time in seconds for which a counter is kept after its last window ended, for late requests and late rights from
+/// Time in seconds for which a counter is kept after its last window ended, for late requests and late permits from
 /// peers.
 const GRACE_S: u64 = 10;
 /// Number of windows that a counter keeps.
@@ -37,17 +37,17 @@ pub(crate) struct StrictShard {
     pub schedule: ShareSchedule,
     /// Windows that are longer than this many seconds must not be opened yet.
     pub longest_s: u64,
-    /// Windows in which the schedule gives no rights.
+    /// Windows in which the schedule gives no permits.
     pub lost: LostWindows,
     pub inherited: Vec<InheritedShare>,
     pub families: Arc<RecordedFamilies>,
     pub lowerings: Arc<Lowerings>,
-    /// Whether the rights were taken out, because the process stops.
+    /// Whether the permits were taken out, because the process stops.
     pub is_closed: bool,
     pub prospect: PermitProspect,
     /// The unshifted periods in whose current windows the connected nodes lack shares, with the places of the peers.
     pub shortages: Vec<(AnyPeriod, u32)>,
-    /// Whether all requests are refused, even if there are rights.
+    /// Whether all requests are refused, even if there are permits.
     pub suspended: bool,
     pub stats: StrictStats,
     /// The counters by key. Keys are keyed hashes already, so clients cannot cause collisions and a fast hasher is
@@ -80,12 +80,12 @@ pub(super) struct StrictCounter {
     pub refused_in: Option<u32>,
     /// The credit that the latest request has found.
     pub credit: u64,
-    /// Number of the window in which no peer has a right to give.
+    /// Number of the window in which no peer has a permit to give.
     pub exhausted_in: Option<u32>,
-    /// Wakes the requests that wait for a right; each of them has a receiver.
+    /// Wakes the requests that wait for a permit; each of them has a receiver.
     pub waiting: Option<watch::Sender<()>>,
     pub name: Option<Box<CounterName>>,
-    /// `None` unless requests have tried to reserve rights.
+    /// `None` unless requests have tried to reserve permits.
     pub reserved: Option<Box<ReservedPermits>>,
     pub lease: CounterLease,
     settlement: Option<Box<Settlement>>,
@@ -94,16 +94,16 @@ pub(super) struct StrictCounter {
 /// The reservations of one counter.
 #[derive(Default)]
 pub(super) struct ReservedPermits {
-    /// The part of the admitted rights that requests may still return, by the number of the window; newest last.
+    /// The part of the admitted permits that requests may still return, by the number of the window; newest last.
     by_window: SmallVec<[(u32, u64); WINDOWS_MAX]>,
-    /// Number of rights for which requests wait.
+    /// Number of permits for which requests wait.
     pub awaited: Arc<AtomicU64>,
 }
 
 /// The leases of one shard.
 #[derive(Default)]
 pub(super) struct ShardLeases {
-    /// Whether rights need a record.
+    /// Whether permits need a record.
     pub is_on: bool,
     /// Keys of the counters whose next record is due.
     pub due: Vec<u64>,
@@ -116,9 +116,9 @@ pub(super) struct ShardLeases {
 /// The lease of one counter.
 #[derive(Default)]
 pub(super) struct CounterLease {
-    /// For each of the counter's windows, the number of admitted and given rights that the disk permits.
+    /// For each of the counter's windows, the number of admitted and given permits that the disk permits.
     pub recorded: [u64; 2],
-    /// The rights that the latest request has claimed. A counter that has had none needs no lease.
+    /// The permits that the latest request has claimed. A counter that has had none needs no lease.
     pub claim: u64,
     /// Whether the counter is in `ShardLeases::due`.
     pub is_due: bool,
@@ -169,7 +169,7 @@ impl StrictShard {
         self.counters.contains_key(&key)
     }
 
-    /// Replaces the schedule. Where the share of an open window has grown, the window gets the additional base rights.
+    /// Replaces the schedule. Where the share of an open window has grown, the window gets the additional base permits.
     pub fn set_schedule(&mut self, schedule: &ShareSchedule) {
         let has_other_shares = self.schedule.shares != schedule.shares;
         self.schedule.clone_from(schedule);
@@ -192,7 +192,7 @@ impl StrictShard {
         self.counters.values().for_each(StrictCounter::wake);
     }
 
-    /// Returns the number of rights of a counter for which requests wait.
+    /// Returns the number of permits of a counter for which requests wait.
     pub fn waiting(&self, key: u64) -> u64 {
         self.counters.get(&key).map_or(0, |counter| match &counter.reserved {
             Some(reserved) => reserved.awaited.load(Ordering::Relaxed),
@@ -236,7 +236,7 @@ impl StrictShard {
         counter.windows.iter().find(|rights| rights.window == window).copied()
     }
 
-    /// Adds rights that a peer gave to this node. Returns `false` if the window is not open.
+    /// Adds permits that a peer gave to this node. Returns `false` if the window is not open.
     pub fn receive(&mut self, key: u64, window: AnyWindow, more: u64) -> bool {
         let Some((counter, at)) = self.window_mut(key, window) else { return false };
         let rights = &mut counter.windows[at];
@@ -246,7 +246,7 @@ impl StrictShard {
         true
     }
 
-    /// Removes up to `wish` unspent rights, to be given to a peer. At least `need` of them remain, or half if that is
+    /// Removes up to `wish` unspent permits, to be given to a peer. At least `need` of them remain, or half if that is
     /// less. `None` if the window cannot be opened, or its family may not be recorded.
     pub fn give(&mut self, key: u64, window: AnyWindow, limit: u64, wish: u64, need: u64) -> Option<Donation> {
         self.open(key, window, limit.min(STRICT_LIMIT_MAX)).ok()?;
@@ -295,7 +295,7 @@ impl StrictShard {
         Some((counter, at))
     }
 
-    /// Opens a window unless it is open, and gives it this limit, or its ceiling if that is lower. Returns its rights.
+    /// Opens a window unless it is open, and gives it this limit, or its ceiling if that is lower. Returns its permits.
     pub fn set_limit(
         &mut self,
         key: u64,
@@ -350,7 +350,7 @@ impl StrictShard {
         self.insert(key, self.permits_with(key, window, family, limit))
     }
 
-    /// Returns the rights that a window has under this limit, whether it is open or not.
+    /// Returns the permits that a window has under this limit, whether it is open or not.
     pub(super) fn permits_with(
         &self,
         key: u64,
@@ -381,7 +381,7 @@ impl StrictShard {
     }
 }
 
-/// Returns the rights that inherited shares give in a window.
+/// Returns the permits that inherited shares give in a window.
 pub(super) fn inherited_permits(shares: &[InheritedShare], window: AnyWindow, limit: u64) -> i64 {
     let shares = shares.iter().map(|share| share.in_window(window)).filter(|share| *share != Share::EMPTY);
     shares.map(|share| share.rights(limit)).sum::<u64>().min(limit).cast_signed()

@@ -1,16 +1,16 @@
 //! Divides every limit into shares that add up to the limit exactly, by intervals on a cycle of 2^20 places.
 //!
-//! The rights of a limit are numbered, and each number has a place on the cycle; consecutive numbers are far apart. A
-//! node's share is an interval, and its base rights are the rights whose places are in the interval. Example: a limit
-//! of 300 over three equal intervals gives about 100 rights each, and 300 together.
+//! The permits of a limit are numbered, and each number has a place on the cycle; consecutive numbers are far apart. A
+//! node's share is an interval, and its base permits are the permits whose places are in the interval. Example: a limit
+//! of 300 over three equal intervals gives about 100 permits each, and 300 together.
 //!
 //! This holds whatever the limit is, and also while nodes have different limits configured:
-//! - Disjoint intervals have no place in common, so their rights add up to at most the limit.
-//! - A higher limit only adds rights, so with different limits the sum is at most the highest one.
-//! - An interval within another one has no right that the other has not.
+//! - Disjoint intervals have no place in common, so their permits add up to at most the limit.
+//! - A higher limit only adds permits, so with different limits the sum is at most the highest one.
+//! - An interval within another one has no permit that the other has not.
 //!
-//! The limit times a weight, rounded down, would lose up to one right per node: a limit of 20 over 35 nodes would admit
-//! nothing. Distributing the remainder by a rule would assign too many rights while nodes have different limits.
+//! The limit times a weight, rounded down, would lose up to one permit per node: a limit of 20 over 35 nodes would
+//! admit nothing. Distributing the remainder by a rule would assign too many permits while nodes have different limits.
 
 /// Base-2 logarithm of the number of places: weights are exact to a millionth.
 pub const SHARE_PLACES_LOG2: u32 = 20;
@@ -96,7 +96,7 @@ impl Share {
         self.intersection(other) == self
     }
 
-    /// Returns how many of the `limit` rights of a limit belong to this share.
+    /// Returns how many of the `limit` permits of a limit belong to this share.
     pub fn rights(self, limit: u64) -> u64 {
         let cycles = limit >> SHARE_PLACES_LOG2;
         let rest = limit as u32 & (SHARE_PLACES - 1);
@@ -108,7 +108,7 @@ impl Share {
     }
 }
 
-/// Returns how many of the first `rest` rights have a place below `end`. The place of a right is its number with the
+/// Returns how many of the first `rest` permits have a place below `end`. The place of a permit is its number with the
 /// bits reversed. So 2^k consecutive numbers that begin at a multiple of 2^k have evenly spaced places, which are
 /// counted at once.
 fn places_below(rest: u32, end: u32) -> u32 {
@@ -123,7 +123,7 @@ fn places_below(rest: u32, end: u32) -> u32 {
     below
 }
 
-/// Returns the place of a right.
+/// Returns the place of a permit.
 fn place(number: u32) -> u32 {
     number.reverse_bits() >> (32 - SHARE_PLACES_LOG2)
 }
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Counts the rights of a share one by one.
+    /// Counts the permits of a share one by one.
     fn counted(share: Share, limit: u64) -> u64 {
         let inside = |number: &u64| (share.from..share.to).contains(&place(*number as u32 & (SHARE_PLACES - 1)));
         (0..limit).filter(inside).count() as u64
@@ -183,7 +183,7 @@ mod tests {
             prop_assert_eq!(share.rights(limit), counted(share, limit));
         }
 
-        /// Nodes with different limits have at most as many rights together as the highest limit.
+        /// Nodes with different limits have at most as many permits together as the highest limit.
         #[test]
         fn shares_of_different_limits_stay_within_the_highest(
             mut cuts in prop::collection::vec(0..=SHARE_PLACES, 2..40),

@@ -1,4 +1,4 @@
-//! What a client can still get of a strict limit whose rights are not all within reach.
+//! What a client can still get of a strict limit whose permits are not all within reach.
 
 use tidegate_base::lock::Lock;
 
@@ -22,15 +22,15 @@ impl StrictCounters {
                 return;
             }
             shard.shortages = shortages.to_vec();
-            // Responses show rights that have come back as remaining.
+            // Responses show permits that have come back as remaining.
             for counter in shard.counters.values_mut() {
                 counter.refused_in = None;
             }
         }
     }
 
-    /// Returns the most rights that peers can give to a counter; `u64::MAX` if nothing is known to be missing.
-    /// `may_return`: whether requests at peers hold rights that they may give back.
+    /// Returns the most permits that peers can give to a counter; `u64::MAX` if nothing is known to be missing.
+    /// `may_return`: whether requests at peers hold permits that they may give back.
     pub(crate) fn at_peers(&self, subject: StrictSubject, limit: AnyLimit, may_return: bool, unix_ms: u64) -> u64 {
         let window = AnyWindow::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
         let shard = self.shard_of(subject.hash);
@@ -43,7 +43,7 @@ impl StrictCounters {
 }
 
 impl StrictShard {
-    /// Whether it is useless to wait for a right from a peer. `may_return`: running requests can give reserved rights
+    /// Whether it is useless to wait for a permit from a peer. `may_return`: running requests can give reserved permits
     /// back, so peers that have none now may have some soon. That is not awaited while a node's share is missing.
     pub(super) fn is_out_of_reach(&self, key: u64, window: AnyWindow, may_return: bool) -> bool {
         let is_exhausted = || self.counters.get(&key).is_some_and(|it| it.exhausted_in == Some(window.number));

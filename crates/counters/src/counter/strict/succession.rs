@@ -1,4 +1,4 @@
-//! Takes all rights out of the counters of a process that stops, and puts them into those of another process.
+//! Takes all permits out of the counters of a process that stops, and puts them into those of another process.
 
 use std::collections::HashSet;
 
@@ -37,7 +37,8 @@ impl StrictShard {
         }
     }
 
-    /// Adds the rights of a peer: the unspent ones or the debt in its `windows`, and its `shares` in all other windows.
+    /// Adds the permits of a peer: the unspent ones or the debt in its `windows`, and its `shares` in all other
+    /// windows.
     pub(super) fn inherit(&mut self, windows: ShardWindows, shares: &[InheritedShare]) {
         let opened: HashSet<_> = windows.iter().map(|(key, rights)| (*key, rights.window)).collect();
         for (key, counter) in &mut self.counters {
@@ -55,13 +56,13 @@ impl StrictShard {
                 Err(OpenError::NotYet | OpenError::Full | OpenError::Suspended) => has_all = false,
             }
         }
-        // If a window of the peer were opened later, it would get the peer's base rights a second time.
+        // If a window of the peer were opened later, it would get the peer's base permits a second time.
         if has_all {
             self.inherited.extend_from_slice(shares);
         }
     }
 
-    /// Adds the rights that a peer's window would have under the limit of this node's window.
+    /// Adds the permits that a peer's window would have under the limit of this node's window.
     fn take_over(&mut self, key: u64, of_peer: &WindowPermits<AnyPeriod>, shares: &[InheritedShare]) {
         let Some((counter, at)) = self.window_mut(key, of_peer.window) else { return };
         let of_shares = |limit| inherited_permits(shares, of_peer.window, limit);

@@ -194,7 +194,7 @@ fn changes_are_listed_once_and_call_the_wakeup_callback() {
     assert_eq!(calls.load(Ordering::Relaxed), 2);
 }
 
-/// The requests admitted and the rights given away add up to exactly the limit.
+/// The requests admitted and the permits given away add up to exactly the limit.
 #[test]
 fn concurrent_hits_and_transfers_use_each_right_once() {
     let counters = counters(&[(0, Share::WHOLE)], u64::MAX);

@@ -1,4 +1,4 @@
-//! Requests that wait for a right, because a peer may have one or because their window is about to open.
+//! Requests that wait for a permit, because a peer may have one or because their window is about to open.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use crate::counter::limit::AnyLimit;
 use crate::counter::strict::family::StrictSubject;
 
-/// Time for which a request that has its rights waits for their record, beyond its wait for the rights.
+/// Time for which a request that has its permits waits for their record, beyond its wait for the permits.
 pub(super) const RECORD_WAIT: Duration = Duration::from_secs(1);
 
-/// A request that has no right yet, and was not counted. While this value exists, the node requests a right for it.
+/// A request that has no permit yet, and was not counted. While this value exists, the node requests a permit for it.
 /// `StrictCounters::wait` decides it.
 #[derive(Debug)]
 pub struct PermitWait {
@@ -22,7 +22,7 @@ pub struct PermitWait {
     pub(super) is_held: bool,
     /// Time of the attempt.
     pub(super) unix_ms: u64,
-    /// One channel for each limit without a right. It changes when another attempt may have another result.
+    /// One channel for each limit without a permit. It changes when another attempt may have another result.
     pub(super) changes: SmallVec<[watch::Receiver<()>; 2]>,
 }
 
@@ -42,18 +42,18 @@ impl PermitWait {
     }
 }
 
-/// A request that waits for the rights of its reservation. While this value exists, the node requests them.
+/// A request that waits for the permits of its reservation. While this value exists, the node requests them.
 #[derive(Debug)]
 pub struct ReservationWait {
     pub(super) change: watch::Receiver<()>,
     /// `ReservedPermits::awaited` and the part of this request in it; `None` if the request waits for its window to open.
     pub(super) awaited: Option<(Arc<AtomicU64>, u64)>,
-    /// Whether the node has the rights, and only their record is missing.
+    /// Whether the node has the permits, and only their record is missing.
     pub(super) has_permits: bool,
 }
 
 impl ReservationWait {
-    /// Returns for how long in all a request may wait that waits up to `timeout` for rights.
+    /// Returns for how long in all a request may wait that waits up to `timeout` for permits.
     pub fn time_limit(&self, timeout: Duration) -> Duration {
         if self.has_permits { timeout + RECORD_WAIT } else { timeout }
     }

@@ -19,11 +19,11 @@ const SHORT_SEARCH_MS: u64 = 1_000;
 enum Harm {
     /// No window counts any more.
     Ended,
-    /// The count book has its counts, and restores them if the client returns.
+    /// The checkpoint has its counts, and restores them if the client returns.
     Idle,
     /// The count of a short window is lost.
     Short,
-    /// The count of a long window has to wait for the book.
+    /// The count of a long window has to wait for the checkpoint.
     Unstored,
 }
 
@@ -92,7 +92,7 @@ impl CounterTable {
         self.free(shard, allocator, entry, own)
     }
 
-    /// Keeps the counts of an entry that is about to be evicted, until the book and the peers have them.
+    /// Keeps the counts of an entry that is about to be evicted, until the checkpoint and the peers have them.
     fn keep_counts(&self, entry: u32, reading: ColdReading) {
         let counts = reading.counts;
         if counts.own == 0 && counts.previous.is_none() {

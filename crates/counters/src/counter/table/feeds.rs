@@ -1,4 +1,4 @@
-//! Tells the keeper and the tally which counters have changed, so that neither has to read the whole table.
+//! Tells the persister and the counter sync which counters have changed, so that neither has to read the whole table.
 //!
 //! The first hit after a counter was read sets its dirty flag, and adds its entry to the feeds that want it. A reader
 //! clears the flag before it reads the count, so it sees a hit, or the hit adds the entry again.
@@ -14,7 +14,8 @@ use crate::counter::period::Consistency;
 use crate::counter::table::changed::ChangedEntries;
 use crate::counter::view::ColdReading;
 
-/// Maximum number of evicted counters that wait to be sent. The peers get further ones when they compare their books.
+/// Maximum number of evicted counters that wait to be sent. The peers get further ones when they compare their
+/// checkpoints.
 const EVICTED_MAX: usize = 1 << 15;
 
 /// Entries are numbered across all shards.

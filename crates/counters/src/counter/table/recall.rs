@@ -1,7 +1,7 @@
-//! Gives a counter the counts that are kept outside the table: those in the count book, and those that peers have sent.
+//! Gives a counter the counts that are kept outside the table: those in the checkpoint, and those that peers have sent.
 //!
-//! For long windows, the table is only a cache of the book. The own count of an evicted counter waits here until the book
-//! has it.
+//! For long windows, the table is only a cache of the checkpoint. The own count of an evicted counter waits here until
+//! the checkpoint has it.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
@@ -17,13 +17,13 @@ use crate::counter::period::Consistency;
 use crate::counter::table::received::{ReceivedCount, ReceivedTotals};
 use crate::counter::view::AnyReading;
 
-/// Maximum number of evicted counters that wait for the book. Further ones lose what it lacks.
+/// Maximum number of evicted counters that wait for the checkpoint. Further ones lose what it lacks.
 const EVICTED_MAX: usize = 1 << 17;
 
-/// Returns the counts of the counter with this key, by the count book and by these totals that it may lack.
+/// Returns the counts of the counter with this key, by the checkpoint and by these totals that it may lack.
 pub(crate) type StoredLookup = Box<dyn Fn(u64, AnyWindow, &[ReceivedCount]) -> Option<StoredCount> + Send + Sync>;
 
-/// Returns this number of the fullest counters in the count book, at a cluster time in ms.
+/// Returns this number of the fullest counters in the checkpoint, at a cluster time in ms.
 pub(crate) type StoredRanking = Box<dyn Fn(usize, u64) -> Vec<(u64, AnyWindow, StoredCount)> + Send + Sync>;
 
 /// The stored counts of a counter, in the previous and the current window.
@@ -42,10 +42,10 @@ pub struct StoredCount {
 pub(crate) struct Recall {
     lookup: ArcSwapOption<StoredLookup>,
     pub ranking: ArcSwapOption<StoredRanking>,
-    /// By key: the last reading, and whether the keeper has seen it.
+    /// By key: the last reading, and whether the persister has seen it.
     evicted: Mutex<HashMap<u64, (AnyReading, bool), FixedState>>,
     received: RwLock<ReceivedTotals>,
-    /// Grows with each change of the book or of the received totals.
+    /// Grows with each change of the checkpoint or of the received totals.
     version: AtomicU64,
 }
 
@@ -72,7 +72,8 @@ impl StoredCount {
 }
 
 impl Recall {
-    /// Uses a book that has all readings which `visit_evicted` has given out, and all received totals that were taken.
+    /// Uses a checkpoint that has all readings which `visit_evicted` has given out, and all received totals that were
+    /// taken.
     pub(crate) fn use_stored(&self, lookup: StoredLookup, now_ms: u64) {
         self.lookup.store(Some(Arc::new(lookup)));
         self.evicted.locked().retain(|_, (_, is_seen)| !*is_seen);
@@ -119,7 +120,7 @@ impl Recall {
 
     /// `has_evicted`: whether the table has ever been full. If not, the evicted counters need no lock.
     pub(crate) fn find(&self, key: u64, window: AnyWindow, has_evicted: bool) -> Option<StoredCount> {
-        // Both before the book, because they are removed only after the book that has them is in use.
+        // Both before the checkpoint, because they are removed only after the checkpoint that has them is in use.
         let received = self.received().of_counter(key, window);
         if !window.period.is_lasting() {
             return StoredCount::of_received(&received, window);

@@ -1,6 +1,6 @@
 //! The totals that peers have sent, in about 25 bytes each. A counter that only peers count needs nothing else here.
 //!
-//! The totals of a window below an hour stay until it has expired. Those of long windows move into the count book.
+//! The totals of a window below an hour stay until it has expired. Those of long windows move into the checkpoint.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher;
@@ -14,14 +14,14 @@ use crate::counter::table::row::Row;
 
 /// Maximum number of pairs of a process and a limit in one window. Further totals get another limit of their process.
 const GROUPS_MAX: usize = 16_384;
-/// Time in ms for which totals stay after the book has them. A peer that has lost its connection to their process
+/// Time in ms for which totals stay after the checkpoint has them. A peer that has lost its connection to their process
 /// requests them within this time.
 const BOOKED_MS: u64 = 20_000;
 
 /// A process that has counted.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    /// Its id in count books.
+    /// Its id in checkpoints.
     pub id: u64,
     pub node_id: String,
     pub incarnation: u64,
@@ -42,11 +42,11 @@ pub struct ReceivedCount {
 pub struct ReceivedTotals {
     /// The totals of windows below an hour.
     short: Windows,
-    /// The totals of long windows that the keeper has yet to take.
+    /// The totals of long windows that the persister has yet to take.
     untaken: Windows,
-    /// Those that it has taken, and that the book in use lacks.
+    /// Those that it has taken, and that the checkpoint in use lacks.
     taken: Vec<Windows>,
-    /// Those that the book has, each with the time since when. The oldest first.
+    /// Those that the checkpoint has, each with the time since when. The oldest first.
     booked: VecDeque<(u64, Windows)>,
     /// Number of rows in all of them.
     len: usize,
@@ -89,7 +89,8 @@ impl ReceivedTotals {
         true
     }
 
-    /// Visits the totals that count in the `window` of a counter, and that the book lacks. A process may have several.
+    /// Visits the totals that count in the `window` of a counter, and that the checkpoint lacks. A process may have
+    /// several.
     pub fn visit_counter(&self, key: u64, window: AnyWindow, mut visit: impl FnMut(&Sender, ReceivedCount)) {
         let previous = window.period.is_sliding().then(|| window.previous());
         for window in previous.into_iter().chain([window]) {
@@ -109,7 +110,8 @@ impl ReceivedTotals {
         totals
     }
 
-    /// Returns all totals, also those that the book has received lately. A process may have several for one counter.
+    /// Returns all totals, also those that the checkpoint has received lately. A process may have several for one
+    /// counter.
     pub fn iter(&self) -> impl Iterator<Item = (&Sender, ReceivedCount)> {
         self.unbooked().chain(self.booked.iter().map(|(_, windows)| windows)).flat_map(totals_in)
     }
@@ -128,7 +130,7 @@ impl ReceivedTotals {
         }
     }
 
-    /// Records that the book in use has all totals that were taken.
+    /// Records that the checkpoint in use has all totals that were taken.
     pub(crate) fn on_booked(&mut self, now_ms: u64) {
         self.booked.extend(self.taken.drain(..).map(|windows| (now_ms, windows)));
     }

@@ -1,4 +1,5 @@
-//! Decides when the rows of the database are added to, compared with the book, and merged. One task runs at a time.
+//! Decides when the rows of the database are added to, compared with the checkpoint, and merged. One task runs at a
+//! time.
 //!
 //! A comparison reads all rows, merges them, and stores what they lack, whichever process has counted it. Every node
 //! compares at its start. The few that are near the database go on to do so when its rows have changed, and sooner after
@@ -31,7 +32,7 @@ pub(super) struct DatabaseExchange {
     pub is_near: bool,
     pub lane: CallLane,
     need: Need,
-    /// The book that is being stored.
+    /// The checkpoint that is being stored.
     storing: Option<Arc<Checkpoint>>,
     /// Time of the last comparison, and the bytes that it read.
     read_ms: u64,

@@ -1,7 +1,7 @@
 //! Finds the totals that a peer lacks, without sending the others.
 //!
 //! The totals of one process in one window are a *part*, which has a digest. Only parts of *quiet* processes are
-//! compared: while a process counts, the tally delivers its totals, and two nodes seldom have the same ones.
+//! compared: while a process counts, the counter sync delivers its totals, and two nodes seldom have the same ones.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,19 +10,20 @@ use tidegate_proto::call::messages::BookDigests;
 use crate::checkpoint::{Checkpoint, PartDigests, ProcessId};
 use crate::counter::AnyWindow;
 
-/// Time in ms without a change after which a process is quiet: a round of the tally and a save take less.
+/// Time in ms without a change after which a process is quiet: a round of the counter sync and a save take less.
 const QUIET_MS: u64 = 6_000;
 /// Maximum number of digests in each list of a call.
 const SENT_MAX: usize = 10_000;
 /// Maximum number of remembered digests of peers.
 const MERGED_MAX: usize = 1_024;
 
-/// The digests of a book. Times are monotonic.
+/// The digests of a checkpoint. Times are monotonic.
 #[derive(Default)]
 pub(super) struct Digests {
     /// The processes that are not quiet, with the time of their last change.
     busy: BTreeMap<ProcessId, u64>,
-    /// Digests of parts that were received and merged, but differ from the result, for example in a book that is full.
+    /// Digests of parts that were received and merged, but differ from the result, for example in a checkpoint that is
+    /// full.
     merged: VecDeque<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! What the keeper of counts needs of its surroundings, what it is told, and what it asks for.
+//! What the persister of counts needs of its surroundings, what it is told, and what it asks for.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tidegate_proto::call::messages::BookDigests;
 use crate::checkpoint::{Checkpoint, MergeRules};
 use tidegate_counters::policies::PolicyPeriods;
 
-/// The disk and the tally of a node. Calls may block.
+/// The disk and the counter sync of a node. Calls may block.
 pub trait PersisterHost: Send {
     /// See `CounterSync::take_received`. Empty without peers.
     fn take_received(&mut self) -> Checkpoint;
@@ -22,10 +22,10 @@ pub trait PersisterHost: Send {
     /// Whether the file should be rewritten, because it has grown, or is not open.
     fn is_file_full(&self) -> bool;
 
-    /// Appends books to the file. Returns whether they are durable.
+    /// Appends checkpoints to the file. Returns whether they are durable.
     fn append(&mut self, books: &[Checkpoint]) -> bool;
 
-    /// Replaces the file with one book. Returns whether it is durable.
+    /// Replaces the file with one checkpoint. Returns whether it is durable.
     fn rewrite(&mut self, book: &Checkpoint) -> bool;
 }
 
@@ -123,7 +123,7 @@ pub struct StoredCounts {
 }
 
 impl StoredCounts {
-    /// Merges rows, each an id and an encoded book.
+    /// Merges rows, each an id and an encoded checkpoint.
     pub fn read(rows: Vec<(i64, Vec<u8>)>, rules: MergeRules) -> Self {
         let last_id = rows.iter().map(|(id, _)| *id).max().unwrap_or(0);
         let mut ids = Vec::new();

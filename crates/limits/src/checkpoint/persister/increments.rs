@@ -1,4 +1,4 @@
-//! What a process counts after its keeper has saved for the last time.
+//! What a process counts after its persister has saved for the last time.
 
 use std::collections::HashMap;
 use std::sync::Arc;

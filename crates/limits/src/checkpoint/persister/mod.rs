@@ -67,7 +67,8 @@ pub struct CountPersister {
     policies: PolicyPeriods,
     /// Whether the local counts were checked against `policies`.
     are_policies_applied: bool,
-    /// The news in the answers of peers since the last poll. They are merged together, because each merge reads the whole book.
+    /// The news in the answers of peers since the last poll. They are merged together, because each merge reads the
+    /// whole checkpoint.
     answers: Vec<Checkpoint>,
     /// The digests of those that answer a comparison.
     compared: Vec<u64>,
@@ -150,7 +151,7 @@ impl CountPersister {
         }
     }
 
-    /// Whether the books of the peers that can be reached are merged.
+    /// Whether the checkpoints of the peers that can be reached are merged.
     pub fn has_peer_books(&self) -> bool {
         self.peers.have_answered() == Some(true) && self.answers.is_empty()
     }
@@ -271,7 +272,7 @@ impl CountPersister {
         self.replica.counters.room()
     }
 
-    /// Returns the encoded book that answers a peer.
+    /// Returns the encoded checkpoint that answers a peer.
     pub fn answer(&mut self, question: &BookQuestion, now: Now) -> Vec<u8> {
         if let BookQuestion::Beyond(question) = question {
             self.replica.collect(false, now);
@@ -372,7 +373,7 @@ impl CountPersister {
     }
 }
 
-/// Whether a book has counts of a process of another node that may still run.
+/// Whether a checkpoint has counts of a process of another node that may still run.
 fn has_running_peer(book: &Checkpoint, node_id: &str, now: Now) -> bool {
     book.processes.iter().any(|(_, process)| process.node_id != node_id && process.may_run(now.cluster_ms))
 }

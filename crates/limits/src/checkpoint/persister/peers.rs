@@ -16,7 +16,8 @@ use crate::pacing::{CallLane, Rounds};
 const DONORS: usize = 2;
 /// Nor is a process that started this many ms after this one, because it has received the totals of running peers.
 const DONOR_LATER_MAX_MS: u64 = 600_000;
-/// The pauses before a process that has sent no book is asked again. The first is short, because the proxy may wait.
+/// The pauses before a process that has sent no checkpoint is asked again. The first is short, because the proxy may
+/// wait.
 const BACKOFF: Backoff = Backoff::from_ms(50, 60_000);
 /// Number of times in a row that a process has to say that it lacks a topic. One of the first build of 0.2.0 says the same while it
 /// is overloaded.
@@ -49,11 +50,11 @@ struct PeerQueries {
     lane: CallLane,
     /// Number of answers `CallError::Unknown` in a row.
     unknown: u32,
-    /// Whether the process has to be asked for its book.
+    /// Whether the process has to be asked for its checkpoint.
     is_checkpoint_due: bool,
     /// Whether the process was asked for all totals, and has not failed to send them.
     is_donor: bool,
-    /// Whether the process has sent its book, or never will.
+    /// Whether the process has sent its checkpoint, or never will.
     has_answered: bool,
     /// Whether it was out of reach, and may have counted what its table no longer has.
     was_away: bool,
@@ -84,7 +85,7 @@ impl PeerExchange {
         has_lost_peer
     }
 
-    /// Asks each process for its book as at the start.
+    /// Asks each process for its checkpoint as at the start.
     pub(super) fn ask_again(&mut self) {
         for peer in &self.list {
             let mut queries = PeerQueries::new(peer.incarnation);
@@ -128,7 +129,7 @@ impl PeerExchange {
         }
     }
 
-    /// Returns whether all peers that may run and can be reached have sent their books; `None` if there are none.
+    /// Returns whether all peers that may run and can be reached have sent their checkpoints; `None` if there are none.
     pub(super) fn have_answered(&self) -> Option<bool> {
         let is_awaited =
             |peer: &&PersisterPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Expected);

@@ -1,4 +1,4 @@
-//! The count book of this node: collects changed counts, writes them to the disk, and merges what others have.
+//! The checkpoint of this node: collects changed counts, writes them to the disk, and merges what others have.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,12 +19,12 @@ const INFORMED_AFTER_MS: u64 = 600_000;
 const OBSERVE_INTERVAL_MS: u64 = 60_000;
 /// Pause in ms after a failed write to the disk.
 const DISK_RETRY_PAUSE_MS: u64 = 10_000;
-/// Number of counters for which the book has room, per counter of the table. A total takes a ninth of the memory.
+/// Number of counters for which the checkpoint has room, per counter of the table. A total takes a ninth of the memory.
 const CHECKPOINT_PER_TABLE: usize = 3;
 /// Number of totals up to which the file is rewritten with each sign of life, so that it loses its expired windows. A
-/// larger one is rewritten when the book has shrunk to half.
+/// larger one is rewritten when the checkpoint has shrunk to half.
 const SMALL_CHECKPOINT_LEN: usize = 16_384;
-/// Maximum number of books that wait for the database. At the bound, they are merged into one.
+/// Maximum number of checkpoints that wait for the database. At the bound, they are merged into one.
 const UNSENT_MAX: usize = 32;
 
 /// What the disk had at the start.
@@ -48,7 +48,7 @@ pub(super) struct CheckpointReplica {
     /// Number of totals in the file.
     written_len: usize,
     pub marks: ChangeMarks,
-    /// Books that the database lacks, the oldest first; `None` without a database.
+    /// Checkpoints that the database lacks, the oldest first; `None` without a database.
     pub unsent: Option<VecDeque<Arc<Checkpoint>>>,
     /// Whether this process has admitted a request in a long window.
     pub has_counted: bool,
@@ -62,7 +62,7 @@ pub(super) struct CheckpointReplica {
 }
 
 impl LoadedCounts {
-    /// Creates the counters for the books of a file. The key in `options` is used if they have none.
+    /// Creates the counters for the checkpoints of a file. The key in `options` is used if they have none.
     pub fn new(books: Vec<Checkpoint>, options: CounterOptions, now_ms: u64) -> Self {
         let capacity = options.capacity.saturating_mul(CHECKPOINT_PER_TABLE);
         let book = Checkpoint::merge(&books, MergeRules { now_ms, capacity, is_informed: false });
@@ -223,9 +223,9 @@ impl CheckpointReplica {
         self.write(false, now);
     }
 
-    /// Queues a book for the database.
+    /// Queues a checkpoint for the database.
     pub(super) fn queue(&mut self, book: Checkpoint, now: Now) {
-        // These books are only a part of the counts, so they are no basis for folding.
+        // These checkpoints are only a part of the counts, so they are no basis for folding.
         let rules = MergeRules { is_informed: false, ..self.rules(now) };
         let Some(unsent) = &mut self.unsent else { return };
         if unsent.len() >= UNSENT_MAX {
@@ -247,7 +247,7 @@ impl CheckpointReplica {
         now.cluster_ms.abs_diff(self.saved_ms) >= INFORMED_AFTER_MS
     }
 
-    /// Adds the selected local totals of a book to the counters, each less the shared totals that include it.
+    /// Adds the selected local totals of a checkpoint to the counters, each less the shared totals that include it.
     fn restore_local(
         &self,
         book: &Checkpoint,
@@ -283,8 +283,8 @@ impl CheckpointReplica {
         self.add(vec![Checkpoint::new(Some(key), ProcessTable::default(), Vec::new())], now);
     }
 
-    /// Adds the changed counts of this process and of its peers to the book. `is_sign_due`: whether this process is
-    /// recorded even without a change.
+    /// Adds the changed counts of this process and of its peers to the checkpoint. `is_sign_due`: whether this process
+    /// is recorded even without a change.
     pub(super) fn collect(&mut self, is_sign_due: bool, now: Now) {
         let process = self.me.id();
         let mut totals = Vec::new();
@@ -341,7 +341,8 @@ impl CheckpointReplica {
         }
     }
 
-    /// Appends the books that the file lacks, or rewrites it. After a failure, the file is rewritten after a pause.
+    /// Appends the checkpoints that the file lacks, or rewrites it. After a failure, the file is rewritten after a
+    /// pause.
     fn write(&mut self, rewrites: bool, now: Now) {
         let unwritten = std::mem::take(&mut self.unwritten);
         let is_due = match self.disk_retry_ms {
@@ -361,7 +362,7 @@ impl CheckpointReplica {
         self.disk_retry_ms = (!is_durable).then_some(now.mono_ms + DISK_RETRY_PAUSE_MS);
     }
 
-    /// Adds changes to the book that the counters have already.
+    /// Adds changes to the checkpoint that the counters have already.
     fn add(&mut self, changes: Vec<Checkpoint>, now: Now) {
         if !changes.is_empty() {
             self.publish(self.book.extended(&changes, self.rules(now)), &Checkpoint::default(), now);
@@ -369,7 +370,7 @@ impl CheckpointReplica {
         }
     }
 
-    /// Replaces the book. The counters with totals in `changed` follow it.
+    /// Replaces the checkpoint. The counters with totals in `changed` follow it.
     fn publish(&mut self, mut book: Checkpoint, changed: &Checkpoint, now: Now) {
         if book.dropped() > 0 {
             self.counters.record_loss();

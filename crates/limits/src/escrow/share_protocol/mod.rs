@@ -1,8 +1,8 @@
 //! Decides which share of strict limits this node has in which windows, and up to which start windows may be opened.
 //!
-//! A share is a part of every limit, which the node may use without asking its peers. The *base rights* of a window are
-//! the requests that this part permits in it. The module page of `rights` has the rules and the proof. Each decision is
-//! written to the disk before it takes effect.
+//! A share is a part of every limit, which the node may use without asking its peers. The *base permits* of a window
+//! are the requests that this part permits in it. The module page of `rights` has the rules and the proof. Each
+//! decision is written to the disk before it takes effect.
 
 mod promises;
 
@@ -37,12 +37,12 @@ pub struct ShareProtocol {
     is_config_loaded: bool,
     /// `DiskHistory::initial_epoch`, also before it is written.
     initial_epoch: Option<u64>,
-    /// Content of the file, without saved rights. Until the first write, as `PersistedShares::at_start` changed it.
+    /// Content of the file, without saved permits. Until the first write, as `PersistedShares::at_start` changed it.
     persisted: PersistedShares,
     has_file: bool,
-    /// Whether the file still contains the saved rights of the previous process.
+    /// Whether the file still contains the saved permits of the previous process.
     has_old_rights: bool,
-    /// Content that is being written, without saved rights.
+    /// Content that is being written, without saved permits.
     pending: Option<PersistedShares>,
     /// Known assignment with the greatest version.
     assignment: Option<ShareAssignment>,
@@ -55,16 +55,16 @@ pub struct ShareProtocol {
     skewed: bool,
     /// Whether it is known that no operator removed this node before the process started.
     is_confirmed: bool,
-    /// Whether it is known that no other disk has had rights of the current windows.
+    /// Whether it is known that no other disk has had permits of the current windows.
     is_first_disk: bool,
     /// Whether the node leaves the weights.
     departs: bool,
-    /// Whether the node gives up its shares in all windows that may be open, for an heir.
+    /// Whether the node gives up its shares in all windows that may be open, for a recipient.
     pub(super) gives_up: bool,
     /// The id of the file `leases` that this process writes.
     pub(super) lease_id: Option<u64>,
-    /// Set when the process stops: its rights, the windows in which it has lost its shares, and whether both are on the
-    /// disk.
+    /// Set when the process stops: its permits, the windows in which it has lost its shares, and whether both are on
+    /// the disk.
     stop: Option<(Parcel, LostWindows, bool)>,
     /// The latest weights of which a peer reports that all their nodes have promised them.
     settled_by_report: Option<Promise>,
@@ -74,7 +74,7 @@ pub struct ShareProtocol {
     /// The seat that the departure of this process has freed, and that of its predecessor if it has come back.
     pub(super) freed_seat: Option<Seat>,
     pub(super) returned_seat: Option<Seat>,
-    /// The windows in which the schedule no longer gives rights, and the latest reclaim; also before they are written.
+    /// The windows in which the schedule no longer gives permits, and the latest reclaim; also before they are written.
     pub(super) lost: LostWindows,
     pub(super) reclaimed_s: u64,
 }
@@ -213,7 +213,7 @@ impl ShareProtocol {
         &mut self.persisted
     }
 
-    /// Writes the rights of the process, which has closed its counters, with the last content of the file.
+    /// Writes the permits of the process, which has closed its counters, with the last content of the file.
     pub fn save(&mut self, parcel: Parcel, lost: LostWindows) {
         self.stop.get_or_insert((parcel, lost, false));
     }
@@ -228,7 +228,7 @@ impl ShareProtocol {
         &self.persisted
     }
 
-    /// Whether the saved rights of the previous process may not be used yet, because they are still on the disk.
+    /// Whether the saved permits of the previous process may not be used yet, because they are still on the disk.
     pub fn has_old_rights(&self) -> bool {
         self.has_old_rights
     }
@@ -368,8 +368,8 @@ impl ShareProtocol {
         self.persisted.schedule().share(start_s)
     }
 
-    /// Returns the content with the rights of the stopped process, once. Without a file, no window was opened, and with
-    /// the rights of the previous process in it, the file is right as it is.
+    /// Returns the content with the permits of the stopped process, once. Without a file, no window was opened, and
+    /// with the permits of the previous process in it, the file is right as it is.
     fn last_content(&mut self) -> Option<PersistedShares> {
         let (parcel, lost, is_written) = self.stop.as_mut()?;
         if std::mem::replace(is_written, true) || !self.has_file || self.has_old_rights {

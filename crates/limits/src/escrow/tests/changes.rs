@@ -104,7 +104,7 @@ fn a_lowered_limit_does_not_wait_for_a_peer_that_ignores_all_extensions() {
     assert!((20..=35).contains(&admitted_by_b(&mut a, &mut b, 70, 1_000, Vec::clear)));
 }
 
-/// Lets "b" refuse a request under this limit, and returns the request for rights that follows.
+/// Lets "b" refuse a request under this limit, and returns the request for permits that follows.
 fn request_of_b(b: &mut Node, limit: u64, ms: u64) -> RightsRequest {
     assert!(b.spend(daily(1, limit), ms, 200) < 200);
     let mut frames = b.poll(ms).into_iter();

@@ -262,7 +262,7 @@ fn a_node_that_shuts_down_gives_its_rights_away_once() {
     let minute = |node: &Node, times| node.admit_per(Period::Minute, 100, ms, times);
     assert_eq!((minute(&a, 10), a.admit(100, ms, 10)), (10, 10));
     let given = grants(a.rights.on(EscrowInput::Leaving, at(ms)));
-    // Rights of windows of a second are not worth a transfer.
+    // Permits of windows of a second are not worth a transfer.
     let [(to, grant)] = &given[..] else { panic!("{given:?}") };
     assert_eq!((to.as_str(), grant.total, grant.spare, grant.period), ("b", 40, 0, 1));
     assert!(grants(a.rights.on(EscrowInput::Leaving, at(ms))).is_empty());
@@ -311,14 +311,14 @@ fn rights_that_reach_a_node_during_shutdown_go_on_to_another_peer() {
     let requests = requests_to("b", a.poll(ms + 10));
     let [request, ..] = &requests[..] else { panic!("{requests:?}") };
     assert!(grants(a.rights.on(EscrowInput::Leaving, at(ms))).is_empty(), "a has no unspent rights");
-    // A node that shuts down needs no rights itself, so it gives all that are requested.
+    // A node that shuts down needs no permits itself, so it gives all that are requested.
     let given = grants(b.receive_request("a", request.clone(), ms));
     let [(_, late)] = &given[..] else { panic!("{given:?}") };
     assert_eq!(late.total, request.wanted_total.min(50));
     let on = grants(a.receive_grant("b", late.clone(), ms));
     let [(to, passed)] = &on[..] else { panic!("{on:?}") };
     assert_eq!((to.as_str(), passed.total), ("c", late.total));
-    // Rights that "c" gives back do not return to "c".
+    // Permits that "c" gives back do not return to "c".
     let back = RightsGrant { incarnation: 1, donor_incarnation: 1, ..passed.clone() };
     assert!(grants(a.receive_grant("c", back, ms)).iter().all(|(to, _)| to == "b"));
 }
@@ -555,7 +555,7 @@ fn waiting_hits_get_the_last_rights_of_peers_and_then_are_refused_at_once() {
     exchange(&mut a, &mut b);
     assert!(wait.is_some_and(|wait| wait.has_changed()) && attempt(5).is_ok_and(|verdict| verdict.admitted));
 
-    // Both nodes have spent their rights of another limit.
+    // Both nodes have spent their permits of another limit.
     let limits = [Limit { period: Period::Month, limit: 4.0 }];
     let attempt = || {
         counters.strict().hit_or_wait(StrictSubject { hash: 5, family: CounterFamily::UNKNOWN }, &limits, BEGIN_MS + ms)

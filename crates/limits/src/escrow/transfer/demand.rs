@@ -61,7 +61,7 @@ impl Demand {
     }
 }
 
-/// Returns how many of `spare` unspent rights this node would give to a peer if it needs `need` itself: the rest, or
+/// Returns how many of `spare` unspent permits this node would give to a peer if it needs `need` itself: the rest, or
 /// half if that is more. `StrictCounters::give` does the same.
 pub fn available(spare: u64, need: u64) -> u64 {
     spare - need.min(spare.div_ceil(2))

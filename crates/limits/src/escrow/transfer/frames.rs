@@ -12,7 +12,7 @@ pub(super) const KEY_ID: u16 = 3;
 const RECLAIMED: u16 = 7;
 
 impl PermitTransfers {
-    /// Returns a grant frame that reports `spare` rights under this `limit`.
+    /// Returns a grant frame that reports `spare` permits under this `limit`.
     pub(super) fn grant(
         &self,
         id: AccountId,
@@ -27,7 +27,7 @@ impl PermitTransfers {
         EscrowOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
     }
 
-    /// Returns a grant of no rights to the process with this incarnation.
+    /// Returns a grant of no permits to the process with this incarnation.
     pub(super) fn empty_grant(&self, (key, window): AccountId, incarnation: u64) -> RightsGrant {
         RightsGrant {
             key,
@@ -49,7 +49,7 @@ impl PermitTransfers {
     }
 
     /// Whether the sender of a frame hashes subjects like this node, and has applied the same reclaim. Otherwise one
-    /// subject would have two counters with base rights, or cancelled rights would be spent.
+    /// subject would have two counters with base permits, or cancelled permits would be spent.
     pub(super) fn is_compatible(&self, extensions: &Extensions) -> bool {
         let agrees = |number, own: u64| extension(extensions, number).is_none_or(|bytes| bytes == own.to_le_bytes());
         agrees(KEY_ID, key_id(&self.counters)) && agrees(RECLAIMED, self.reclaimed_s)

@@ -1,9 +1,9 @@
-//! A process that shuts down gives its unspent rights to peers. A right permits one request in one window of a strict
+//! A process that shuts down gives its unspent permits to peers. A right permits one request in one window of a strict
 //! limit.
 //!
-//! The rights of a counter go to a peer whose request for more was denied, else to one that has received some before,
+//! The permits of a counter go to a peer whose request for more was denied, else to one that has received some before,
 //! else to any; among several, to the nearest. It is a normal transfer, but the receiver may not have the counter yet.
-//! Without a handover, nobody could use these rights until the node is back.
+//! Without a handover, nobody could use these permits until the node is back.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,12 +16,12 @@ use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::limit_field::limit_in;
 use crate::escrow::transfer::{AccountId, PARTNERS_MAX, Peer, PermitTransfers};
 
-/// Maximum number of counters whose rights are given away at shutdown.
+/// Maximum number of counters whose permits are given away at shutdown.
 const HANDOVERS_MAX: usize = 4_096;
-/// Maximum number of counters whose rights one peer receives at shutdown. A grant takes about 60 bytes, so this many
+/// Maximum number of counters whose permits one peer receives at shutdown. A grant takes about 60 bytes, so this many
 /// fit into the receiver's queue.
 const HANDOVERS_PER_PEER_MAX: usize = 400;
-/// Windows that end within this time in ms are skipped, because the receiver could hardly use the rights.
+/// Windows that end within this time in ms are skipped, because the receiver could hardly use the permits.
 const REMAINING_MIN_MS: u64 = 1_000;
 
 impl PermitTransfers {
@@ -30,7 +30,7 @@ impl PermitTransfers {
         self.peers.get_mut(peer).into_iter().for_each(|peer| peer.is_stopping = true);
     }
 
-    /// Gives the unspent rights of all current windows to peers, beginning with the windows that end last. Rights
+    /// Gives the unspent permits of all current windows to peers, beginning with the windows that end last. Permits
     /// beyond the maximum numbers stay here.
     pub fn leave(&mut self, now: Now) -> Vec<EscrowOutput> {
         self.idle = true;
@@ -52,7 +52,7 @@ impl PermitTransfers {
         grants.filter_map(|(_, key, window)| self.hand_over((key, window), None, &mut receivers)).collect()
     }
 
-    /// Gives all unspent rights of an account to one peer. `from`: the peer that sent them, which does not get them
+    /// Gives all unspent permits of an account to one peer. `from`: the peer that sent them, which does not get them
     /// back. `receivers`: number of accounts that each peer has received in this shutdown.
     pub fn hand_over(
         &mut self,
@@ -101,7 +101,7 @@ impl PermitTransfers {
     }
 }
 
-/// Sorts by the end of the window, latest first, then by the number of rights, and keeps the first `max`.
+/// Sorts by the end of the window, latest first, then by the number of permits, and keeps the first `max`.
 fn keep_longest(unspent: &mut Vec<(u64, u64, AnyWindow)>, max: usize) {
     unspent.sort_unstable_by_key(|(spare, key, window)| (Reverse(window.end_s()), Reverse(*spare), *key));
     unspent.truncate(max);

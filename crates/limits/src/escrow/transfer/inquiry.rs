@@ -25,9 +25,9 @@ pub(super) struct Inquiries {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DebtAnswer {
     NoDebt = 0,
-    /// The peer has requested rights for its debt.
+    /// The peer has requested permits for its debt.
     Collecting = 1,
-    /// No node has rights for the debt.
+    /// No node has permits for the debt.
     Insolvent = 2,
     /// The configuration of the peer lacks the limit, which may still arrive.
     OtherLimit = 3,

@@ -1,13 +1,13 @@
-//! Keeps all rights of a window within reach while its limit changes, and nodes have different values of it.
+//! Keeps all permits of a window within reach while its limit changes, and nodes have different values of it.
 //!
 //! - A request raises the limit of the peer's window, but lowers it no further than the peer's own configuration does.
 //!   The sender may itself have its limit from a peer. If that were applied, nodes could pass an outdated limit, and the
 //!   debts under it, to each other for ever.
-//! - A report of no spare rights holds up to the limit in its grant. A node whose limit is higher asks again.
-//! - A node whose limit falls below that of such a report cannot see which rights it has under the higher one. So it
-//!   offers one right (`watch`), and the peer asks again with its own limit.
-//! - After a raise, a node neither collects nor keeps rights for its earlier hits until the next one arrives. Rights on
-//!   their way to it would be missed by a peer that has requests now.
+//! - A report of no spare permits holds up to the limit in its grant. A node whose limit is higher asks again.
+//! - A node whose limit falls below that of such a report cannot see which permits it has under the higher one. So it
+//!   offers one permit (`watch`), and the peer asks again with its own limit.
+//! - After a raise, a node neither collects nor keeps permits for its earlier hits until the next one arrives. Permits
+//!   on their way to it would be missed by a peer that has requests now.
 
 use tidegate_proto::frame::{RightsGrant, RightsRequest};
 
@@ -31,7 +31,7 @@ impl PermitTransfers {
         Some(limit)
     }
 
-    /// If the limit of a window was raised, drops what is known about the rights of peers, and offers this node's.
+    /// If the limit of a window was raised, drops what is known about the permits of peers, and offers this node's.
     pub(super) fn notice_raise(&mut self, id: AccountId) {
         let Some(account) = self.accounts.get_mut(&id) else { return };
         let Some(rights) = self.counters.strict().rights(id.0, id.1) else { return };
@@ -49,7 +49,7 @@ impl PermitTransfers {
 }
 
 impl Account {
-    /// Whether a grant reports no spare rights under a lower limit than that of this window.
+    /// Whether a grant reports no spare permits under a lower limit than that of this window.
     pub(super) fn is_outdated(&self, grant: &RightsGrant) -> bool {
         grant.spare == 0 && limit_in(grant).is_some_and(|limit| limit < self.limit)
     }

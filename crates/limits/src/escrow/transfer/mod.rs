@@ -1,19 +1,20 @@
-//! Transfers of rights between this process and its peers. A right permits one request in one window of a strict limit.
+//! Transfers of permits between this process and its peers. A right permits one request in one window of a strict
+//! limit.
 //!
-//! 1. A node requests rights before it runs out: when its unspent rights last for less than `LOW_ROUND_TRIPS` round
+//! 1. A node requests permits before it runs out: when its unspent permits last for less than `LOW_ROUND_TRIPS` round
 //!    trips, it requests enough for `REQUEST_ROUND_TRIPS`. The request goes to the peer that reported most spare
-//!    rights, else to the nearest peer that has not reported any number.
-//! 2. The peer answers with a grant: the rights that it gives, and the number of spare rights that it has left.
-//! 3. A peer without spare rights grants none, and remembers the node. Once it has spare rights, it sends a grant that
-//!    offers them. So a used-up limit costs one request per pair of nodes and window, and rights do not stay with a
-//!    node that has no traffic.
+//!    permits, else to the nearest peer that has not reported any number.
+//! 2. The peer answers with a grant: the permits that it gives, and the number of spare permits that it has left.
+//! 3. A peer without spare permits grants none, and remembers the node. Once it has spare permits, it sends a grant
+//!    that offers them. So a used-up limit costs one request per pair of nodes and window, and permits do not stay with
+//!    a node that has no traffic.
 //! 4. For hits that wait, several peers are asked at once (`waiting`).
-//! 5. Both frames contain the limit, so a raised limit also adds rights on nodes without traffic (`limit_change`).
+//! 5. Both frames contain the limit, so a raised limit also adds permits on nodes without traffic (`limit_change`).
 //!    `settlement` handles lowered limits.
-//! 6. A reservation is a hit that needs many rights on one node (`waiting`). The frames are the same.
+//! 6. A reservation is a hit that needs many permits on one node (`waiting`). The frames are the same.
 //!
 //! `RightsRequest::wanted_total` and `RightsGrant::total` are totals between two processes in one window. A repeated
-//! request therefore gets the same rights again, and a repeated grant adds nothing.
+//! request therefore gets the same permits again, and a repeated grant adds nothing.
 
 mod demand;
 pub(super) mod family_field;
@@ -42,19 +43,19 @@ use crate::escrow::transfer::demand::{Demand, available};
 use crate::escrow::transfer::inquiry::{Inquiries, answer_in, inquiry_in};
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
-/// has only its base rights.
+/// has only its base permits.
 const ACCOUNTS_MAX: usize = 65_536;
 /// Maximum number of changed counters read in one `poll`.
 const CHANGES_MAX: usize = 4_096;
-/// Maximum number of processes per account that receive rights from this one, and of those that give rights to it.
+/// Maximum number of processes per account that receive permits from this one, and of those that give permits to it.
 const PARTNERS_MAX: usize = 2_000;
 /// Time in ms, in addition to two round trips, after which a request without an answer has failed.
 const REQUEST_TIMEOUT_MS: u64 = 200;
 /// Time in ms for which a peer gets no request after it did not answer one.
 const SKIP_MS: u64 = 1_000;
-/// A request asks for at least the limit divided by this, so that rights do not move one by one.
+/// A request asks for at least the limit divided by this, so that permits do not move one by one.
 const REQUEST_MIN_DIVISOR: u64 = 256;
-/// Unit, in ms, of the intervals at which watched accounts are checked (a quarter of it) and at which spare rights are
+/// Unit, in ms, of the intervals at which watched accounts are checked (a quarter of it) and at which spare permits are
 /// offered again to peers whose request was denied (five times as long).
 const OFFER_MS: u64 = 200;
 /// Round trip in ms that is assumed until one was measured.
@@ -63,7 +64,7 @@ const RTT_MS: f64 = 50.0;
 const GRACE_S: u64 = 10;
 /// Extension number in `RightsRequest::extensions`, without bytes: hits wait for the answer.
 const WAITING: u16 = 2;
-/// Extension number in `RightsRequest::extensions`, without bytes: the rights are for a debt.
+/// Extension number in `RightsRequest::extensions`, without bytes: the permits are for a debt.
 const DEBT: u16 = 5;
 
 /// Key of a counter, and one of its windows.
@@ -76,7 +77,7 @@ pub struct PermitTransfers {
     pub(super) incarnation: u64,
     /// The latest reclaim that this node has applied.
     pub(super) reclaimed_s: u64,
-    /// Until this time a gift of this node may be on its way, so a counter without rights is not used up.
+    /// Until this time a gift of this node may be on its way, so a counter without permits is not used up.
     pub(super) in_transit_until_ms: u64,
     counters: Arc<Counters>,
     pub(super) history: LimitHistory,
@@ -84,11 +85,11 @@ pub struct PermitTransfers {
     accounts: BTreeMap<AccountId, Account>,
     /// By class of periods: end in Unix seconds of the latest window whose accounts were removed.
     expired_until_s: [u64; 6],
-    /// Accounts that need regular checks: with unanswered requests, or with peers to offer rights to.
+    /// Accounts that need regular checks: with unanswered requests, or with peers to offer permits to.
     watched: BTreeSet<AccountId>,
     next_check_ms: u64,
     next_expiry_ms: u64,
-    /// Whether this node admits no hits now. It then requests no rights, and gives all it has.
+    /// Whether this node admits no hits now. It then requests no permits, and gives all it has.
     idle: bool,
     /// Whether the process shuts down.
     leaving: bool,
@@ -98,12 +99,12 @@ pub struct PermitTransfers {
 /// Totals since the start of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransferStats {
-    /// Rights given to peers.
+    /// Permits given to peers.
     pub given: u64,
-    /// Rights received from peers.
+    /// Permits received from peers.
     pub received: u64,
     pub requests_sent: u64,
-    /// Grants sent only to report spare rights to peers whose request was denied.
+    /// Grants sent only to report spare permits to peers whose request was denied.
     pub offers_sent: u64,
     /// Number of accounts that were not opened because `ACCOUNTS_MAX` accounts existed.
     pub accounts_refused: u64,
@@ -120,19 +121,19 @@ struct Peer {
 #[derive(Default)]
 struct Account {
     demand: Demand,
-    /// Rights given since the start of the window, by process: (node id, incarnation).
+    /// Permits given since the start of the window, by process: (node id, incarnation).
     given: BTreeMap<(String, u64), u64>,
-    /// Rights received since the start of the window, by process.
+    /// Permits received since the start of the window, by process.
     received: BTreeMap<(String, u64), u64>,
     /// Unanswered requests: (peer, time of the request).
     requests: Vec<(String, u64)>,
-    /// Spare rights that peers reported last.
+    /// Spare permits that peers reported last.
     spare: BTreeMap<String, u64>,
     /// Peers that did not answer, and the time until which they get no request.
     skipped: BTreeMap<String, u64>,
-    /// Peers that were last asked for the sake of waiting hits, so that their spare rights include the last one.
+    /// Peers that were last asked for the sake of waiting hits, so that their spare permits include the last one.
     urged: BTreeSet<String>,
-    /// Peers to which this node has reported that it has no rights to spare, and the limit of the window at that time.
+    /// Peers to which this node has reported that it has no permits to spare, and the limit of the window at that time.
     denied: BTreeMap<String, u64>,
     /// The next offer to the `denied` peers is due `OFFER_MS` after this time; 0 before the first offer.
     offer_after_ms: u64,
@@ -158,7 +159,7 @@ impl Account {
         !self.requests.is_empty() || !self.skipped.is_empty()
     }
 
-    /// Whether this node may have rights for a peer whose request it has denied.
+    /// Whether this node may have permits for a peer whose request it has denied.
     fn may_offer(&self, rights: &WindowPermits<AnyPeriod>) -> bool {
         self.denied.values().any(|limit| rights.spare() > 0 || rights.limit < *limit)
     }
@@ -302,7 +303,7 @@ impl PermitTransfers {
         vec![self.grant(id, peer, request.incarnation, total, spare, limit)]
     }
 
-    /// Adds the rights of a grant that this process has not received yet, and records the peer's spare rights.
+    /// Adds the permits of a grant that this process has not received yet, and records the peer's spare permits.
     pub fn receive_grant(&mut self, peer: &str, grant: &RightsGrant, now: Now) -> Vec<EscrowOutput> {
         let Some(window) =
             self.open_window(period_field::window_in(grant.period, grant.window, &grant.extensions), now)
@@ -380,7 +381,7 @@ impl PermitTransfers {
         if self.watched.is_empty() { self.next_expiry_ms } else { self.next_check_ms.min(self.next_expiry_ms) }
     }
 
-    /// Returns the number of processes that this one exchanged rights with in a window, plus one for itself.
+    /// Returns the number of processes that this one exchanged permits with in a window, plus one for itself.
     pub fn partners(&self, key: u64, window: AnyWindow) -> usize {
         self.accounts.get(&(key, window)).map_or(1, |account| {
             let received = account.received.keys();
@@ -388,8 +389,8 @@ impl PermitTransfers {
         })
     }
 
-    /// Returns the rights of an account that were given to these processes or to other peers that still run, less those
-    /// that were received from these processes.
+    /// Returns the permits of an account that were given to these processes or to other peers that still run, less
+    /// those that were received from these processes.
     pub fn lent(&self, id: AccountId, processes: &BTreeMap<String, u64>) -> i64 {
         let Some(account) = self.accounts.get(&id) else { return 0 };
         let is_named = |(node, incarnation): &(String, u64)| processes.get(node) == Some(incarnation);
@@ -409,7 +410,7 @@ impl PermitTransfers {
         })
     }
 
-    /// Returns the number of rights that this node will use itself until the window ends; 0 if it admits no hits, or
+    /// Returns the number of permits that this node will use itself until the window ends; 0 if it admits no hits, or
     /// waits for peers to pay their debts. They may need its last right for that.
     fn own_need(&mut self, id: AccountId, now: Now) -> u64 {
         let may_spend = !self.idle && self.counters.strict().unsettled(id.0, id.1).is_none();
@@ -459,8 +460,8 @@ impl PermitTransfers {
         self.watched.retain(|id| accounts.contains_key(id));
     }
 
-    /// Removes the pending requests and the reported spare rights of a peer, because a new process of the node may have
-    /// other rights. The totals of given and received rights remain.
+    /// Removes the pending requests and the reported spare permits of a peer, because a new process of the node may
+    /// have other permits. The totals of given and received permits remain.
     fn reset_peer(&mut self, peer: &str) {
         for (id, account) in &mut self.accounts {
             self.counters.strict().set_exhausted(id.0, id.1, false);

@@ -1,4 +1,4 @@
-//! Requests rights from a peer before those of this node run out.
+//! Requests permits from a peer before those of this node run out.
 
 use tidegate_proto::frame::{Frame, RightsRequest};
 
@@ -11,18 +11,18 @@ use crate::escrow::transfer::{
 
 /// Maximum number of unanswered requests per account.
 const REQUESTS_MAX: usize = 4;
-/// Rights are requested when the unspent ones last for fewer round trips than this.
+/// Permits are requested when the unspent ones last for fewer round trips than this.
 const LOW_ROUND_TRIPS: f64 = 1.5;
-/// Number of round trips for which a request asks for rights.
+/// Number of round trips for which a request asks for permits.
 const REQUEST_ROUND_TRIPS: f64 = 3.0;
 
 impl PermitTransfers {
-    /// Requests rights for the windows of a counter that was hit, if they are low.
+    /// Requests permits for the windows of a counter that was hit, if they are low.
     pub(super) fn counter_hit(&mut self, key: u64, period: AnyPeriod, now: Now, outputs: &mut Vec<EscrowOutput>) {
         let Some(reading) = self.counters.strict().read(key, period) else { return };
         for rights in reading.windows {
             let id = (key, rights.window);
-            // A request may have returned rights, which are then offered.
+            // A request may have returned permits, which are then offered.
             if self.accounts.get(&id).is_some_and(|account| account.may_offer(&rights)) {
                 self.watched.insert(id);
             }
@@ -51,14 +51,14 @@ impl PermitTransfers {
         outputs
     }
 
-    /// Returns a request for rights if the unspent ones will soon be used up.
+    /// Returns a request for permits if the unspent ones will soon be used up.
     fn request_if_low(&mut self, id: AccountId, now: Now) -> Option<EscrowOutput> {
         if self.idle || self.peers.is_empty() || self.has_debt(id) {
             return None;
         }
         let (key, window) = id;
         let rights = self.counters.strict().rights(key, window)?;
-        // The few rights of a small limit stay where they are until a hit needs them.
+        // The few permits of a small limit stay where they are until a hit needs them.
         if rights.refused == 0 && rights.limit <= 2 * self.peers.len() as u64 {
             return None;
         }
@@ -81,7 +81,7 @@ impl PermitTransfers {
         self.request(id, donor, (rights.limit, more), false, now)
     }
 
-    /// Returns a request for `more` rights of a window with this `limit`. `is_urgent`: whether hits wait for them.
+    /// Returns a request for `more` permits of a window with this `limit`. `is_urgent`: whether hits wait for them.
     pub(super) fn request(
         &mut self,
         id: AccountId,
@@ -108,7 +108,7 @@ impl PermitTransfers {
         Some(EscrowOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
     }
 
-    /// Returns a request for no rights to the process with this incarnation.
+    /// Returns a request for no permits to the process with this incarnation.
     pub(super) fn empty_request(&self, (key, window): AccountId, limit: u64, donor_incarnation: u64) -> RightsRequest {
         let mut extensions = self.extensions(window);
         extensions.push(family_field::to_extension(self.counters.strict().family(key, window.period)));
@@ -128,7 +128,7 @@ impl PermitTransfers {
         self.counters.strict().rights(id.0, id.1).is_some_and(|rights| rights.debt() > 0)
     }
 
-    /// Returns the peer that reported most spare rights, else the nearest one that has not reported any number.
+    /// Returns the peer that reported most spare permits, else the nearest one that has not reported any number.
     fn choose_donor(&self, account: &Account, now: Now) -> Option<String> {
         let candidates = || self.peers.iter().filter(|(name, _)| account.may_ask(name, now));
         let spare = |name: &String| account.spare.get(name).copied();

@@ -1,9 +1,9 @@
 //! Settles the debts that a lowered limit causes, one window of a counter at a time.
 //!
-//! A node that has spent or given more than its share of the new limit has a debt, and its peers have as many rights too
-//! many. So before a node spends a right under a lowered limit, it sends an *inquiry* to each connected peer. The peer
-//! applies the limit to its window, requests rights for its debt, and answers whether a debt remains. The inquiry is
-//! repeated until none does.
+//! A node that has spent or given more than its share of the new limit has a debt, and its peers have as many permits
+//! too many. So before a node spends a permit under a lowered limit, it sends an *inquiry* to each connected peer. The
+//! peer applies the limit to its window, requests permits for its debt, and answers whether a debt remains. The inquiry
+//! is repeated until none does.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
-//! Requests rights for the hits that wait for one, and for a debt, from several peers at once.
+//! Requests permits for the hits that wait for one, and for a debt, from several peers at once.
 //!
-//! The first round goes to as many of the nearest peers as are expected to have two base rights. If that was not
+//! The first round goes to as many of the nearest peers as are expected to have two base permits. If that was not
 //! enough, the second round goes to all others. When every peer has answered that it has none, hits are refused at once,
-//! until a peer offers rights again. Reservations still wait, because running requests may return rights. They too are
-//! refused if a node's share is missing.
+//! until a peer offers permits again. Reservations still wait, because running requests may return permits. They too
+//! are refused if a node's share is missing.
 
 use std::cmp::Reverse;
 
@@ -31,7 +31,7 @@ impl PermitTransfers {
         donors.into_iter().filter_map(|donor| self.request(id, donor, (rights.limit, more), true, now)).collect()
     }
 
-    /// Returns the most rights that this node gives while its requests reserve rights; `None` if they do not.
+    /// Returns the most permits that this node gives while its requests reserve permits; `None` if they do not.
     ///
     /// It keeps those that they wait for. But if it has too few and `yields`, it gives them all. Otherwise several nodes
     /// could each hold a part of the last reservation that the limit has room for.
@@ -41,7 +41,7 @@ impl PermitTransfers {
         Some(spare.checked_sub(awaited).unwrap_or(if yields { spare } else { 0 }))
     }
 
-    /// Returns the peers to ask now for `lacking` rights.
+    /// Returns the peers to ask now for `lacking` permits.
     fn donors_for(&self, account: &Account, lacking: u64, limit: u64, now: Now) -> Vec<String> {
         let spare = |peer: &String| account.spare.get(peer).copied().unwrap_or(0);
         let mut available: Vec<_> = self.peers.iter().filter(|(peer, _)| account.may_ask(peer, now)).collect();

@@ -1,17 +1,17 @@
-//! The regular check of accounts that have unanswered requests, or peers to offer rights to.
+//! The regular check of accounts that have unanswered requests, or peers to offer permits to.
 
 use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::demand::available;
 use crate::escrow::transfer::{AccountId, OFFER_MS, Peer, PermitTransfers, SKIP_MS};
 
-/// Number of times that spare rights are offered to a peer that does not request them.
+/// Number of times that spare permits are offered to a peer that does not request them.
 const OFFERS_MAX: u8 = 5;
 
 impl PermitTransfers {
-    /// Handles requests that have timed out, and offers spare rights to peers that lack some.
+    /// Handles requests that have timed out, and offers spare permits to peers that lack some.
     pub(super) fn check_watched(&mut self, id: AccountId, now: Now, outputs: &mut Vec<EscrowOutput>) {
         let need = self.own_need(id, now);
-        // A reservation that waits at a peer gets even the last right.
+        // A reservation that waits at a peer gets even the last permit.
         let last = self.surplus_of_reservations(id, false).unwrap_or(0).min(1);
         let rights = self.counters.strict().rights(id.0, id.1);
         let (Some(account), Some(rights)) = (self.accounts.get_mut(&id), rights) else {

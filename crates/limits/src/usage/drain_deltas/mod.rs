@@ -4,7 +4,7 @@
 //! totals. Not to those of the old process: they are final, and may be folded or continued already. So a batch must be
 //! adopted at most once.
 //!
-//! A batch is `HEADER`, the record of a count book, and the record of a usage increment for each day.
+//! A batch is `HEADER`, the record of a checkpoint, and the record of a usage increment for each day.
 
 use crate::checkpoint::persister::increments::LateCounts;
 use crate::checkpoint::recall::current_counts;

@@ -111,7 +111,7 @@ impl CallPlanner {
         self.copies.values()
     }
 
-    /// Whether a copy that answers may have earlier days that the shelf lacks.
+    /// Whether a copy that answers may have earlier days that the segment store lacks.
     pub(super) fn is_catching_up(&self, stock: &Stock, now: Now) -> bool {
         self.connected().any(|copy| !copy.survey.has_failed() && !copy.is_fetched_before(&stock.segments, today(now)))
     }

@@ -79,12 +79,12 @@ pub struct UsageRefresh {
 }
 
 impl UsagePersister {
-    /// Reads the heads of all files. The keeper evicts nothing.
+    /// Reads the heads of all files. The persister evicts nothing.
     pub fn new(options: UsageOptions, counters: Arc<Counters>, files: Arc<dyn UsageFiles>, now: Now) -> Self {
         Self::with_eviction(options, counters, files, None, now)
     }
 
-    /// Like `new`, for a keeper that may leave old parts to the database.
+    /// Like `new`, for a persister that may leave old parts to the database.
     pub fn with_eviction(
         options: UsageOptions,
         counters: Arc<Counters>,
@@ -207,13 +207,14 @@ impl UsagePersister {
         self.refresh_exactly(at_s.saturating_sub(longest_s)..at_s.saturating_add(longest_s), now)
     }
 
-    /// Like `refresh`, for the parts that are on the shelf. No copy is asked, so the period is final only on a lone node.
+    /// Like `refresh`, for the parts that are on the segment store. No copy is asked, so the period is final only on a
+    /// lone node.
     pub fn unrefreshed(&self, period: Range<u64>, _now: Now) -> UsageRefresh {
         let [start, end] = [period.start, period.end].map(|unix_s| hour_of(unix_s.saturating_add(HOUR_S - 1)));
         UsageRefresh { number: u64::MAX, range: start..end }
     }
 
-    /// Whether all copies that can be reached have answered or failed, and their news are on the shelf.
+    /// Whether all copies that can be reached have answered or failed, and their news are on the segment store.
     pub fn is_refreshed(&self, refresh: &UsageRefresh) -> bool {
         self.calls.connected().all(|copy| {
             copy.failed_refresh >= refresh.number || copy.is_older || self.closed_by(copy, refresh).is_some()
@@ -448,7 +449,8 @@ impl UsagePersister {
         }
     }
 
-    /// Returns the time up to which a copy has closed its hours, if the shelf has all that it had of the period then.
+    /// Returns the time up to which a copy has closed its hours, if the segment store has all that it had of the period
+    /// then.
     fn closed_by(&self, copy: &UsageCopy, refresh: &UsageRefresh) -> Option<u64> {
         let is_merged =
             copy.answered_refresh >= refresh.number && !copy.has_more(&self.stock.segments, &refresh.days());

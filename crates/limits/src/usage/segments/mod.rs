@@ -143,7 +143,7 @@ impl SegmentStore {
         parts.map(|(id, part)| (*id, part.details.rank(&part.head)))
     }
 
-    /// Whether a copy of this rank would replace that of the shelf.
+    /// Whether a copy of this rank would replace that of the segment store.
     pub(super) fn wants(&self, id: PartId, rank: PartRank) -> bool {
         if self.lost.contains(&id) { rank >= self.rank(id) } else { rank > self.rank(id) }
     }
@@ -153,7 +153,8 @@ impl SegmentStore {
         if piece.is_whole { self.take_whole(&piece.bytes) } else { self.take_increment(&piece.bytes, is_durable) }
     }
 
-    /// Returns what brings a copy of a part from the version `after` to that of the shelf. Empty if that cannot be read.
+    /// Returns what brings a copy of a part from the version `after` to that of the segment store. Empty if that cannot
+    /// be read.
     pub(super) fn excerpt(&mut self, id: PartId, after: u64) -> Vec<UsagePiece> {
         let (pieces, reached) = follow(&self.recent.increments, id, after);
         if reached >= self.version(id) { pieces } else { Vec::from_iter(self.whole(id)) }
@@ -230,7 +231,7 @@ impl SegmentStore {
         self.replace(whole)
     }
 
-    /// Checks a copy of a part, and adds it to the index. `None` if the shelf does not want it.
+    /// Checks a copy of a part, and adds it to the index. `None` if the segment store does not want it.
     fn received(&mut self, bytes: &[u8], change: PartChange) -> io::Result<Option<WholePart>> {
         let reader = PartReader::new(Cursor::new(bytes))?;
         if !self.wants(reader.head.id(), reader.details.rank(&reader.head)) {

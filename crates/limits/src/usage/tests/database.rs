@@ -1,4 +1,4 @@
-//! Tests of a keeper with a database: who writes to it, and which parts are left to it.
+//! Tests of a persister with a database: who writes to it, and which parts are left to it.
 
 use tidegate_proto::call::CallError;
 

@@ -1,4 +1,4 @@
-//! Tests of one keeper with its files. `tests/sim/invariants` tests keepers together.
+//! Tests of one persister with its files. `tests/sim/invariants` tests persisters together.
 
 mod database;
 mod month_sums;

@@ -21,7 +21,7 @@ struct Plans {
     visited: Arc<Mutex<BTreeSet<Uuid>>>,
 }
 
-/// A keeper with a peer, which may be behind or ahead of it.
+/// A persister with a peer, which may be behind or ahead of it.
 struct Pair {
     node: LoneNode,
     plans: Plans,
@@ -112,7 +112,7 @@ impl Pair {
         }
     }
 
-    /// Returns the notes in the files of the keeper, in a form that can be compared.
+    /// Returns the notes in the files of the persister, in a form that can be compared.
     fn notes(&self) -> BTreeSet<String> {
         let mut lines = Vec::new();
         for bytes in self.node.files.parts.locked().values() {

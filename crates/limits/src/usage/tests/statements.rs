@@ -1,4 +1,4 @@
-//! Tests of the notes of one keeper: the terms of statements, and erasures.
+//! Tests of the notes of one persister: the terms of statements, and erasures.
 
 use super::*;
 use crate::counter::{Period, Window};
