@@ -26,6 +26,11 @@ macro_rules! declare {
 const REPAIR_DISK: &str = "Free some space, make the volume writable, or repair it";
 
 declare! {
+    BUILD_FAILED = "build_failed" {
+        meaning: "The node cannot build an entity, for example because `{vault://env/x}` refers to a variable that it \
+                  lacks. Requests that need the entity fail there. The sentence names the entity, and the log the reason",
+        way_out: "Set the variable and restart the node, or correct or delete the entity",
+    }
     CLOCK_SKEW = "clock_skew" {
         meaning: "The clock of this node or of a peer is more than 500 ms off. The sentence names the node and the \
                   difference",
@@ -35,6 +40,11 @@ declare! {
         meaning: "The node has a secret or certificate files, but `cluster_listen` is `off`. Kong's Helm chart sets \
                   that",
         way_out: "Set `cluster_listen` to an address",
+    }
+    CONFIGURATIONS_DIFFER = "configurations_differ" {
+        meaning: "Nodes with `database = off` have different configurations, and no node has loaded one for 5 minutes. \
+                  A key that was removed on one node may be valid on another. The sentence names the groups of nodes",
+        way_out: "Give all nodes the same file and run `tidegate reload`, or send the same `POST /config` to each",
     }
     COUNTERS_FULL = "counters_full" {
         meaning: "Within the last ten minutes, the tables of rate limits had no room, and the node dropped the smallest \
