@@ -1,5 +1,5 @@
-//! `tidegate-bench-limits`: simulates all scenarios of `tests/sim/limits/table.rs` and prints the accuracy of the rate
-//! limits as a table.
+//! `tidegate-bench-limits`: prints the accuracy of the rate limits as two tables: under overload
+//! (`tests/sim/limits/table.rs`), and for well-behaved clients (`tests/sim/limits/clients/table.rs`).
 //!
 //! The simulation is the code of the tests, included as modules.
 
@@ -32,6 +32,9 @@ use std::sync::Mutex;
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 
+use crate::limits::clients::outcome::CLIENT_TABLE_HEAD;
+use crate::limits::clients::run::run_clients;
+use crate::limits::clients::table::client_scenarios;
 use crate::limits::scenario::{Disturbance, RequiredAccuracy, Scenario, ScenarioResult, TrafficPattern};
 use crate::limits::table::{QUICK, scenarios};
 use crate::limits::traffic::Distribution;
@@ -59,6 +62,10 @@ struct Arguments {
     /// Run only the scenarios that have a required accuracy
     #[arg(long, conflicts_with_all = ["names", "quick"])]
     required: bool,
+    /// Run only the well-behaved clients, or those whose name contains TEXT
+    #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
+    #[arg(conflicts_with_all = ["names", "quick", "required"])]
+    clients: Option<String>,
     /// Seed of the random numbers
     #[arg(long, value_name = "N", default_value = "1")]
     seed: u64,
@@ -69,9 +76,17 @@ struct Arguments {
 
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let chosen: Vec<Scenario> = scenarios().into_iter().filter(|scenario| arguments.selects(scenario)).collect();
-    println!("{TABLE_HEAD}");
-    let violations = run(&chosen, &arguments);
+    let mut violations = Vec::new();
+    if arguments.clients.is_none() {
+        let chosen: Vec<Scenario> = scenarios().into_iter().filter(|scenario| arguments.selects(scenario)).collect();
+        println!("{TABLE_HEAD}");
+        violations.extend(run(&chosen, &arguments).into_iter().map(str::to_owned));
+    }
+    if arguments.names.is_empty() && !arguments.quick {
+        println!("\n{CLIENT_TABLE_HEAD}");
+        violations.extend(run_well_behaved(arguments.clients.as_deref().unwrap_or_default(), arguments.seed));
+    }
+
     if violations.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -124,6 +139,19 @@ fn run(chosen: &[Scenario], arguments: &Arguments) -> Vec<&'static str> {
     missed.into_inner().unwrap()
 }
 
+/// Like `run`, for the well-behaved clients whose name contains `text`.
+fn run_well_behaved(text: &str, seed: u64) -> Vec<String> {
+    let mut missed = Vec::new();
+    for scenario in client_scenarios().into_iter().filter(|scenario| scenario.name.contains(text)) {
+        let outcome = run_clients(&scenario, seed);
+        println!("{}", outcome.row(&scenario));
+        if !outcome.violations(&scenario).is_empty() {
+            missed.push(scenario.name);
+        }
+    }
+    missed
+}
+
 fn row(scenario: &Scenario, result: &ScenarioResult, violations: &[String]) -> String {
     let holds = match (scenario.required == RequiredAccuracy::default(), violations.is_empty()) {
         (true, _) => "–".to_owned(),
@@ -158,6 +186,7 @@ fn load(scenario: &Scenario) -> String {
     let network = match scenario.delays {
         Delays::Regions { stretch: 1 } => String::new(),
         Delays::Regions { stretch } => format!(", delays × {stretch}"),
+        Delays::Distant => ", round trips of 90 to 250 ms".to_owned(),
         Delays::Fixed { rtt_us } => format!(", round trips of {} ms", rtt_us / 1_000),
         Delays::Random { rtt_ms } => format!(", random delays up to {rtt_ms} ms"),
     };

@@ -27,6 +27,8 @@ mod limits_fuzz;
 mod limits_served;
 #[path = "limits/sliding.rs"]
 mod limits_sliding;
+#[path = "limits/well_behaved.rs"]
+mod limits_well_behaved;
 mod membership;
 mod network;
 mod node;

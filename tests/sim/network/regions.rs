@@ -41,6 +41,15 @@ pub const REGIONS: &[(&str, f64, f64)] = &[
     ("hkg", 22.25097, 114.203224),
 ];
 
+/// Round-trip times in ms between five distant regions. The first three span the whole range.
+pub const DISTANT_RTT_MS: [[u64; 5]; 5] = [
+    [2, 90, 250, 160, 190],
+    [90, 2, 200, 220, 120],
+    [250, 200, 2, 100, 250],
+    [160, 220, 100, 2, 240],
+    [190, 120, 250, 240, 2],
+];
+
 /// Returns the round-trip time between two regions in microseconds: one ms per 75 km, plus 2 ms.
 pub fn rtt_us(a: usize, b: usize) -> u64 {
     static TABLE: LazyLock<Vec<Vec<u64>>> = LazyLock::new(|| {

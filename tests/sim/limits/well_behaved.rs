@@ -1,0 +1,131 @@
+//! Well-behaved clients notice nothing of their limits: the scenarios of `clients::table`, and a search for others.
+//!
+//! `ROW=strict-5/day SEEDS=20 cargo test --test sim limits_well_behaved -- --nocapture` prints the scenarios whose name
+//! contains that text, for 20 seeds.
+
+use tidegate_base::random::Random;
+use tidegate_limits::counter::quota::QuotaMode;
+use tidegate_limits::counter::{AnyPeriod, Period};
+
+use crate::limits::clients::outcome::CLIENT_TABLE_HEAD;
+use crate::limits::clients::plugin::{LimitPlugin, LimitRule};
+use crate::limits::clients::run::run_clients;
+use crate::limits::clients::scenario::{ClientScenario, Itinerary, Series};
+use crate::limits::clients::table;
+use crate::random::Seeds;
+
+/// Prints a row for each scenario and seed, and then asserts that all bounds are met.
+fn check(seeds: Seeds, scenarios: impl Fn(u64) -> Vec<ClientScenario>) {
+    let selected = std::env::var("ROW").unwrap_or_default();
+    let mut failures = Vec::new();
+    println!("\n{CLIENT_TABLE_HEAD}");
+    for seed in seeds {
+        for scenario in scenarios(seed).iter().filter(|scenario| scenario.name.contains(&selected)) {
+            let outcome = run_clients(scenario, seed);
+            println!("{}", outcome.row(scenario));
+            if !outcome.violations(scenario).is_empty() {
+                failures.push(format!("SEED={seed} ROW={}", scenario.name));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{} rows miss their bounds:\n{}", failures.len(), failures.join("\n"));
+}
+
+fn check_table(scenarios: fn() -> Vec<ClientScenario>) {
+    check(Seeds::search(1..2), |_| scenarios());
+}
+
+/// Returns a client that sends in rounds of at most its limit, so far apart that no window counts two of them.
+fn random_client(seed: u64) -> ClientScenario {
+    let mut random = Random(seed ^ 0x7765_6c6c);
+    let nodes = random.pick(&[2, 3, 3, 5]);
+    let rule = random_rule(&mut random);
+    let rounds = if rule.period.length_s() < 60 { 3 } else { 1 };
+
+    let mut script = Vec::new();
+    let mut now_ms = 0;
+    for _ in 0..rounds {
+        let mut left = if random.chance(0.7) { rule.limit } else { random.between(1, rule.limit) };
+        while left > 0 {
+            let count = if random.chance(0.4) { left } else { random.between(1, left) };
+            let away = Itinerary::Away(random.below(nodes));
+            let route = random.pick(&[Itinerary::Home, away, Itinerary::InTurn, Itinerary::AtRandom]);
+            let over_ms = random.pick(&[0, 0, 100, 1_000, 3_000]);
+            script.push(Series { from_ms: now_ms, count, over_ms, route });
+            now_ms += over_ms + random.pick(&[0, 0, 50, 200, 1_500]);
+            left -= count;
+        }
+        now_ms += rule.window_ms() * if rule.period.is_sliding() { 2 } else { 1 };
+    }
+    table::scripted("random", nodes, rule, &format!("seed{seed}"), script)
+}
+
+fn random_rule(random: &mut Random) -> LimitRule {
+    let slow_ms = random.pick(&[10, 300, 5_000]);
+    let plugin = random.pick(&[
+        LimitPlugin::Shared,
+        LimitPlugin::Shared,
+        LimitPlugin::Strict,
+        LimitPlugin::Held { check_ms: slow_ms.min(1_000) },
+        LimitPlugin::Quota { mode: QuotaMode::Hard, service_ms: slow_ms },
+        LimitPlugin::Quota { mode: QuotaMode::Strict, service_ms: slow_ms },
+    ]);
+    let period = match plugin {
+        LimitPlugin::Shared if random.chance(0.3) => AnyPeriod::sliding(random.pick(&[1, 5, 60])).unwrap(),
+        LimitPlugin::Quota { .. } => random.pick(&[Period::Minute, Period::Day, Period::Month]).into(),
+        _ => random.pick(&[Period::Second, Period::Minute, Period::Hour, Period::Day]).into(),
+    };
+    let any_limit = random.between(1, 300);
+    let limit = random.pick(&[5, 100, 1_000, any_limit]);
+    // Strict limits per second begin at 100.
+    let limit_min = if plugin == LimitPlugin::Strict && period.length_s() == 1 { 100 } else { 1 };
+    LimitRule { plugin, period, limit: limit.max(limit_min) }
+}
+
+#[test]
+fn a_client_at_home_is_served_without_a_wait() {
+    check_table(table::at_home);
+}
+
+#[test]
+fn a_roaming_client_is_served_up_to_its_last_request() {
+    check_table(table::roaming);
+}
+
+#[test]
+fn bursts_that_sum_to_the_limit_are_served() {
+    check_table(table::bursts);
+}
+
+#[test]
+fn a_client_leaving_home_gets_at_most_twice_its_limit() {
+    check_table(table::leaving_home);
+}
+
+#[test]
+fn slow_services_neither_raise_nor_lower_a_limit() {
+    check_table(table::slow_services);
+}
+
+#[test]
+fn threads_that_obey_retry_after_get_most_of_their_limit() {
+    check_table(table::threads);
+}
+
+#[test]
+fn random_clients_below_their_limit_are_never_refused() {
+    check(Seeds::search(0..12), |seed| {
+        let client = random_client(seed);
+        if std::env::var_os("SEED").is_some() {
+            println!("{client:?}");
+        }
+        vec![client]
+    });
+}
+
+#[test]
+fn names_of_scenarios_are_unique() {
+    let scenarios = table::client_scenarios();
+    let names = std::collections::BTreeSet::from_iter(scenarios.iter().map(|scenario| &scenario.name));
+    assert_eq!(names.len(), scenarios.len());
+}
