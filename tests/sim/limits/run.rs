@@ -280,7 +280,8 @@ impl TrafficRun {
     fn slots(&self, sender: usize, frame: &Frame) -> Vec<(Actor, CounterWindow, u64)> {
         let Frame::Counts(counts) = frame else { return Vec::new() };
         let mut slots = Vec::new();
-        for group in &counts.groups {
+        // A group without a period has claims, which include requests that wait.
+        for group in counts.groups.iter().filter(|group| AnyPeriod::from_wire(group.period, group.limit).is_some()) {
             let actor = group.source.as_ref().map_or(self.actor(sender), |(name, incarnation)| Actor {
                 node: name.trim_start_matches('n').parse().unwrap(),
                 incarnation: *incarnation,

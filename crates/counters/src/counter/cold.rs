@@ -7,17 +7,43 @@
 use std::sync::{RwLockReadGuard, RwLockWriteGuard};
 
 use crate::counter::Counters;
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::table::recall::StoredCount;
 use crate::counter::table::received::ReceivedTotals;
-use crate::counter::view::{ColdReading, CounterHandle, ScanCursor};
+use crate::counter::view::{AdmissionHints, ColdReading, CounterHandle, PeerCounts, ScanCursor};
 
 impl Counters {
     /// Sets the room of a limit divided by the allowance. 0: only refusals alert. Until the first call, every hit does.
     #[doc(hidden)]
     pub fn set_allowance_divisor(&self, divisor: u64) {
         self.estimated.parameters.set_allowance_divisor(divisor);
+    }
+
+    /// Sets the time in ms in which a report reaches every peer, and its answer returns.
+    #[doc(hidden)]
+    pub fn set_round_trip_ms(&self, round_trip_ms: u64) {
+        self.estimated.parameters.set_round_trip_ms(round_trip_ms);
+    }
+
+    /// Like `publish`.
+    #[doc(hidden)]
+    pub fn publish_with_hints<P: Copy + Into<AnyPeriod>>(
+        &self,
+        handle: CounterHandle,
+        update: (&PeerCounts<P>, AdmissionHints),
+        now_ms: u64,
+    ) -> bool {
+        self.estimated.table.with_period(handle, |counter, period| counter.publish(period, update, now_ms))
+            == Some(true)
+    }
+
+    /// Returns the units of the requests that wait for a counter on this node.
+    #[doc(hidden)]
+    pub fn waiting_units(&self, key: u64, period: AnyPeriod) -> u64 {
+        let subject = Self::subject_of(key, period);
+        self.reservations.of(subject).waiting.get(&subject).copied().unwrap_or(0)
     }
 
     /// Makes every further hit on a counter wake the counter sync.

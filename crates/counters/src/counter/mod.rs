@@ -53,6 +53,7 @@ use smallvec::SmallVec;
 use uuid::Uuid;
 
 pub use crate::counter::admission::alert::unread_max;
+pub use crate::counter::admission::check::guest_cap;
 pub use crate::counter::any_period::AnyPeriod;
 pub use crate::counter::calendar::AnyWindow;
 pub use crate::counter::calendar::Window;
@@ -70,7 +71,6 @@ pub use crate::counter::sliding::WindowCounts;
 pub use crate::counter::table::recall::StoredCount;
 pub use crate::counter::table::received::{ReceivedCount, Sender};
 pub use crate::counter::table::row::{GROUPS_MAX, Row};
-pub use crate::counter::view::AdmissionMode;
 pub use crate::counter::view::AnyReading;
 pub use crate::counter::view::ChangeMarks;
 pub use crate::counter::view::ColdReading;
@@ -81,6 +81,7 @@ pub use crate::counter::view::CounterStats;
 pub use crate::counter::view::DrainStatus;
 pub use crate::counter::view::PeerCounts;
 pub use crate::counter::view::ScanCursor;
+pub use crate::counter::view::{AdmissionHints, AdmissionMode};
 
 #[doc(hidden)]
 pub use crate::compat::usage;
@@ -334,10 +335,7 @@ impl Counters {
         usage: &PeerCounts<P>,
         now_ms: u64,
     ) -> bool {
-        self.estimated
-            .table
-            .with_period(handle, |counter, period| counter.publish(period, usage, now_ms))
-            .unwrap_or(false)
+        self.publish_with_hints(handle, (usage, AdmissionHints::default()), now_ms)
     }
 
     /// Stores what peers counted in the window before `window`, which must be the one that was published last. Does

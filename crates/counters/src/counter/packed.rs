@@ -8,7 +8,7 @@
 
 use crate::counter::period::Consistency;
 use crate::counter::period::Period;
-use crate::counter::view::AdmissionMode;
+use crate::counter::view::{AdmissionHints, AdmissionMode};
 
 /// Largest count and largest limit, 40 bits: a billion requests per second for 18 minutes.
 pub(crate) const COUNT_MAX: u64 = (1 << 40) - 1;
@@ -17,6 +17,10 @@ const TAG_MASK: u32 = (1 << 20) - 1;
 const AHEAD_MAX: u32 = 1 << 10;
 /// The extra bit of an own count that is set while its `Gate` is open. The lower three are the generation.
 const OPEN_GATE: u8 = 8;
+/// The extra bits of a packed mode: the kind of the `AdmissionMode`, and the `AdmissionHints`.
+const MODE_KIND: u8 = 3;
+const CLAIMS_FIT: u8 = 4;
+const IS_GUEST: u8 = 8;
 
 /// The low 20 bits of a window's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,10 +239,24 @@ pub(crate) fn pack_mode(tag: WindowTag, mode: AdmissionMode, noted: u64) -> u64 
     TaggedCount { tag, extra, count }.pack()
 }
 
+/// Adds hints to a packed mode.
+pub(crate) fn with_hints(word: u64, hints: AdmissionHints) -> u64 {
+    let mode = TaggedCount::unpack(word);
+    let claims_fit = if hints.claims_fit { CLAIMS_FIT } else { 0 };
+    let is_guest = if hints.is_guest { IS_GUEST } else { 0 };
+    TaggedCount { extra: mode.extra | claims_fit | is_guest, ..mode }.pack()
+}
+
+/// Returns the hints of a packed mode that apply in the window `tag`.
+pub(crate) fn hints_in(word: u64, tag: WindowTag) -> AdmissionHints {
+    let mode = TaggedCount::unpack(word);
+    AdmissionHints { claims_fit: mode.tag == tag && mode.extra & CLAIMS_FIT != 0, is_guest: mode.extra & IS_GUEST != 0 }
+}
+
 /// Returns the admission mode in the window `tag`. It is `Forecast` if the packed mode belongs to another window.
 pub(crate) fn mode_in(word: u64, tag: WindowTag) -> AdmissionMode {
     let TaggedCount { extra, count, .. } = TaggedCount::unpack(word);
-    match extra {
+    match extra & MODE_KIND {
         _ if TaggedCount::unpack(word).tag != tag => AdmissionMode::Forecast,
         1 => AdmissionMode::Capped(count),
         2 => AdmissionMode::Quota(count),
@@ -250,7 +268,7 @@ pub(crate) fn mode_in(word: u64, tag: WindowTag) -> AdmissionMode {
 #[inline(always)]
 pub(crate) fn noted_in(word: u64, tag: WindowTag) -> u64 {
     let mode = TaggedCount::unpack(word);
-    mode.in_window(tag).filter(|_| mode.extra == 0).unwrap_or(0)
+    mode.in_window(tag).filter(|_| mode.extra & MODE_KIND == 0).unwrap_or(0)
 }
 
 #[cfg(test)]

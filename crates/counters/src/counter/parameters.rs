@@ -30,6 +30,8 @@ pub(crate) struct ClusterParameters {
     boot_ms: AtomicU64,
     /// See `AlertCheck::divisor`.
     allowance_divisor: AtomicU64,
+    /// Time in which a report reaches every peer, and its answer returns.
+    round_trip_ms: AtomicU64,
 }
 
 impl Default for ClusterParameters {
@@ -42,6 +44,7 @@ impl Default for ClusterParameters {
             guard_until_ms: AtomicU64::new(0),
             boot_ms: AtomicU64::new(0),
             allowance_divisor: AtomicU64::new(u64::MAX),
+            round_trip_ms: AtomicU64::new(0),
         }
     }
 }
@@ -86,6 +89,14 @@ impl ClusterParameters {
 
     pub(crate) fn allowance_divisor(&self) -> u64 {
         self.allowance_divisor.load(Relaxed)
+    }
+
+    pub(crate) fn set_round_trip_ms(&self, round_trip_ms: u64) {
+        self.round_trip_ms.store(round_trip_ms, Relaxed);
+    }
+
+    pub(crate) fn round_trip_ms(&self) -> u64 {
+        self.round_trip_ms.load(Relaxed)
     }
 
     pub(crate) fn nodes(&self) -> u32 {

@@ -6,6 +6,7 @@ use crate::counter::admission::check::CONNECTING_MS;
 use crate::counter::admission::check::RefusalReason;
 use crate::counter::admission::check::cold_start_cap;
 use crate::counter::admission::check::connecting_cap;
+use crate::counter::admission::check::guest_cap;
 use crate::counter::admission::check::unreported_cap;
 use crate::counter::admission::hit::CounterHit;
 use crate::counter::admission::hit::HitKind;
@@ -16,6 +17,7 @@ use crate::counter::packed::CounterMetadata;
 use crate::counter::packed::PackedRate;
 use crate::counter::packed::TaggedCount;
 use crate::counter::packed::WindowTag;
+use crate::counter::packed::hints_in;
 use crate::counter::packed::mode_in;
 use crate::counter::packed::noted_in;
 use crate::counter::period::Consistency;
@@ -139,7 +141,16 @@ impl CounterState {
             let elapsed_ms = if packed.per_ms > 0.0 { hit.now_ms.saturating_sub(start_ms()) } else { 0 };
             (packed.per_ms, f64::from(packed.per_ms) * elapsed_ms as f64, Some(packed))
         };
-        let unreported = next.filter(|_| self.window.period == Period::Second);
+        let hints = hints_in(self.mode, self.tag);
+        let has_waited =
+            matches!(hit.kind, HitKind::Retry(since_ms) if hit.now_ms >= since_ms + parameters.round_trip_ms());
+        let unreported_cap = match next {
+            Some(_) if hints.is_guest => Some(guest_cap(hit.limit, parameters.nodes().into())),
+            Some(next) if self.window.period == Period::Second => {
+                Some(unreported_cap(hit.limit, parameters.nodes(), next.value.into()))
+            }
+            _ => None,
+        };
         let is_cold_start = hit.now_ms < parameters.guard_until_ms() && start_ms() < parameters.boot_ms();
         let is_connecting = hit.now_ms < parameters.boot_ms() + CONNECTING_MS && self.window.period.length_s() < 10;
         AdmissionCheck {
@@ -150,7 +161,8 @@ impl CounterState {
             mode: if self.is_raised(hit) { AdmissionMode::Forecast } else { mode_in(self.mode, self.tag) },
             closed_by_forecast: self.metadata.closed_by_forecast && self.was_refused(hit),
             peers_idle: peer_count.unwrap_or(0) == 0 && rate == 0.0,
-            unreported_cap: unreported.map(|next| unreported_cap(hit.limit, parameters.nodes(), next.value.into())),
+            is_cleared: hints.claims_fit && has_waited,
+            unreported_cap,
             cold_start_cap: match is_connecting {
                 true => Some(connecting_cap(hit.limit)),
                 false => is_cold_start.then(|| cold_start_cap(hit.limit, parameters.nodes())),

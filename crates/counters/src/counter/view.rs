@@ -101,6 +101,18 @@ pub enum AdmissionMode {
     Quota(u64),
 }
 
+/// What the counter sync has concluded about a client, in addition to its `PeerCounts`.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AdmissionHints {
+    /// Whether the limit has room for the waiting requests of all nodes. A request is then admitted as soon as it has
+    /// waited for one round trip. Applies only to the published window.
+    pub claims_fit: bool,
+    /// Whether a peer is the client's home, so that this node admits only `guest_cap` requests before it asks. Applies
+    /// to later windows too.
+    pub is_guest: bool,
+}
+
 /// Position in the table at which the next call of `scan` or `expire` continues. Use a separate one for each.
 #[derive(Clone, Copy, Debug)]
 pub struct ScanCursor {

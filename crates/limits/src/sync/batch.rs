@@ -3,16 +3,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_proto::frame::{Counts, Slot, SlotGroup};
+use tidegate_proto::frame::{COUNT_MAX, Counts, Slot, SlotGroup};
 
 use crate::counter::{AnyPeriod, AnyWindow, Period};
 
 /// Value of `Counts::complete_periods` with the bits of all six periods set.
 pub const ALL_PERIODS: u8 = 0x3f;
+/// Value of `SlotGroup::limit` in a group of claims. It stands for no period, so earlier releases drop the group.
+pub const CLAIMS: u64 = 1 << 63;
 
 /// Slots of one frame, grouped by process, window and limit, so that the frame contains these only once per group.
 #[derive(Default)]
-pub struct SlotGroups(BTreeMap<GroupKey, Vec<Slot>>);
+pub struct SlotGroups {
+    counts: BTreeMap<GroupKey, Vec<Slot>>,
+    /// The claims of this process, by the number of their window.
+    claims: BTreeMap<u32, Vec<Slot>>,
+}
 
 /// The process that counted (`None`: this one), the window, and the limit.
 type GroupKey = (Option<(String, u64)>, AnyWindow, u64);
@@ -43,11 +49,17 @@ impl Lane {
 
 impl SlotGroups {
     pub fn add(&mut self, source: Option<(String, u64)>, window: AnyWindow, limit: u64, slot: Slot) {
-        self.0.entry((source, window, limit)).or_default().push(slot);
+        self.counts.entry((source, window, limit)).or_default().push(slot);
+    }
+
+    /// Adds the claim that belongs to a slot of this process.
+    pub(super) fn add_claim(&mut self, key: u64, window: AnyWindow, claim: u64) {
+        let slot = Slot { key, count: claim.min(COUNT_MAX), demand: 0, stopped: false };
+        self.claims.entry(window.number).or_default().push(slot);
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.counts.is_empty()
     }
 
     pub fn into_counts(self, time_ms: u64, complete_periods: u8) -> Counts {
@@ -55,7 +67,10 @@ impl SlotGroups {
             let (period, limit) = window.period.to_wire(limit);
             SlotGroup { source, period, window: window.number, limit, slots }
         };
-        Counts { time_ms, complete_periods, groups: self.0.into_iter().map(group).collect() }
+        let claims = |(window, slots)| SlotGroup { source: None, period: 0, window, limit: CLAIMS, slots };
+        // Claims come last, because they add to the slots.
+        let groups = self.counts.into_iter().map(group).chain(self.claims.into_iter().map(claims));
+        Counts { time_ms, complete_periods, groups: groups.collect() }
     }
 }
 

@@ -10,6 +10,9 @@ use crate::sync::own_counts::OwnCounts;
 const ROUNDS_FOR_HALVES: u64 = 10;
 /// Least demand of a node with a quota, in hits per ms. A request that waits may be too old for the measured rate.
 const DEMAND_MIN_PER_MS: f64 = 5e-4;
+/// Smallest burst, in hits, that a node admits in a window of a second if the limit allows it: a few clicks, or the
+/// requests of one page. With less, bursts of a single user would wait although no other node has traffic.
+const BURST_MIN: u64 = 10;
 
 /// Bounds a sudden burst in windows of a second, which could use up the limit before any peer learns of it.
 ///
@@ -108,4 +111,9 @@ impl Quota {
     pub fn reset(&mut self) {
         *self = Self::default();
     }
+}
+
+/// Returns the burst that each node may admit in a short window without any report of its peers.
+pub fn even_part(limit: u64, nodes: u64) -> u64 {
+    (limit / nodes.max(1)).max(limit.min(BURST_MIN))
 }

@@ -20,11 +20,16 @@ pub struct Conditions {
 impl Conditions {
     /// Time in ms between two quota rounds. Hits admitted in one round are known to every peer before the next starts.
     pub fn round_interval_ms(&self) -> u64 {
-        2 * self.delay_ms + 20
+        round_interval_ms(self.delay_ms)
     }
 
     /// Number of quota rounds that fit into the rest of `window`.
     pub fn rounds_left(&self, window: AnyWindow) -> u64 {
         (window.end_s() * 1_000).saturating_sub(self.now_ms) / self.round_interval_ms()
     }
+}
+
+/// Returns the time in ms in which a report reaches every peer, and its answer returns.
+pub fn round_interval_ms(delay_ms: u64) -> u64 {
+    2 * delay_ms + 20
 }

@@ -4,10 +4,10 @@
 //! - Urgent slots: a counter near its limit is sent at once. One datagram every few ms contains all urgent slots.
 //! - Batches: while a counter of a brief window is contended, the hot ones that were hit are sent every 20 ms. Batches
 //!   and rounds (`round`) use reliable streams.
-//! - Home nodes: in a cluster of more than `ALL_PEERS_MAX` nodes, or after the byte budget was exceeded, these slots are
-//!   sent only to its two home nodes and to peers that are known to count it as well. A home node that receives slots
+//! - Hubs: in a cluster of more than `ALL_PEERS_MAX` nodes, or after the byte budget was exceeded, these slots are
+//!   sent only to its two hubs and to peers that are known to count it as well. A hub that receives slots
 //!   of several peers relays each slot to the other peers, which from then on send to each other directly. Slots are
-//!   not relayed as a sum, because hits would then be counted twice when the home nodes of a key change.
+//!   not relayed as a sum, because hits would then be counted twice when the hubs of a key change.
 
 use std::collections::BTreeMap;
 
@@ -23,10 +23,10 @@ use crate::sync::{ALL_PEERS_MAX, CounterSync, SyncOutput, URGENT_INTERVAL_MS};
 
 /// A counter of a short window that no peer shares is not sent while its count is below this part of an even share of the limit.
 const WITHHELD_FRACTION: f64 = 0.02;
-/// Home nodes relay the slots of a counter when at least this part of its limit is used.
+/// Hubs relay the slots of a counter when at least this part of its limit is used.
 const RELAY_FRACTION: f64 = 0.1;
-/// Number of home nodes per key.
-const HOMES: usize = 2;
+/// Number of hubs per key.
+const HUBS: usize = 2;
 /// Estimated size of a slot in bytes, with its part of the group header.
 const SLOT_LEN: u64 = 14;
 /// Estimated size in bytes of everything else in a frame, with QUIC and UDP headers.
@@ -75,7 +75,7 @@ impl CounterSync {
         self.rounds.batch_due_ms().min(self.round_due_ms()) < u64::MAX && self.sources.connected_count() > 0
     }
 
-    /// Whether slots go only to the home nodes of their key, and to the peers that count it.
+    /// Whether slots go only to the hubs of their key, and to the peers that count it.
     pub(super) fn is_sparse(&self, now_ms: u64) -> bool {
         self.node_count() > ALL_PEERS_MAX || self.budget.is_economizing(now_ms)
     }
@@ -94,8 +94,7 @@ impl CounterSync {
             let recipients = self.recipients(key, now_ms);
             let Some(counter) = self.shared.get_mut(&key) else { continue };
             counter.sent.latest = counter.current_slot();
-            let slot = own_slot(key, counter);
-            by_recipients.entry(recipients).or_default().add(None, counter.window, counter.limit, slot);
+            add_own_slot(key, counter, by_recipients.entry(recipients).or_default());
         }
         for (recipients, groups) in by_recipients {
             let peers = self.node_ids(&recipients, peers);
@@ -174,15 +173,15 @@ impl CounterSync {
             }
             counter.sent.batch = counter.current_slot();
             counter.sent.latest = counter.sent.batch;
-            batch.groups(&recipients).add(None, counter.window, counter.limit, own_slot(key, counter));
+            add_own_slot(key, counter, batch.groups(&recipients));
         }
         slots_left
     }
 
-    /// Adds, for every peer that counts a key, the slots of the other peers, if this node is a home node of the key.
+    /// Adds, for every peer that counts a key, the slots of the other peers, if this node is a hub of the key.
     ///
     /// Each slot is relayed once per window, and a new peer receives all of them: from then on, the peers send to each
-    /// other directly. Not every change is relayed: with 1,000 nodes that count the same key, a home node would send a
+    /// other directly. Not every change is relayed: with 1,000 nodes that count the same key, a hub would send a
     /// million slots per batch.
     pub(super) fn collect_relayed(&mut self, lane: Lane, batch: &mut Batch) {
         let keys = std::mem::take(&mut self.pending[lane as usize].relay);
@@ -192,7 +191,7 @@ impl CounterSync {
             if !needs_relay || counter.slots.len() < 2 || counter.used_fraction() < RELAY_FRACTION {
                 continue;
             }
-            if !is_home_node(key, &self.me.node_id, &self.sources) {
+            if !is_hub(key, &self.me.node_id, &self.sources) {
                 continue;
             }
             let window = counter.window.number;
@@ -239,7 +238,7 @@ impl CounterSync {
                 all.add(None, previous, counter.limit, Slot { key: *key, count, demand: 0, stopped: true });
             }
             if counter.own.admitted > 0 {
-                all.add(None, counter.window, counter.limit, own_slot(*key, counter));
+                add_own_slot(*key, counter, &mut all);
             }
         }
         all
@@ -273,7 +272,7 @@ impl CounterSync {
         if some.len() == self.sources.connected_count() {
             return Recipients::All;
         }
-        some.extend(home_nodes(key, &self.me.node_id, &self.sources));
+        some.extend(hubs_of(key, &self.me.node_id, &self.sources));
         some.sort_unstable();
         some.dedup();
         Recipients::Some(some)
@@ -304,30 +303,35 @@ pub(super) fn withheld_max(period: AnyPeriod, limit: u64, nodes: u64) -> f64 {
     if period.is_lasting() { 0.0 } else { WITHHELD_FRACTION * limit as f64 / nodes as f64 }
 }
 
-fn own_slot(key: u64, counter: &SharedCounter) -> Slot {
+/// Adds this process's slot of a hot counter, with its claim.
+fn add_own_slot(key: u64, counter: &SharedCounter, groups: &mut SlotGroups) {
     let own = &counter.own;
-    Slot { key, count: own.admitted, demand: demand::encode(own.rate.per_ms() * 1e3), stopped: own.stopped }
+    let slot = Slot { key, count: own.admitted, demand: demand::encode(own.rate.per_ms() * 1e3), stopped: own.stopped };
+    groups.add(None, counter.window, counter.limit, slot);
+    if let Some(claim) = counter.claim() {
+        groups.add_claim(key, counter.window, claim);
+    }
 }
 
-/// Returns the home nodes of a key by rendezvous hashing: of all connected nodes and this one, those with the greatest
+/// Returns the hubs of a key by rendezvous hashing: of all connected nodes and this one, those with the greatest
 /// hash of key and node id. This node is not part of the result.
-fn home_nodes(key: u64, me: &str, sources: &CountSources) -> Vec<SourceIndex> {
-    let mut greatest: Vec<(u64, Option<SourceIndex>)> = vec![(home_weight(key, me), None)];
+fn hubs_of(key: u64, me: &str, sources: &CountSources) -> Vec<SourceIndex> {
+    let mut greatest: Vec<(u64, Option<SourceIndex>)> = vec![(hub_weight(key, me), None)];
     for (index, source) in sources.connected_sources() {
-        greatest.push((home_weight(key, &source.node_id), Some(index)));
+        greatest.push((hub_weight(key, &source.node_id), Some(index)));
         greatest.sort_unstable_by(|a, b| b.cmp(a));
-        greatest.truncate(HOMES);
+        greatest.truncate(HUBS);
     }
     greatest.into_iter().filter_map(|(_, index)| index).collect()
 }
 
-/// Whether the node `me` is one of the home nodes of a key. Usually decided after a few peers.
-fn is_home_node(key: u64, me: &str, sources: &CountSources) -> bool {
-    let own = home_weight(key, me);
-    sources.connected_sources().filter(|(_, source)| home_weight(key, &source.node_id) >= own).nth(HOMES - 1).is_none()
+/// Whether the node `me` is one of the hubs of a key. Usually decided after a few peers.
+fn is_hub(key: u64, me: &str, sources: &CountSources) -> bool {
+    let own = hub_weight(key, me);
+    sources.connected_sources().filter(|(_, source)| hub_weight(key, &source.node_id) >= own).nth(HUBS - 1).is_none()
 }
 
-fn home_weight(key: u64, node_id: &str) -> u64 {
+fn hub_weight(key: u64, node_id: &str) -> u64 {
     let mut hash = key ^ 0x9e37_79b9_7f4a_7c15;
     for byte in node_id.bytes() {
         hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);

@@ -86,7 +86,7 @@ impl Forecast {
             forecast.reported += count;
             forecast.sources += u32::from(is_current && count > 0);
             let per_ms = expected_demand(slot, source, window, conditions);
-            let is_recent = now_ms <= slot.at_ms + 2 * conditions.round_interval_ms();
+            let is_recent = slot.is_recent(conditions);
             let is_overloaded = if source.connected { now_ms } else { slot.at_ms } <= full_ms + OVERLOAD_MS;
             let is_fresh = source.is_fresh(interval_ms, now_ms);
             let is_quiet = !is_recent && !is_overloaded;

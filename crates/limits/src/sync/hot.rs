@@ -166,9 +166,11 @@ impl CounterSync {
         }
         counter.advance_to(current);
         counter.update_forecast(&self.sources, &conditions);
+        counter.update_claims(|| self.counters.waiting_units(key, current.period), &conditions);
+        counter.update_home(&conditions);
         counter.updated_ms = now_ms;
         let usage = counter.peer_counts(&conditions);
-        self.counters.publish(counter.handle, &usage, now_ms);
+        self.counters.publish_with_hints(counter.handle, (&usage, counter.hints(&conditions)), now_ms);
         self.counters.publish_previous(counter.handle, counter.window, counter.peers_previous);
 
         let is_contended = counter.is_contended(&conditions);

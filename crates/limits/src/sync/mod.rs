@@ -10,6 +10,9 @@
 //! 3. The slot of a hot counter is sent at once when the limit is near, and else with the next batch or round (`flush`).
 //! 4. Between two reports of a peer, its count is extrapolated from its demand (`forecast`).
 //! 5. The room that a sliding window gains over time is divided among the nodes that refuse hits (`pace`).
+//! 6. A request that only the forecast refuses waits. It passes after a round trip if the limit has room for all waiting
+//!    requests (`claims`), and otherwise gets a part of the rest (`caps`).
+//! 7. In short windows, a client that bursts at one node only is admitted there without a wait (`home`).
 //!
 //! Nodes send totals, because each increment would have to arrive exactly once. A counter has no owner node, because
 //! then either every request waits for a round trip, or counts are out of date by two network delays instead of one.
@@ -21,6 +24,7 @@ mod backlog;
 mod batch;
 mod budget;
 mod caps;
+mod claims;
 mod clock;
 mod conditions;
 mod events;
@@ -28,6 +32,7 @@ mod flush;
 mod forecast;
 mod forwarding;
 mod heat;
+mod home;
 mod hot;
 mod own_counts;
 mod pace;
@@ -62,7 +67,7 @@ use crate::report::LimitStats;
 use crate::sync::backlog::Backlog;
 use crate::sync::batch::PendingKeys;
 use crate::sync::budget::SendBudget;
-use crate::sync::conditions::Conditions;
+use crate::sync::conditions::{Conditions, round_interval_ms};
 use crate::sync::forwarding::Forwarding;
 use crate::sync::pacing::RoundPacer;
 use crate::sync::recovery::{SlotReplies, SlotRequests};
@@ -367,11 +372,12 @@ impl CounterSync {
         (self.random >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Passes the number of nodes, the guard time and the allowance to the request path.
+    /// Passes the number of nodes, the guard time, the allowance and the round trip to the request path.
     fn update_parameters(&self) {
         let nodes = u32::try_from(self.node_count()).unwrap_or(u32::MAX);
         self.counters.set_peers(nodes, self.guard_until_ms, self.started_ms);
         self.counters.set_allowance_divisor(self.allowance_divisor());
+        self.counters.set_round_trip_ms(round_interval_ms(self.delay_ms()));
     }
 
     /// Returns the maximum number of hot counters.

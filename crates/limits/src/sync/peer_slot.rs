@@ -1,5 +1,6 @@
 //! The count of one peer process for one shared counter.
 
+use crate::sync::conditions::Conditions;
 use crate::sync::sources::SourceIndex;
 
 /// Latest count of a peer process, merged from all its reports.
@@ -16,6 +17,8 @@ pub struct PeerSlot {
     pub demand_per_ms: f64,
     /// Whether the process refused a hit in `window`.
     pub stopped: bool,
+    /// The count plus the waiting requests, if the latest report had that (`claims`).
+    pub claim: Option<u64>,
     /// Cluster time at which the process read these values, Unix ms.
     pub at_ms: u64,
     /// Number of the last window in which this node relayed the slot to the other peers that count the key.
@@ -58,6 +61,7 @@ impl PeerSlot {
             previous: None,
             demand_per_ms,
             stopped,
+            claim: None,
             at_ms,
             relayed_window: None,
             direct_window: None,
@@ -89,9 +93,22 @@ impl PeerSlot {
         if newer {
             self.demand_per_ms = report.demand_per_ms;
             self.stopped = report.stopped;
+            self.claim = None;
             self.at_ms = report.at_ms;
         }
         if changed { SlotChange::Updated } else { SlotChange::Unchanged }
+    }
+
+    /// Adds a claim to the report that was read at `at_ms`. Does nothing if a later report has arrived.
+    pub fn merge_claim(&mut self, window: u32, claim: u64, at_ms: u64) {
+        if self.window == window && self.at_ms <= at_ms {
+            self.claim = Some(claim);
+        }
+    }
+
+    /// Whether the latest report is so new that a process with waiting requests need not have repeated it yet.
+    pub fn is_recent(&self, conditions: &Conditions) -> bool {
+        conditions.now_ms <= self.at_ms + 2 * conditions.round_interval_ms()
     }
 
     /// Returns the hits that the process admitted in the window with this number, as far as reported.

@@ -6,7 +6,7 @@ use tidegate_proto::frame::{COUNT_MAX, Counts, Slot, SlotGroup};
 
 use crate::checkpoint::CountingProcess;
 use crate::counter::{AnyPeriod, AnyWindow, Consistency, ReceivedCount, Sender, Window, WindowCounts};
-use crate::sync::batch::Lane;
+use crate::sync::batch::{CLAIMS, Lane};
 use crate::sync::heat::is_heavy;
 use crate::sync::peer_slot::{SlotChange, SlotReport};
 use crate::sync::rate::Rate;
@@ -51,6 +51,8 @@ impl CounterSync {
             if current.is_some_and(|current| current.number.abs_diff(group.window) > distance_max) {
                 self.stats.foreign_windows += group.slots.len() as u64;
                 has_foreign = true;
+            } else if group.limit == CLAIMS {
+                self.merge_claims(index, group, at_ms, &mut changed);
             } else {
                 self.merge_group(index, group, at_ms, now_ms, &mut changed);
             }
@@ -121,6 +123,19 @@ impl CounterSync {
                 changed.push(slot.key);
             } else if is_cold {
                 self.counters.refresh(slot.key, current, now_ms);
+            }
+        }
+    }
+
+    /// Adds claims to the slots that have preceded them, and their keys to `changed`.
+    fn merge_claims(&mut self, peer: SourceIndex, group: &SlotGroup, at_ms: u64, changed: &mut Vec<u64>) {
+        let source =
+            group.source.as_ref().map_or(Some(peer), |(node_id, incarnation)| self.sources.find(node_id, *incarnation));
+        let Some(source) = source else { return };
+        for claim in &group.slots {
+            if let Some(slot) = self.shared.get_mut(&claim.key).and_then(|counter| counter.slot_mut(source)) {
+                slot.merge_claim(group.window, claim.count, at_ms);
+                changed.push(claim.key);
             }
         }
     }

@@ -2,12 +2,15 @@
 //! decision parameters for the request path.
 
 use crate::counter::{
-    AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, WindowCounts, unread_max,
+    AdmissionHints, AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, WindowCounts,
+    guest_cap, unread_max,
 };
 use crate::sync::batch::batch_interval_ms;
-use crate::sync::caps::{BurstCap, Quota};
+use crate::sync::caps::{BurstCap, Quota, even_part};
+use crate::sync::claims::{Claims, waiting_at_peers};
 use crate::sync::conditions::Conditions;
 use crate::sync::forecast::Forecast;
+use crate::sync::home::{Counting, Home, Role};
 use crate::sync::own_counts::OwnCounts;
 use crate::sync::pace::{PACED_MS, Pace, WindowRoom};
 use crate::sync::peer_slot::{PeerSlot, SlotChange, SlotReport};
@@ -20,9 +23,6 @@ const DEMAND_MIN_PER_MS: f64 = 1e-3;
 /// Age in ms of the zero point of a forecast that does not grow. `PeerCounts` describes every forecast as a linear
 /// function of time, so a constant one is encoded as a very flat line.
 const CONSTANT_MS: f64 = 1e8;
-/// Smallest burst, in hits, that a node admits in a window of a second if the limit allows it: a few clicks, or the
-/// requests of one page. With less, bursts of a single user would be refused although no other node has traffic.
-const BURST_MIN: u64 = 10;
 /// Number of network delays within which a limit is used up in a rush.
 const RUSH_DELAYS: u64 = 8;
 /// Increase of the demand since the last report that makes a new report urgent in a rush.
@@ -50,6 +50,10 @@ pub struct SharedCounter {
     pub updated_ms: u64,
     pub sent: SentSlots,
     pub heat: Heat,
+    pub home: Home,
+    /// The role of this node, as of the last update.
+    role: Role,
+    claims: Claims,
     burst_cap: BurstCap,
     quota: Quota,
     pace: Pace,
@@ -105,6 +109,8 @@ pub struct SentSlot {
     pub count: u64,
     /// Whether the process had refused a hit in the window.
     pub stopped: bool,
+    /// See `SharedCounter::claim`.
+    pub claim: Option<u64>,
     pub demand_per_ms: f64,
     /// See `OwnCounts::refused_ms`.
     pub refused_ms: u64,
@@ -126,6 +132,9 @@ impl SharedCounter {
             updated_ms: 0,
             sent: SentSlots::default(),
             heat: Heat { is_contended: false, is_watched: false, needed_ms: now_ms },
+            home: Home::default(),
+            role: Role::Equal,
+            claims: Claims::default(),
             burst_cap: BurstCap::default(),
             quota: Quota::default(),
             pace: Pace::default(),
@@ -210,6 +219,7 @@ impl SharedCounter {
         self.window = window;
         self.burst_cap.reset();
         self.quota.reset();
+        self.claims = Claims::default();
     }
 
     /// Returns the hits that a peer process has reported for the window with this number.
@@ -250,6 +260,38 @@ impl SharedCounter {
         }
     }
 
+    /// Updates the claims after the forecast, which then keeps room for those of the peers. `waiting` returns the units
+    /// that wait on this node.
+    pub fn update_claims(&mut self, waiting: impl FnOnce() -> u64, conditions: &Conditions) {
+        let at_peers = waiting_at_peers(&self.slots, self.window, conditions);
+        let room = self.limit.checked_sub(self.counted()).filter(|_| !self.forecast.is_reserving);
+        let kept = self.claims.update(self.own.stopped.then(waiting), at_peers, room, conditions.now_ms);
+        self.forecast.unreported += kept as f64;
+    }
+
+    /// Updates the home of the client. Longer windows need none, because they have no burst cap.
+    pub fn update_home(&mut self, conditions: &Conditions) {
+        if !self.window.period.is_brief() {
+            return;
+        }
+        let current = self.window.number;
+        let previous = self.window.previous().number;
+        let own_previous = self.own.previous.filter(|(number, _)| *number == previous).map_or(0, |(_, count)| count);
+        let own = (Counting::Me, self.own.admitted.max(own_previous));
+        let of_slot =
+            |slot: &PeerSlot| (Counting::Peer(slot.source), slot.count_in(current).max(slot.count_in(previous)));
+        self.role = self.home.update([own].into_iter().chain(self.slots.iter().map(of_slot)), self.limit, conditions);
+    }
+
+    pub fn hints(&self, conditions: &Conditions) -> AdmissionHints {
+        AdmissionHints { claims_fit: self.claims.clears_requests(conditions), is_guest: self.role == Role::Guest }
+    }
+
+    /// Returns the own count plus the waiting units; `None` unless this node refuses hits while the limit has room.
+    pub fn claim(&self) -> Option<u64> {
+        (self.own.stopped && self.counted() < self.limit).then(|| self.own.admitted + self.claims.waiting)
+    }
+
     /// Returns the parameters by which the request path decides until the next update.
     pub fn peer_counts(&mut self, conditions: &Conditions) -> PeerCounts<AnyPeriod> {
         let Forecast { reported, unreported, rate_per_ms, next_rate_per_ms, rival_per_ms, .. } = self.forecast;
@@ -266,7 +308,7 @@ impl SharedCounter {
             let left = self.left();
             let quota = &mut self.quota;
             AdmissionMode::Quota(quota.update(&self.own, left, rival_per_ms, self.window, conditions))
-        } else if !self.window.period.is_brief() || conditions.nodes < 2 {
+        } else if !self.window.period.is_brief() || conditions.nodes < 2 || self.role == Role::Home {
             AdmissionMode::Forecast
         } else {
             AdmissionMode::Capped(self.burst_cap.update(&self.own, burst_max, conditions))
@@ -288,8 +330,10 @@ impl SharedCounter {
         if self.limit == 0 || self.is_exceeded_until_next_batch() {
             return false;
         }
-        let is_used = self.own.admitted + self.forecast.reported + self.carried > 0;
-        if self.own.stopped != self.sent.latest.stopped && is_used {
+        if self.own.stopped != self.sent.latest.stopped && self.counted() > 0 {
+            return true;
+        }
+        if self.claims.fit && self.claims.waiting > 0 && self.claim() > self.sent.latest.claim {
             return true;
         }
         let unsent = self.own.admitted.saturating_sub(self.sent.latest.count);
@@ -353,7 +397,14 @@ impl SharedCounter {
         let OwnCounts { admitted, stopped, rate, refused_ms, .. } = &self.own;
         let demand_per_ms = rate.per_ms();
         let at_ms = self.updated_ms;
-        SentSlot { count: *admitted, stopped: *stopped, demand_per_ms, refused_ms: *refused_ms, at_ms }
+        SentSlot {
+            count: *admitted,
+            stopped: *stopped,
+            claim: self.claim(),
+            demand_per_ms,
+            refused_ms: *refused_ms,
+            at_ms,
+        }
     }
 
     /// Returns the hits that all nodes admitted in the current or previous window, as far as reported.
@@ -372,7 +423,12 @@ impl SharedCounter {
 
     /// Returns the used part of the limit; above 1 after an overshoot.
     pub fn used_fraction(&self) -> f64 {
-        (self.own.admitted + self.forecast.reported + self.carried) as f64 / self.limit.max(1) as f64
+        self.counted() as f64 / self.limit.max(1) as f64
+    }
+
+    /// Returns the part of the limit that the own and the reported counts use.
+    fn counted(&self) -> u64 {
+        self.own.admitted + self.forecast.reported + self.carried
     }
 
     /// Returns how many hits the own count, the reported counts and the forecast leave of the limit; negative after an
@@ -384,10 +440,14 @@ impl SharedCounter {
             - self.forecast.unreported
     }
 
-    /// Returns how many hits this node may admit before reports of its peers can arrive: an even part of the limit, or
-    /// three times its usual demand if that is more.
+    /// Returns how many hits this node may admit before reports of its peers can arrive. For a client without a home, that
+    /// is an even part of the limit, or three times its usual demand here if that is more.
     fn burst_max(&self, conditions: &Conditions) -> u64 {
-        let even_part = self.limit.div_ceil(conditions.nodes.max(1)).max(self.limit.min(BURST_MIN));
-        even_part.max((3.0 * self.own.rate.baseline_per_ms() * conditions.delay_ms.max(1) as f64) as u64)
+        let usual = self.own.rate.baseline_per_ms() * conditions.delay_ms.max(1) as f64;
+        match self.role {
+            Role::Home => self.limit,
+            Role::Guest => guest_cap(self.limit, conditions.nodes),
+            Role::Equal => even_part(self.limit, conditions.nodes).max((3.0 * usual) as u64),
+        }
     }
 }

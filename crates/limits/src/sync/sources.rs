@@ -133,6 +133,10 @@ impl CountSources {
         sources.flat_map(|it| it.watermarks.iter_mut().chain(&mut it.gone_ms).chain([&mut it.last_frame_ms]))
     }
 
+    pub fn find(&self, node_id: &str, incarnation: u64) -> Option<SourceIndex> {
+        self.by_process.get(&(node_id.to_owned(), incarnation)).copied()
+    }
+
     /// Returns the index of a process. A new process counts as gone until it connects. `None`: the table is full.
     pub fn find_or_insert(&mut self, node_id: &str, incarnation: u64, now_ms: u64) -> Option<SourceIndex> {
         let process = (node_id.to_owned(), incarnation);
@@ -156,7 +160,7 @@ impl CountSources {
 
     /// Returns the state of a process. One that is not in the table is gone.
     pub(crate) fn of_sender(&self, Sender { node_id, incarnation, .. }: &Sender) -> CountSource {
-        let known = self.by_process.get(&(node_id.clone(), *incarnation)).and_then(|index| self.source(*index));
+        let known = self.find(node_id, *incarnation).and_then(|index| self.source(index));
         known.cloned().unwrap_or_else(|| CountSource::gone(node_id, *incarnation, 0))
     }
 

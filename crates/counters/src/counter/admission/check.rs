@@ -4,7 +4,8 @@
 //! peers have admitted since. When the estimate reaches the limit, the window stays closed on this node even if the
 //! estimate drops again; otherwise the estimate would swing around the limit and all nodes would reopen at the same
 //! time. [`AdmissionMode::Quota`] makes up for requests that were refused too early: it gives each node a share of the
-//! remaining requests.
+//! remaining requests. And if the limit has room for the waiting requests of all nodes, each of them is *cleared* after
+//! one round trip.
 
 use crate::counter::view::AdmissionMode;
 
@@ -39,6 +40,8 @@ pub(crate) struct AdmissionCheck {
     pub closed_by_forecast: bool,
     /// Whether peers have reported no requests in this window and none are forecast.
     pub peers_idle: bool,
+    /// Whether the request has waited for a round trip, and all peers keep room for it.
+    pub is_cleared: bool,
     /// Maximum own count while no peer has reported anything about this window.
     pub unreported_cap: Option<u64>,
     /// Maximum own count in the first moments of the process.
@@ -60,6 +63,8 @@ impl AdmissionCheck {
             Some(RefusalReason::LimitReached)
         } else if reached(self.cold_start_cap) {
             Some(RefusalReason::NodeCap)
+        } else if self.is_cleared {
+            None
         } else if is_quota {
             reached(cap).then_some(RefusalReason::NodeCap)
         } else if self.closed_by_forecast && !self.peers_idle {
@@ -77,6 +82,13 @@ impl AdmissionCheck {
 /// previous windows.
 pub(crate) fn unreported_cap(limit: u64, nodes: u32, next_cap: u64) -> u64 {
     (limit / u64::from(nodes.max(1))).max(limit.min(10)).max(next_cap)
+}
+
+/// Returns how many requests this node may admit for a client whose home is a peer, before the reports of that peer can
+/// arrive. The guests together add a quarter of the limit at most, and a stray request does not wait.
+#[doc(hidden)]
+pub fn guest_cap(limit: u64, nodes: u64) -> u64 {
+    (limit / (4 * nodes.max(1))).max(2)
 }
 
 /// Returns how many requests this node may admit in a window that began before this process, while peers may still have
@@ -103,6 +115,7 @@ mod tests {
         mode: AdmissionMode::Forecast,
         closed_by_forecast: false,
         peers_idle: false,
+        is_cleared: false,
         unreported_cap: None,
         cold_start_cap: None,
     };
@@ -130,6 +143,9 @@ mod tests {
             (AdmissionCheck { mode: AdmissionMode::Quota(11), peers: 90, ..CHECK }, Some(RefusalReason::LimitReached)),
             (AdmissionCheck { unreported_cap: Some(10), ..CHECK }, node_cap),
             (AdmissionCheck { unreported_cap: Some(11), ..CHECK }, None),
+            (AdmissionCheck { is_cleared: true, mode: AdmissionMode::Quota(10), forecast: 900.0, ..CHECK }, None),
+            (AdmissionCheck { is_cleared: true, peers: 90, ..CHECK }, Some(RefusalReason::LimitReached)),
+            (AdmissionCheck { is_cleared: true, cold_start_cap: Some(10), ..CHECK }, node_cap),
             (AdmissionCheck { cold_start_cap: Some(10), mode: AdmissionMode::Quota(11), ..CHECK }, node_cap),
         ] {
             assert_eq!(check.refusal(), expected, "{check:?}");

@@ -6,8 +6,8 @@ use std::sync::atomic::fence;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::{AnyWindow, Window};
-use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, noted_in, pack_mode};
-use crate::counter::view::{AdmissionMode, PeerCounts};
+use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, noted_in, pack_mode, with_hints};
+use crate::counter::view::{AdmissionHints, AdmissionMode, PeerCounts};
 
 impl Counter {
     /// Raises the counts of other processes in the previous and the current `window`. Returns whether one was lower; the
@@ -25,7 +25,7 @@ impl Counter {
         let usage =
             PeerCounts { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
         let noted = noted_in(self.mode.load(Relaxed), WindowTag::of(window.number));
-        let is_published = self.publish_noting(window.period, &usage, noted, now_ms);
+        let is_published = self.publish_noting(window.period, (&usage, AdmissionHints::default()), noted, now_ms);
         if previous > 0 {
             self.publish_previous(window, previous);
         }
@@ -37,17 +37,17 @@ impl Counter {
     pub(crate) fn publish<P: Copy + Into<AnyPeriod>>(
         &self,
         period: AnyPeriod,
-        update: &PeerCounts<P>,
+        (update, hints): (&PeerCounts<P>, AdmissionHints),
         now_ms: u64,
     ) -> bool {
         let own = TaggedCount::unpack(self.own.load(Relaxed)).in_window(WindowTag::of(update.window.number));
-        self.publish_noting(period, update, own.unwrap_or(0), now_ms)
+        self.publish_noting(period, (update, hints), own.unwrap_or(0), now_ms)
     }
 
     fn publish_noting<P: Copy + Into<AnyPeriod>>(
         &self,
         period: AnyPeriod,
-        update: &PeerCounts<P>,
+        (update, hints): (&PeerCounts<P>, AdmissionHints),
         noted: u64,
         now_ms: u64,
     ) -> bool {
@@ -70,7 +70,7 @@ impl Counter {
             (true, false) => 0,
         };
         self.write_published(old, TaggedCount { tag, extra: 0, count: update.admitted.max(before) }, || {
-            self.mode.store(pack_mode(tag, update.mode, noted), Relaxed);
+            self.mode.store(with_hints(pack_mode(tag, update.mode, noted), hints), Relaxed);
             let forecast = PackedRate { per_ms: update.rate_per_ms, value: update.forecast_from_ms as u32 };
             self.forecast.store(forecast.pack(), Relaxed);
             let value = u32::try_from(value).unwrap_or(u32::MAX);

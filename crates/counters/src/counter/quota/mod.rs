@@ -204,10 +204,10 @@ impl Counters {
         let mut shard = self.reservations.of(payer);
         let held = &mut shard.held;
 
-        if let Some(room) = self.check_counts(held, request, uses, unix_ms) {
+        if let Some(tightest) = self.check_counts(held, request, uses, unix_ms) {
             self.read_strict(held, limits, uses, unix_ms);
             drop(shard);
-            return self.wait_for_room(request, room, uses);
+            return self.wait_for_room(request, tightest, uses);
         }
 
         for (at, limit) in limits.iter().enumerate().filter(|(_, limit)| limit.is_strict()) {
@@ -246,22 +246,23 @@ impl Counters {
         QuotaOutcome::Admitted(hold)
     }
 
-    /// Reads the limits that are not strict into `uses`. If any refuse, returns the least room that their counts leave.
+    /// Reads the limits that are not strict into `uses`. If any refuse, returns the least room that their counts leave,
+    /// and the subject of that limit.
     fn check_counts(
         &self,
         held: &HeldAmounts,
         request: &QuotaRequest<'_>,
         uses: &mut [QuotaUse],
         unix_ms: u64,
-    ) -> Option<u64> {
+    ) -> Option<(u64, u64)> {
         let now_ms = self.cluster_ms(unix_ms);
         let kind = match request.waited {
             _ if request.is_shadow => HitKind::ByCounts,
-            Some(_) => HitKind::Retry(now_ms),
+            Some(waited) => HitKind::Retry(now_ms.saturating_sub(waited.as_millis() as u64)),
             None => HitKind::First,
         };
 
-        let mut room = None;
+        let mut tightest = None;
         for (limit, state) in request.limits.iter().zip(uses).filter(|(limit, _)| !limit.is_strict()) {
             let is_soft = limit.mode == QuotaMode::Soft;
             let raised = self.raised_quota(limit, unix_ms);
@@ -279,10 +280,11 @@ impl Counters {
             *state = QuotaUse { needs_name: outcome.needs_name, ..limit.state(raised, counted, held_units) };
             if !is_soft && (outcome.refusal.is_some() || state.remaining < request.units) {
                 state.refuses = true;
-                room = Some(raised.saturating_sub(counted).min(room.unwrap_or(u64::MAX)));
+                let room = (raised.saturating_sub(counted), limit.subject);
+                tightest = Some(room.min(tightest.unwrap_or(room)));
             }
         }
-        room
+        tightest
     }
 
     /// Returns the state of a limit without counting anything.
@@ -320,10 +322,15 @@ impl Counters {
 
     /// Lets a request wait if the counts have room for it and for those that wait already. Otherwise refuses it.
     #[cold]
-    fn wait_for_room(self: &Arc<Self>, request: &QuotaRequest<'_>, room: u64, uses: &mut [QuotaUse]) -> QuotaOutcome {
-        let QuotaRequest { payer, units, is_shadow, waited, .. } = *request;
+    fn wait_for_room(
+        self: &Arc<Self>,
+        request: &QuotaRequest<'_>,
+        (room, subject): (u64, u64),
+        uses: &mut [QuotaUse],
+    ) -> QuotaOutcome {
+        let QuotaRequest { units, is_shadow, waited, .. } = *request;
         let left_ms = WAIT_MAX_MS.saturating_sub(waited.unwrap_or_default().as_millis() as u64);
-        if !is_shadow && let Ok(place) = WaitingSlot::take(self, payer, units, room, left_ms) {
+        if !is_shadow && let Ok(place) = WaitingSlot::take(self, subject, units, room, left_ms) {
             let pause = Duration::from_millis(place.pause_ms);
             return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _place: Some(place) }));
         }

@@ -1,0 +1,49 @@
+//! Serves the last requests of a client that stays within its limit.
+//!
+//! Near the limit, the forecast makes requests wait, possibly on several nodes. Each such node reports its *claim*: its
+//! count plus its waiting requests. If all claims together fit into the limit, every node keeps room for those of its
+//! peers, and admits its own requests when they have waited for one round trip. By then each peer has received the claim,
+//! and has reported what it admitted before. Of two claims that exclude each other, the later one therefore always meets
+//! the earlier one.
+//!
+//! If the claims do not fit, the client has exceeded its limit, and `caps::Quota` divides the rest.
+
+use crate::counter::AnyWindow;
+use crate::sync::conditions::Conditions;
+use crate::sync::peer_slot::PeerSlot;
+
+/// The waiting requests of all nodes for one counter, in its current window.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Claims {
+    /// Units that wait on this node.
+    pub waiting: u64,
+    /// Whether the limit has room for the units that wait on all nodes.
+    pub fit: bool,
+    /// Time since which this node has reported claims; `None` while it refuses nothing.
+    since_ms: Option<u64>,
+}
+
+impl Claims {
+    /// Returns the units for which this node keeps room. `waiting` is `None` unless this node has refused or delayed a
+    /// request. `room` is the limit minus the known counts, and `None` if some are missing.
+    pub fn update(&mut self, waiting: Option<u64>, at_peers: Option<u64>, room: Option<u64>, now_ms: u64) -> u64 {
+        self.waiting = waiting.unwrap_or(0);
+        self.since_ms = waiting.and(self.since_ms.or(Some(now_ms)));
+
+        let kept = at_peers.filter(|units| room.is_some_and(|room| units + self.waiting <= room));
+        self.fit = kept.is_some();
+        kept.unwrap_or(0)
+    }
+
+    /// Whether requests that have waited for a round trip may pass. A request may be older than the first claim, if it
+    /// has waited since the previous window.
+    pub fn clears_requests(&self, conditions: &Conditions) -> bool {
+        self.fit && self.since_ms.is_some_and(|since_ms| conditions.now_ms >= since_ms + conditions.round_interval_ms())
+    }
+}
+
+/// Returns the units that wait at the peers. `None` if a peer refuses requests without a claim, as earlier releases do.
+pub fn waiting_at_peers(slots: &[PeerSlot], window: AnyWindow, conditions: &Conditions) -> Option<u64> {
+    let is_refusing = |slot: &&PeerSlot| slot.stopped && slot.window == window.number && slot.is_recent(conditions);
+    slots.iter().filter(is_refusing).map(|slot| Some(slot.claim?.saturating_sub(slot.count))).sum()
+}
