@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tidegate_base::clock::unix_s;
 use tidegate_entity::Entity;
-use tidegate_entity::declarative::{self, LoadedConfig};
+use tidegate_entity::declarative::LoadedConfig;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::stored::batch::EntityBatch;
 use tidegate_entity::syntax::excerpt::shorten;
@@ -18,12 +18,15 @@ use tidegate_store::ledger::Ledger;
 use tidegate_store::local_snapshot::{ForeignSnapshot, LocalSnapshot};
 use tidegate_store::postgres::{PostgresAccess, PostgresOptions, PostgresStore};
 use tidegate_store::snapshot_saver::SnapshotSaver;
+use tidegate_store::source_digest::{SourceDigest, load_with_digest};
 use tidegate_store::{ConfirmedRevision, Store, StoreContents};
 use uuid::Uuid;
 
 use crate::node::process::identity;
 use crate::settings::Settings;
 use crate::settings::database::{Database, DeclarativeSettings, PostgresSettings};
+
+type InitialConfig = (Vec<Arc<Entity>>, SourceDigest);
 
 /// An open store and the ledger on top of it.
 pub struct OpenedStore {
@@ -125,8 +128,8 @@ async fn open_declarative(
     declarative: &DeclarativeSettings,
     plugins: &Plugins,
 ) -> Result<OpenedStore, String> {
-    let initial_entities = initial_entities(declarative, plugins)?;
-    let (store, problems) = DeclarativeStore::open(prefix, initial_entities);
+    let (entities, digest) = initial_config(declarative, plugins)?.unzip();
+    let (store, problems) = DeclarativeStore::open_with_digest(prefix, entities, digest);
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
     let contents = store.load().await.map_err(|error| error.to_string())?;
     let description = "off".to_owned();
@@ -139,6 +142,11 @@ pub fn initial_entities(
     declarative: &DeclarativeSettings,
     plugins: &Plugins,
 ) -> Result<Option<Vec<Arc<Entity>>>, String> {
+    Ok(initial_config(declarative, plugins)?.map(|(entities, _)| entities))
+}
+
+/// Returns the `initial_entities` with the digest of their document.
+fn initial_config(declarative: &DeclarativeSettings, plugins: &Plugins) -> Result<Option<InitialConfig>, String> {
     let (name, text) = match (&declarative.text, &declarative.file) {
         (Some(text), _) => ("declarative_config_string".to_owned(), text.clone().into_bytes()),
         (None, Some(path)) => {
@@ -149,11 +157,11 @@ pub fn initial_entities(
         (None, None) => return Ok(None),
     };
     let read = || {
-        let mut loaded = read_declarative(&text, plugins)?;
+        let (mut loaded, digest) = read_with_digest(&text, plugins)?;
         if let Some(warning) = loaded.fix_billing_dates() {
             tracing::warn!("{warning}");
         }
-        Ok::<_, String>(EntityBatch::pack(&loaded.entities()))
+        Ok::<_, String>((EntityBatch::pack(&loaded.entities()), digest))
     };
     // Parse on a separate thread, so that the allocator returns the memory that only parsing needed when the thread
     // ends.
@@ -162,7 +170,7 @@ pub fn initial_entities(
         thread.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     });
     match reading {
-        Ok(Ok(batch)) => Ok(Some(batch.unpack())),
+        Ok(Ok((batch, digest))) => Ok(Some((batch.unpack(), digest))),
         Ok(Err(report)) => Err(format!("error parsing declarative config file {name}:\n{report}")),
         Err(error) => Err(format!("cannot start a thread to read {name}: {error}")),
     }
@@ -170,9 +178,13 @@ pub fn initial_entities(
 
 /// Checks a declarative configuration and logs the warnings about it. The error is a report for the terminal.
 pub fn read_declarative(file: &[u8], plugins: &Plugins) -> Result<LoadedConfig, String> {
-    let loaded = declarative::load(file, plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
+    read_with_digest(file, plugins).map(|(loaded, _)| loaded)
+}
+
+fn read_with_digest(file: &[u8], plugins: &Plugins) -> Result<(LoadedConfig, SourceDigest), String> {
+    let (loaded, digest) = load_with_digest(file, plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
     loaded.warnings(plugins).iter().for_each(|warning| tracing::warn!("{warning}"));
-    Ok(loaded)
+    Ok((loaded, digest))
 }
 
 fn ledger(store: impl Store, contents: StoreContents) -> Arc<Ledger> {

@@ -2,7 +2,7 @@
 //! is always replaced as a whole.
 //!
 //! The latest configuration is saved under `prefix`, so that a restart without a file can load it. The revision number
-//! counts replacements.
+//! counts replacements, and the fingerprint of the revision is the `SourceDigest` of its document.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -16,7 +16,8 @@ use tidegate_entity::Entity;
 use tidegate_proto::Revision;
 
 use crate::local_snapshot::LocalSnapshot;
-use crate::{Store, StoreContents, StoreError, StoreUpdates, Transaction};
+use crate::source_digest::SourceDigest;
+use crate::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
 /// Holds the declarative configuration in memory and saves it on disk.
 pub struct DeclarativeStore {
@@ -30,23 +31,30 @@ impl DeclarativeStore {
     /// under `prefix`, or without entities. Blocking. Also returns warnings about saved files that cannot be read, and
     /// about a configuration that cannot be saved.
     pub fn open(prefix: &Path, entities: Option<Vec<Arc<Entity>>>) -> (Self, Vec<String>) {
+        Self::open_with_digest(prefix, entities, None)
+    }
+
+    /// Like `open`. `digest` is that of the file with the `entities`.
+    pub fn open_with_digest(
+        prefix: &Path,
+        entities: Option<Vec<Arc<Entity>>>,
+        digest: Option<SourceDigest>,
+    ) -> (Self, Vec<String>) {
         let local = LocalSnapshot::new(prefix, "declarative", "off");
         let (found, _) = local.load_with_instances();
         let mut warnings = found.skipped;
         let saved = found.contents.unwrap_or_default();
         let contents = match entities {
             None => saved,
-            Some(entities) if entities == saved.entities => saved,
-            Some(entities) => {
-                StoreContents { revision: next_revision(saved.revision), entities, ..StoreContents::default() }
-            }
+            Some(entities) if entities == saved.entities => contents_at(saved.revision, saved.entities, digest),
+            Some(entities) => contents_at(next_revision(saved.revision), entities, digest),
         };
 
         let writer = FileWriter::default();
         if contents.revision != Revision::default() {
             let file = local.clone();
             let saved = contents.clone();
-            let write = move || file.save_entities(saved.revision, &saved.entities);
+            let write = move || file.save_with_instances(&saved, &[]);
             if let Err(error) = writer.submit(local.path().to_owned(), write).wait_blocking(HANG_TIME) {
                 warnings.push(format!("cannot save the configuration for the next start: {error}"));
             }
@@ -56,6 +64,26 @@ impl DeclarativeStore {
 
     fn contents(&self) -> StoreContents {
         self.contents.locked().clone()
+    }
+
+    /// Like Kong, accepts the configuration even if it cannot be saved on disk.
+    async fn store(&self, entities: Vec<Arc<Entity>>, digest: Option<SourceDigest>) -> Result<Revision, StoreError> {
+        let kept = pace::clone_all(&entities);
+        let (revision, old) = {
+            let mut contents = self.contents.locked();
+            let revision = next_revision(contents.revision);
+            (revision, std::mem::replace(&mut *contents, contents_at(revision, kept, digest)))
+        };
+        pace::drop_all(old.entities);
+
+        let local = self.local.clone();
+        let mut saved = contents_at(revision, entities, digest);
+        let write = move || {
+            pace::lower_priority();
+            local.save_with_instances(&saved, &[]).map(|()| pace::drop_all(saved.entities.drain(..)))
+        };
+        let _ = self.writer.submit(self.local.path().to_owned(), write).wait(HANG_TIME).await;
+        Ok(revision)
     }
 }
 
@@ -83,7 +111,7 @@ impl Store for DeclarativeStore {
         let contents = self.contents.locked();
         let saved = contents.clone();
         let local = self.local.clone();
-        let write = move || (0..2).try_for_each(|_| local.save_entities(saved.revision, &saved.entities));
+        let write = move || (0..2).try_for_each(|_| local.save_with_instances(&saved, &[]));
         let written = self.writer.submit(self.local.path().to_owned(), write);
         Box::pin(async { written.wait(HANG_TIME).await.map_err(|error| StoreError::Unavailable(error.to_string())) })
     }
@@ -96,27 +124,34 @@ impl Store for DeclarativeStore {
         false
     }
 
-    /// Like Kong, accepts the configuration even if it cannot be saved on disk.
-    fn replace(&self, mut entities: Vec<Arc<Entity>>) -> BoxFuture<'_, Result<Revision, StoreError>> {
-        Box::pin(async move {
-            let saved = pace::clone_all(&entities);
-            let (revision, old) = {
-                let mut contents = self.contents.locked();
-                let revision = next_revision(contents.revision);
-                let new = StoreContents { revision, entities: saved, ..StoreContents::default() };
-                (revision, std::mem::replace(&mut *contents, new))
-            };
-            pace::drop_all(old.entities);
-
-            let local = self.local.clone();
-            let write = move || {
-                pace::lower_priority();
-                local.save_entities(revision, &entities).map(|()| pace::drop_all(entities.drain(..)))
-            };
-            let _ = self.writer.submit(self.local.path().to_owned(), write).wait(HANG_TIME).await;
-            Ok(revision)
-        })
+    /// Keeps the digest, because the entities still come from the same document.
+    fn replace(&self, entities: Vec<Arc<Entity>>) -> BoxFuture<'_, Result<Revision, StoreError>> {
+        let digest = digest_of(&self.contents.locked());
+        Box::pin(self.store(entities, digest))
     }
+
+    fn replace_source(
+        &self,
+        entities: Vec<Arc<Entity>>,
+        digest: SourceDigest,
+    ) -> BoxFuture<'_, Result<Revision, StoreError>> {
+        Box::pin(self.store(entities, Some(digest)))
+    }
+
+    fn source_digest(&self) -> Option<SourceDigest> {
+        let contents = self.contents.locked();
+        let is_empty = contents.entities.iter().all(|entity| entity.kind().is_history());
+        if is_empty { Some(SourceDigest::EMPTY) } else { digest_of(&contents) }
+    }
+}
+
+fn contents_at(revision: Revision, entities: Vec<Arc<Entity>>, digest: Option<SourceDigest>) -> StoreContents {
+    let confirmed = digest.map(|digest| ConfirmedRevision { revision, fingerprint: digest.0 });
+    StoreContents { revision, entities, confirmed, ..StoreContents::default() }
+}
+
+fn digest_of(contents: &StoreContents) -> Option<SourceDigest> {
+    contents.confirmed.map(|confirmed| SourceDigest(confirmed.fingerprint))
 }
 
 /// Returns the revision of a configuration that replaces the one with `revision`.

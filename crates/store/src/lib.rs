@@ -22,6 +22,7 @@ pub mod postgres;
 mod snapshot_changes;
 mod snapshot_checksum;
 pub mod snapshot_saver;
+pub mod source_digest;
 pub mod usage;
 
 use std::fmt;
@@ -40,6 +41,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::known_entities::KnownEntities;
+use crate::source_digest::SourceDigest;
 
 /// Persists entities.
 pub trait Store: Send + Sync + 'static {
@@ -191,6 +193,21 @@ pub trait Store: Send + Sync + 'static {
     fn replace(&self, entities: Vec<Arc<Entity>>) -> BoxFuture<'_, Result<Revision, StoreError>> {
         drop(entities);
         Box::pin(async { Err(StoreError::Broken("this store is written by transactions only".into())) })
+    }
+
+    /// Like `replace`, with the entities of another document.
+    fn replace_source(
+        &self,
+        entities: Vec<Arc<Entity>>,
+        _: SourceDigest,
+    ) -> BoxFuture<'_, Result<Revision, StoreError>> {
+        self.replace(entities)
+    }
+
+    /// Returns the digest of the document that the configuration was loaded from. `None` if the store is `writable`, or
+    /// if an earlier release has saved the configuration.
+    fn source_digest(&self) -> Option<SourceDigest> {
+        None
     }
 }
 

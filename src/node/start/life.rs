@@ -179,7 +179,8 @@ impl ProcessLife<'_> {
         if matches!(self.settings.database, Database::Off(_)) {
             // The successor may have saved its own declarative configuration.
             let contents = ledger.store().load().await.map_err(|error| error.to_string())?;
-            DeclarativeStore::open(&self.settings.node.prefix, Some(contents.entities));
+            let digest = ledger.store().source_digest();
+            DeclarativeStore::open_with_digest(&self.settings.node.prefix, Some(contents.entities), digest);
         }
         self.assemble(Some(InheritedState { keeps_configuration: true, is_drained, ..InheritedState::default() })).await
     }

@@ -15,7 +15,6 @@ use tidegate_admin_http::body::{BodyError, MediaType, ParsedBody};
 use tidegate_admin_http::query::{QueryArguments, is_on};
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::unix_s;
-use tidegate_base::hex::hex;
 use tidegate_base::lock::Lock;
 use tidegate_base::pace;
 use tidegate_entity::catalog::Catalog;
@@ -26,16 +25,17 @@ use tidegate_entity::{Doc, Entity, Kind, history};
 use tidegate_proto::Revision;
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
+use tidegate_store::source_digest::{SourceDigest, load_with_digest};
 
-use crate::background::VIEWS;
 use crate::endpoints::config_reply;
+use crate::endpoints::configuration_hash::ConfigurationHash;
 use crate::endpoints::usage::credits;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::long_reply::LongReply;
 
-/// Hash of a configuration without entities, as in Kong.
-const EMPTY_HASH: &str = "00000000000000000000000000000000";
+/// Number of bytes of a text that are hashed between two chances for requests to run.
+const HASHED_PER_STEP: usize = 4_096;
 
 /// Value of `Retry-After` in seconds when another configuration is being loaded.
 const RETRY_AFTER_S: HeaderValue = HeaderValue::from_static("2");
@@ -45,9 +45,13 @@ const RETRY_AFTER_S: HeaderValue = HeaderValue::from_static("2");
 pub(crate) struct ConfigLoader {
     /// Held while a configuration is being loaded.
     load_lock: tokio::sync::Mutex<()>,
-    /// Hash of the configuration at the given revision. `None` until a hash is requested or a configuration is loaded.
-    cached_hash: Mutex<Option<(Revision, String)>>,
+    /// The hash of the text that was loaded last, and its revision. With it, `check_hash` need not parse a text.
+    last_text: Mutex<Option<(Revision, TextHash)>>,
+    pub shown_hash: ConfigurationHash,
 }
+
+/// The SHA-256 of a text.
+type TextHash = Vec<u8>;
 
 /// A configuration as the client sent it.
 enum Submission {
@@ -111,41 +115,10 @@ async fn export(handles: &AdminHandles, more: fn(&AdminHandles) -> Vec<Arc<Entit
 }
 
 impl ConfigLoader {
-    /// As `hash`. Only the first call for a revision reads all entities, in the background.
-    pub(crate) async fn hash_in_background(self: &Arc<Self>, ledger: &Arc<Ledger>) -> String {
-        if let Some(hash) = self.cached(ledger) {
-            return hash;
-        }
-        let loader = Arc::clone(self);
-        let ledger = Arc::clone(ledger);
-        VIEWS.run(move || loader.hash(&ledger)).await.unwrap_or_default()
-    }
-
-    /// Returns the hash of the current configuration: 32 hexadecimal characters, all zeros if there are no entities.
-    /// Kong returns the MD5 of the submitted text, tidegate the first half of a SHA-256. Clients only compare hashes.
-    fn hash(&self, ledger: &Ledger) -> String {
-        if let Some(hash) = self.cached(ledger) {
-            return hash;
-        }
-        let (mut entities, revision) = ledger.entities();
-        entities.retain(|entity| !entity.kind().is_history());
-        let hash = match entities.is_empty() {
-            true => EMPTY_HASH.to_owned(),
-            false => hash_of_parts(entities.iter().map(|entity| entity.text())),
-        };
-
-        // A load may have stored the hash of its text meanwhile.
-        let mut cached_hash = self.cached_hash.locked();
-        if cached_hash.as_ref().is_none_or(|(cached_revision, _)| *cached_revision < revision) {
-            *cached_hash = Some((revision, hash.clone()));
-        }
-        hash
-    }
-
-    fn cached(&self, ledger: &Ledger) -> Option<String> {
+    /// Whether the current configuration was loaded from the text with this hash.
+    fn is_current(&self, ledger: &Ledger, text: &TextHash) -> bool {
         let revision = ledger.read(|catalog| catalog.revision());
-        let (cached_revision, hash) = self.cached_hash.locked().clone()?;
-        (cached_revision == revision).then_some(hash)
+        self.last_text.locked().as_ref().is_some_and(|last| last.0 == revision && last.1 == *text)
     }
 
     /// Whether the current configuration has no entities.
@@ -169,20 +142,20 @@ impl ConfigLoader {
             Ok(submission) => submission,
             Err(reply) => return reply,
         };
-        let hash = match &submission {
-            Submission::Document(outline) => hashed(|out| outline.write_content(out)),
-            Submission::Text(text) => hash_of_parts([text]),
-        };
         // As in Kong, a parsed document is always loaded.
-        if arguments.check_hash && matches!(submission, Submission::Text(_)) && self.hash(&handles.ledger) == hash {
+        let text_hash = match &submission {
+            Submission::Document(_) => None,
+            Submission::Text(text) => Some(hash_of_text(text)),
+        };
+        if arguments.check_hash && text_hash.as_ref().is_some_and(|hash| self.is_current(&handles.ledger, hash)) {
             return reply::empty(StatusCode::NOT_MODIFIED);
         }
         let outline = match submission {
             Submission::Document(outline) => Ok(outline),
             Submission::Text(text) => Outline::of_file(&text),
         };
-        match outline.and_then(|outline| outline.check(&handles.plugins, now_s)) {
-            Ok((mut loaded, mut warnings)) => {
+        match outline.and_then(|outline| Ok((SourceDigest::of(&outline), outline.check(&handles.plugins, now_s)?))) {
+            Ok((digest, (mut loaded, mut warnings))) => {
                 warnings.extend(loaded.fix_billing_dates());
                 warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
                 warnings.extend(loaded.warnings(&handles.plugins));
@@ -193,7 +166,7 @@ impl ConfigLoader {
                     let reply = config_reply::created(loaded.entities(), &handles.plugins);
                     return reply::with_notices(reply::with_dry_run(reply), &warnings);
                 }
-                let replaced = self.replace(handles, author, &loaded, hash).await;
+                let replaced = self.replace(handles, author, &loaded, digest, text_hash).await;
                 // The response is prepared while another thread builds the snapshot.
                 let replaced =
                     replaced.map(|revision| (config_reply::created(loaded.entities(), &handles.plugins), revision));
@@ -216,8 +189,8 @@ impl ConfigLoader {
     /// Replaces the configuration by the node's own file, after a load in progress. The error is a report for the terminal.
     pub(crate) async fn load_file(&self, handles: &AdminHandles, file: &[u8]) -> Result<Revision, String> {
         let _load_lock = self.load_lock.lock().await;
-        let mut loaded =
-            declarative::load(file, &handles.plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
+        let (mut loaded, digest) =
+            load_with_digest(file, &handles.plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
         for warning in loaded.fix_billing_dates().into_iter().chain(loaded.warnings(&handles.plugins)) {
             tracing::warn!("{warning}");
         }
@@ -225,23 +198,23 @@ impl ConfigLoader {
         handles.ledger.check_room_for_all(&loaded.entities()).map_err(|rejection| rejection.message())?;
 
         let author = HistoryAuthor { actor: "reload".to_owned(), ..HistoryAuthor::default() };
-        let replaced = self.replace(handles, &author, &loaded, hash_of_parts([file])).await;
+        let replaced = self.replace(handles, &author, &loaded, digest, Some(hash_of_text(file))).await;
         pace::drop_all(loaded.checked);
         replaced.map_err(|error| error.to_string())
     }
 
-    /// Stores a checked configuration in place of the current one. `hash` is the hash of the submitted text.
+    /// Stores a checked configuration in place of the current one.
     async fn replace(
         &self,
         handles: &AdminHandles,
         author: &HistoryAuthor,
         loaded: &LoadedConfig,
-        hash: String,
+        digest: SourceDigest,
+        text_hash: Option<TextHash>,
     ) -> Result<Revision, StoreError> {
-        let hash = if loaded.checked.is_empty() { EMPTY_HASH.to_owned() } else { hash };
         let entities = handles.ledger.read(|catalog| with_history(catalog, loaded.entities(), author));
-        let revision = handles.ledger.replace_all(entities).await?;
-        *self.cached_hash.locked() = Some((revision, hash));
+        let revision = handles.ledger.replace_source(entities, digest).await?;
+        *self.last_text.locked() = text_hash.filter(|_| !loaded.checked.is_empty()).map(|hash| (revision, hash));
         Ok(revision)
     }
 }
@@ -331,29 +304,11 @@ fn busy() -> Reply {
     reply
 }
 
-/// Returns the hash of all parts, joined without a separator.
-fn hash_of_parts(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
-    hashed(|out| parts.into_iter().try_for_each(|part| out.write_all(part.as_ref())))
-}
-
-/// Returns the hash of the bytes that `write` writes. Yields the CPU to requests at regular intervals.
-fn hashed(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> String {
-    struct Hashing(Context);
-    impl Write for Hashing {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.update(bytes);
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
+fn hash_of_text(text: &[u8]) -> TextHash {
+    let mut hash = Context::new(&SHA256);
+    for part in text.chunks(HASHED_PER_STEP) {
+        pace::yield_point();
+        hash.update(part);
     }
-    let mut hashing = Hashing(Context::new(&SHA256));
-    let mut out = pace::yielding_writer(&mut hashing);
-    // Writing to a hash cannot fail, and neither can the serialization of a JSON document.
-    let _ = write(&mut out);
-    let _ = out.flush();
-    drop(out);
-    hex(&hashing.0.finish().as_ref()[..16])
+    hash.finish().as_ref().to_vec()
 }

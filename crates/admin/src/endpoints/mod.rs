@@ -8,6 +8,7 @@ pub mod calls;
 pub(super) mod cluster;
 pub(super) mod config;
 mod config_reply;
+pub(super) mod configuration_hash;
 pub(super) mod consumer_groups;
 pub(super) mod explain;
 pub mod info;

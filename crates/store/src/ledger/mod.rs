@@ -59,6 +59,7 @@ use crate::ledger::near_peers::WriteForwarding;
 use crate::ledger::peers::Peers;
 use crate::ledger::smallest_member::SmallestMember;
 use crate::ledger::state::{LedgerState, UpdateOutcome};
+use crate::source_digest::SourceDigest;
 use crate::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
 /// Maximum number of writers that wait for their transaction to begin; further ones fail as unavailable.
@@ -296,7 +297,17 @@ impl Ledger {
             });
         }
         let _write_lock = self.write_lock.lock().await;
-        self.replace_declarative(entities).await
+        self.replace_declarative(entities, None).await
+    }
+
+    /// Like `replace_all`, for a store that is not `writable`. Also stores the digest of the entities' document.
+    pub async fn replace_source(
+        &self,
+        entities: Vec<Arc<Entity>>,
+        digest: SourceDigest,
+    ) -> Result<Revision, StoreError> {
+        let _write_lock = self.write_lock.lock().await;
+        self.replace_declarative(entities, Some(digest)).await
     }
 
     /// Changes existing entities of a store that is not `writable`. Like `replace_all`, it indexes on the calling thread.
@@ -308,13 +319,21 @@ impl Ledger {
             decide(&mut draft);
             catalog.everything().filter_map(|entity| draft.get(entity.kind(), entity.id())).collect()
         });
-        self.replace_declarative(entities).await
+        self.replace_declarative(entities, None).await
     }
 
     /// The caller holds the write lock.
-    async fn replace_declarative(&self, entities: Vec<Arc<Entity>>) -> Result<Revision, StoreError> {
+    async fn replace_declarative(
+        &self,
+        entities: Vec<Arc<Entity>>,
+        digest: Option<SourceDigest>,
+    ) -> Result<Revision, StoreError> {
         let position = self.state.position();
-        let revision = self.track_reachability(self.store.replace(pace::clone_all(&entities)).await)?;
+        let replaced = match digest {
+            Some(digest) => self.store.replace_source(pace::clone_all(&entities), digest),
+            None => self.store.replace(pace::clone_all(&entities)),
+        };
+        let revision = self.track_reachability(replaced.await)?;
         let everything = StoreContents { revision, entities, ..StoreContents::default() };
         self.state.apply_store_updates(position, PreparedUpdates::new(StoreUpdates::Full(everything)));
         Ok(revision)
