@@ -1,5 +1,6 @@
 //! The background tasks of a node.
 
+mod build_problem;
 pub(super) mod cache_purges;
 pub(super) mod failing_files;
 pub(super) mod follow;

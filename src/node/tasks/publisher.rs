@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_base::pace;
+use tidegate_base::problem_codes::BUILD_FAILED;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_entity::catalog::journal::JournalPosition;
@@ -28,6 +29,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::node::limits::anchors::NodeAnchors;
 use crate::node::rollouts::candidate::Candidates;
+use crate::node::tasks::build_problem;
 
 /// Maximum number of problems per build that are logged individually.
 const LOGGED_MAX: usize = 20;
@@ -63,6 +65,8 @@ struct FinishedBuild {
     position: JournalPosition,
     snapshot: Snapshot,
     problems: Vec<BuildError>,
+    /// The sentence of `build_failed`.
+    summary: Option<String>,
     /// CPU time of the build. Unlike elapsed time, it does not depend on the load of the machine.
     cpu_time: Duration,
 }
@@ -89,7 +93,9 @@ impl FinishedBuild {
         if let Some(lua) = lua {
             lua.follow_entities();
         }
-        Self { builder, position, snapshot, problems, cpu_time: pace::thread_cpu_time().saturating_sub(before) }
+        let summary = build_problem::sentence(&problems, ledger);
+        let cpu_time = pace::thread_cpu_time().saturating_sub(before);
+        Self { builder, position, snapshot, problems, summary, cpu_time }
     }
 }
 
@@ -190,7 +196,10 @@ impl Publisher {
         let followers = (self.lua.as_deref(), self.candidates.as_deref(), self.anchors.as_deref());
         match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, followers, builder, position))) {
             Ok(built) => self.publish_built(built),
-            Err(_) => tracing::error!("cannot build the configuration: the build panicked"),
+            Err(_) => {
+                tracing::error!("cannot build the configuration: the build panicked");
+                self.ledger.problems().set(BUILD_FAILED, build_problem::PANICKED);
+            }
         }
     }
 
@@ -205,7 +214,10 @@ impl Publisher {
         };
         match pace::run_in_background(build).await {
             Ok(built) => self.publish_built(built),
-            Err(error) => tracing::error!(%error, "cannot build the configuration, keeping the previous one"),
+            Err(error) => {
+                tracing::error!(%error, "cannot build the configuration, keeping the previous one");
+                self.ledger.problems().set(BUILD_FAILED, build_problem::PANICKED);
+            }
         }
     }
 
@@ -218,12 +230,14 @@ impl Publisher {
         (self.ledger.clone(), std::mem::replace(&mut self.builder, next), self.position.take())
     }
 
-    /// Makes a finished snapshot the current one, and logs its new problems.
+    /// Makes a finished snapshot the current one, and reports the entities that could not be built.
     fn publish_built(&mut self, built: FinishedBuild) {
-        let FinishedBuild { builder, position, snapshot, problems, cpu_time } = built;
+        let FinishedBuild { builder, position, snapshot, problems, summary, cpu_time } = built;
         self.builder = builder;
         self.position = Some(position);
         let revision = snapshot.revision;
+        // First, so that the status is current when a write that waits for the snapshot returns.
+        self.ledger.problems().update(BUILD_FAILED, summary);
         self.live.publish(Arc::new(snapshot), cpu_time);
         self.published.send_replace(Some(revision));
         tracing::debug!(%revision, problems = problems.len(), took_ms = cpu_time.as_millis(), "published a snapshot");
