@@ -21,6 +21,7 @@ pub mod handles;
 mod history;
 mod long_reply;
 mod negotiation;
+pub mod node_status;
 mod openapi;
 mod paths;
 pub mod readiness;

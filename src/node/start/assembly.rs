@@ -52,7 +52,7 @@ use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::purge_map::PurgeMap;
 use crate::node::tasks::sessions::SessionMap;
 use crate::node::tasks::{
-    cache_purges, failing_files, retire, session_tickets, snapshot_writer, sweep, undone_changes,
+    cache_purges, failing_files, retire, session_tickets, snapshot_writer, status_gossip, sweep, undone_changes,
 };
 use crate::node::telemetry::Telemetry;
 use crate::node::{cluster, erasures, limits, lua, peer_plugins, plugin_tools, rollouts};
@@ -284,6 +284,7 @@ impl Node {
         let ledger = &self.ledger;
         let cluster = &self.cluster;
         failing_files::start(&self.settings.node.prefix, ledger.problems(), supervisor);
+        status_gossip::start(ledger, cluster, supervisor);
         if let Some(saver) = opened.saver {
             undone_changes::start(ledger, self.settings.node.prefix.clone(), opened.moved_from, supervisor);
             let state = (ledger.clone(), Arc::new(Mutex::new(saver)), supervisor.stopping());

@@ -13,5 +13,6 @@ pub(super) mod retire;
 pub(super) mod session_tickets;
 pub(super) mod sessions;
 pub(super) mod snapshot_writer;
+pub(super) mod status_gossip;
 pub(super) mod sweep;
 pub(super) mod undone_changes;

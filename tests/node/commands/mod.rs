@@ -1,5 +1,6 @@
 //! The commands of the program, the files that they read, and the start and stop of a node.
 
+pub mod any_node;
 mod checks;
 mod cluster_problems;
 mod cluster_status;

@@ -1,6 +1,7 @@
 //! The status is true: `cluster status --check` fails while something needs an operator, and passes soon after it is
 //! mended.
 
+mod any_node;
 mod machines;
 mod operator;
 mod sequences;

@@ -31,7 +31,7 @@ pub struct ClusterReport {
     pub nodes: Vec<ShownMember>,
     /// How this node decides limits.
     pub limits: LimitMode,
-    /// What is wrong, as this node sees it.
+    /// What is wrong on this node and on its alive peers, with one element for each code.
     pub problems: Vec<NodeProblem>,
     /// The running rollout, whose clients get another configuration.
     pub rollout: Option<RolloutNotice>,
@@ -82,6 +82,8 @@ pub struct NodeProblem {
     pub code: String,
     /// The cause and the way out.
     pub message: String,
+    /// The ids of the nodes that report the problem.
+    pub nodes: Vec<String>,
 }
 
 /// The error of `DELETE /cluster/nodes/{node_id}`.

@@ -16,6 +16,7 @@ use tidegate_admin_http::typed;
 use tidegate_base::problem_codes;
 use tidegate_base::version::split_build;
 use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_cluster::core::peer_problems;
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
 use tidegate_cluster::core::view::{Attendance, ClusterView, Member, MemberState, SeedState};
 use tidegate_entity::catalog::conflicts::{DanglingReference, KeyConflict};
@@ -34,6 +35,7 @@ use crate::background::VIEWS;
 use crate::endpoints::info::uuid_of_node;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
+use crate::node_status;
 use crate::rollouts::notice;
 
 /// Maximum number of missing plugins that a problem names.
@@ -44,10 +46,12 @@ const SEARCHED_PER_LOCK: usize = 500;
 
 const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 
-/// `GET /cluster`: the members of the cluster as this node sees them.
+/// `GET /cluster`: the members of the cluster as this node sees them, and the problems of all of them.
 pub(crate) fn show(handles: &AdminHandles) -> Reply {
-    let attendance = handles.cluster.attendance();
+    let attendance = node_status::attendance(handles);
     let view = &attendance.view;
+    let published = handles.cluster.published(peer_problems::KEY);
+    let problems = peer_problems::merge(view, problems(handles, &attendance), &published);
     let databases = handles.cluster.database_relations();
     let shown = |member: &Member| node(member, &attendance, databases.get(&member.node_id).copied());
     typed::ok(ClusterReport {
@@ -55,9 +59,9 @@ pub(crate) fn show(handles: &AdminHandles) -> Reply {
         revision: view.vector.revision(),
         nodes: view.nodes.iter().map(shown).collect(),
         limits: LimitMode::new(&attendance, &handles.cluster.stats().limits),
-        problems: problems(handles, &attendance)
+        problems: problems
             .into_iter()
-            .map(|(code, message)| NodeProblem { code: code.to_owned(), message })
+            .map(|problem| NodeProblem { code: problem.code, message: problem.sentence, nodes: problem.nodes })
             .collect(),
         // Whoever may read the members also sees all rollouts.
         rollout: notice::running(handles, &Identity::Anonymous),
@@ -66,13 +70,10 @@ pub(crate) fn show(handles: &AdminHandles) -> Reply {
     })
 }
 
-/// Returns the problems of this node as (code, sentence): absent nodes, broken links, an outage of the store, missing
-/// plugins, and those on the board.
+/// Returns the problems that this node finds by itself, as (code, sentence).
 pub(crate) fn problems(handles: &AdminHandles, attendance: &Attendance) -> Vec<(&'static str, String)> {
-    let outage = "the node cannot use its database, and serves the configuration that it has: its log names the cause";
-    let outage = (!handles.ledger.reachable()).then(|| (problem_codes::DATABASE_UNREACHABLE, outage.to_owned()));
     let missing = missing_plugins(handles, &attendance.view).map(|sentence| (problem_codes::PLUGIN_MISSING, sentence));
-    attendance.problems().into_iter().chain(outage).chain(missing).chain(handles.ledger.problems().list()).collect()
+    node_status::problems(&handles.ledger, attendance).into_iter().chain(missing).collect()
 }
 
 /// Returns a sentence about the custom plugins that have enabled instances, and that some nodes lack.
@@ -216,7 +217,7 @@ pub(crate) fn data_planes(handles: &AdminHandles, request: &AdminRequest<'_>, no
         Ok(page) => page,
         Err(rejection) => return reply::rejected(rejection),
     };
-    let view = handles.cluster.attendance().view;
+    let view = node_status::attendance(handles).view;
     if !view.has_mesh() {
         return no_control_plane();
     }
@@ -234,7 +235,7 @@ pub(crate) fn data_planes(handles: &AdminHandles, request: &AdminRequest<'_>, no
 
 /// `GET /clustering/status`: the same nodes as a map from id to node, in Kong's older, deprecated format.
 pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
-    let view = handles.cluster.attendance().view;
+    let view = node_status::attendance(handles).view;
     if !view.has_mesh() {
         return no_control_plane();
     }

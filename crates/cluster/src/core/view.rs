@@ -337,7 +337,7 @@ pub trait Cluster: Send + Sync {
         let _ = (peer, topic, arguments);
         None
     }
-    /// Tells all nodes a fact about this one, of at most 4 KiB. It travels by gossip and may arrive late. Every change is
+    /// Publishes a fact about this node, of at most 4 KiB. It travels by gossip and may arrive late. Every change is
     /// copied to all nodes, so the value should rarely change.
     fn publish(&self, key: &'static str, value: String) {
         let _ = (key, value);

@@ -39,6 +39,11 @@ impl Facts {
         peers.iter().filter_map(|(node, facts)| Some((node.clone(), facts.values.get(key)?.clone()))).collect()
     }
 
+    /// Returns the number of other nodes that the gossip protocol lists.
+    pub(super) fn peer_count(&self) -> usize {
+        self.peers.locked().len()
+    }
+
     /// Returns a channel with this node's facts, in which the current ones count as new.
     pub(super) fn own(&self) -> watch::Receiver<BTreeMap<&'static str, String>> {
         let mut own = self.own.subscribe();

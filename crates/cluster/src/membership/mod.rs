@@ -206,7 +206,9 @@ impl GossipTask {
                     interval = (interval * 2).min(REPORT_INTERVAL);
                     next_report = Instant::now() + interval;
                     rounds += 1;
-                    if is_spreading && let Some(address) = self.addresses.nth(rounds) {
+                    // The protocol's own rounds choose among all nodes, so they often miss the few that have a link.
+                    let has_few_links = 2 * self.addresses.addresses().len() <= self.facts.peer_count();
+                    if (is_spreading || has_few_links) && let Some(address) = self.addresses.nth(rounds) {
                         let _ = node.0.gossip(address);
                     }
                 }

@@ -1,4 +1,4 @@
-"""`cluster status --check` fails while something needs an operator, and passes soon after the mend.
+"""`cluster status --check` fails on every node while something needs an operator, and passes soon after the mend.
 
 The checks poll `GET /cluster`, which is cheap, and run the command when the answer is as expected.
 """
@@ -16,7 +16,7 @@ from day.world import World
 
 # Seconds in which the status follows a fault or its mend.
 REACTION_S = 30
-# Seconds for which a fault is watched after each move, once all its witnesses report it.
+# Seconds for which a fault is watched after each move, once all nodes report it.
 WATCH_S = 8
 POLL_S = 2
 CHECK_FAILED = 2
@@ -59,16 +59,16 @@ def health_is_reported(world: World) -> Iterator[str]:
 
 
 def fault_is_reported(world: World) -> Iterator[str]:
-    while unaware_witnesses(world) and time.time() < world.deadline(REACTION_S):
+    while unaware_nodes(world) and time.time() < world.deadline(REACTION_S):
         time.sleep(POLL_S)
 
     for _ in range(WATCH_S // POLL_S):
         time.sleep(POLL_S)
-        if unaware := unaware_witnesses(world):
+        if unaware := unaware_nodes(world):
             yield from unaware
             return
 
-    for machine in witnesses(world):
+    for machine in world.machines:
         check = run_check(machine)
         if check.returncode != CHECK_FAILED:
             yield f"--check exits with {check.returncode} at {machine}:\n{check.stdout}{check.stderr}"
@@ -84,23 +84,17 @@ def end_of(world: World, code: str) -> float:
     return world.deadline(REACTION_S)
 
 
-def witnesses(world: World) -> list[Machine]:
-    """Returns the nodes that must report the current fault."""
+def unaware_nodes(world: World) -> list[str]:
+    """Every node must report the current fault, and name the node whose disk hangs."""
     situation = world.situation
-    if situation.state == State.LINK_CUT:
-        return [world.machine_in(region) for region in situation.link]
-    if situation.state == State.DISK_HANGING:
-        return [world.machine_in(situation.place)]
-    return world.machines
-
-
-def unaware_witnesses(world: World) -> list[str]:
-    state = world.situation.state
     unaware = []
-    for machine in witnesses(world):
-        codes = list(findings(read(machine, "/cluster")))
-        if not any(re.fullmatch(CAUSES[state], code) for code in codes):
-            unaware.append(f"{machine} does not report the fault {state.name}; it has {codes}")
+    for machine in world.machines:
+        found = findings(read(machine, "/cluster"))
+        reports = [text for code, text in found.items() if re.fullmatch(CAUSES[situation.state], code)]
+        if situation.state == State.DISK_HANGING:
+            reports = [text for text in reports if world.machine_in(situation.place).id in text]
+        if not reports:
+            unaware.append(f"{machine} does not report the fault {situation.state.name}; it has {found}")
     return unaware
 
 

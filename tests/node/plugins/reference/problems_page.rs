@@ -12,12 +12,14 @@ const INTRODUCTION: &str = "\
 # Problems
 
 A node reports a problem when something needs your attention, such as a full disk or an unreachable database. Each problem has
-a code that stays the same between releases, and a message that names the cause and the fix. Every node reports its own
-problems, even if it is not part of a [cluster](../operate/cluster.md). You can see them in these places:
+a code that stays the same between releases, and a message that names the cause and the fix. In a
+[cluster](../operate/cluster.md), every node also shows the problems of the others within a few seconds, and the message
+begins with the nodes that report it. You can see problems in these places:
 
 - `tidegate cluster status` prints the messages. With `--check`, the command exits with status 2 if there is a problem.
-- `GET /cluster` of the Admin API lists them in the field `problems`, each with its `code` and `message`.
-- The node's log shows when a problem begins, changes and ends. For a dead node, the log shows the lost connection instead.
+- `GET /cluster` of the Admin API lists them in the field `problems`, each with its `code`, `message` and `nodes`.
+- The metric `tidegate_cluster_problem` has only the problems that the node itself reports.
+- The log of that node shows when a problem begins, changes and ends. For a dead node, the log shows the lost connection instead.
 - Before you start a node, `tidegate check` warns about `seeds_without_secret`, `no_seeds` and `cluster_listen_off`. If the
   node has a declarative file, the command also warns about `counts_alone`.
 

@@ -10,6 +10,7 @@ use std::{fs, io, thread};
 use serde_json::{Value, json};
 use tidegate_base::node_files::NODE_FILES;
 
+use crate::commands::any_node::{expect_everywhere, expect_health};
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
@@ -97,6 +98,26 @@ fn each_file_is_named_and_kept_on_a_read_only_disk() {
 #[test]
 fn each_file_is_named_and_kept_on_a_hanging_disk() {
     check(Fault::Hanging);
+}
+
+#[test]
+fn all_nodes_name_the_one_with_a_full_disk() {
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let library = build_library(folder.path());
+    let mut disk = FaultyDisk::new(Fault::Full, &["declarative.snapshot"], &library);
+    let mut fleet = Fleet::new(2, |_| vec![("database".to_owned(), "off".to_owned())]);
+    let node = disk.attach(fleet.nodes.remove(1));
+    fleet.nodes.push(node);
+    let fleet = fleet.started();
+
+    disk.fail(&fleet.nodes[1]);
+    for node in &fleet.nodes {
+        node.admin_ok("POST", "/config", &json!({"_format_version": "3.0", "consumers": [{"username": "ann"}]}));
+    }
+    expect_everywhere(&fleet, 1, "prefix_disk");
+
+    disk.repair();
+    expect_health(&fleet);
 }
 
 #[test]

@@ -12,11 +12,13 @@ use crate::endpoints::cluster;
 use crate::endpoints::metrics::limits;
 use crate::endpoints::metrics::page::{MetricsPage, escaped};
 use crate::handles::AdminHandles;
+use crate::node_status;
 
 const STATES: [MemberState; 4] = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
 
-pub(crate) fn render(page: &mut MetricsPage, cluster: &dyn Cluster, epochs_adopted: u64) {
-    let attendance = cluster.attendance();
+pub(crate) fn render(page: &mut MetricsPage, handles: &AdminHandles, epochs_adopted: u64) {
+    let cluster = &*handles.cluster;
+    let attendance = node_status::attendance(handles);
     let view = &attendance.view;
     members(page, view);
     databases(page, cluster, view);
@@ -29,6 +31,7 @@ pub(crate) fn render(page: &mut MetricsPage, cluster: &dyn Cluster, epochs_adopt
     events(page, &stats, epochs_adopted);
 }
 
+/// Leaves out the problems of peers, so that a sum over all nodes counts each once.
 pub(crate) fn problems(page: &mut MetricsPage, handles: &AdminHandles) {
     let problems = cluster::problems(handles, &handles.cluster.attendance());
     page.gauge("tidegate_cluster_problems", "Number of problems that this node reports.").value(problems.len());

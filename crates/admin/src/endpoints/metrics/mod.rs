@@ -125,7 +125,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
         .value(u64::from(handles.ledger.reachable()));
     database(page, handles);
     revisions(page, handles);
-    mesh::render(page, handles.cluster.as_ref(), handles.ledger.epochs_adopted());
+    mesh::render(page, handles, handles.ledger.epochs_adopted());
     mesh::problems(page, handles);
     rollouts::render(page, handles);
     lists(page, handles);

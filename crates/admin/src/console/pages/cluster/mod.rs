@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use http::Method;
 use maud::{Markup, html};
 use tidegate_base::order::Order;
+use tidegate_base::problem_codes::CONFIGURATIONS_DIFFER;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{MemberState, Reachability};
 use tidegate_proto::Revision;
@@ -116,6 +117,7 @@ fn stats(cluster: &ClusterReport, regions: usize, traffic: Option<&TimelineRepor
     let members = cluster.nodes.iter().filter(|node| node.state != MemberState::Left).count();
     let alive = cluster.nodes.iter().filter(|node| is_alive(node)).count();
     let agreement = match cluster.converged {
+        false if cluster.problems.iter().any(|problem| problem.code == CONFIGURATIONS_DIFFER) => "Differs",
         false => "Spreading",
         true if cluster.rollout.is_some() => "In a rollout",
         true => "In sync",
