@@ -122,6 +122,11 @@ class Machine:
         (mount,) = self.app.config["mounts"]
         self.disk_fault.write_text(f"Hanging\n{mount['destination']}/*")
 
+    def fill_disk(self) -> None:
+        """Makes the writes of the node to its volume fail for lack of space."""
+        (mount,) = self.app.config["mounts"]
+        self.disk_fault.write_text(f"Full\n{mount['destination']}/*")
+
     def repair_disk(self) -> None:
         self.disk_fault.unlink()
 

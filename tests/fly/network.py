@@ -25,8 +25,17 @@ ROUND_TRIPS_MS = {
     ("ams", "fra"): 8,
     ("ams", "iad"): 85,
     ("ams", "syd"): 275,
+    ("bom", "fra"): 120,
+    ("bom", "gru"): 250,
+    ("bom", "iad"): 200,
+    ("bom", "nrt"): 130,
+    ("fra", "gru"): 200,
     ("fra", "iad"): 90,
+    ("fra", "nrt"): 250,
     ("fra", "syd"): 280,
+    ("gru", "iad"): 120,
+    ("gru", "nrt"): 250,
+    ("iad", "nrt"): 160,
     ("iad", "syd"): 210,
 }
 # From linux/if_tun.h.

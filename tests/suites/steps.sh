@@ -73,7 +73,8 @@ run_lints() {
     check "$python" -m ruff check --no-cache
     check "$python" -m ruff format --no-cache --check
     check on_files '(bench/.*|crates/.*|packaging/site/.*|tests/launcher)\.py' "$python" -m mypy --strict --cache-dir /dev/null
-    check "$python" -m mypy --strict --cache-dir /dev/null --follow-imports silent tests/fly/{beside_nginx.py,beside,bulk}
+    check "$python" -m mypy --strict --cache-dir /dev/null --follow-imports silent \
+        tests/fly/{across_regions.py,across,beside_nginx.py,beside,bulk}
     NODE_PATH=$modules check "$modules/.bin/eslint" --max-warnings 0
     check on_files 'crates/.*\.js' "$modules/.bin/tsc" \
         --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force
@@ -156,6 +157,11 @@ run_reference() {
 
 run_beside_nginx() {
     check python3 -B tests/fly/beside_nginx.py --program "$release" --work "$tmp/reference" --logs "$logs/beside-nginx"
+}
+
+run_regions() {
+    check python3 -B tests/fly/across_regions.py --program "$release" --before "$released_program" \
+        --work "$tmp/reference" --logs "$logs/regions"
 }
 
 run_fuzz() { check tests/fuzz/run.sh "${SEARCH_SECONDS:-60}"; }
