@@ -89,7 +89,8 @@ fn limits_count_what_is_served() {
         read_head(&mut BufReader::new(stream.try_clone().unwrap()));
         sender.send(stream).unwrap();
     });
-    shop.0.clock.reserve(HOUR / 12, HOUR);
+    // Five requests an hour have new free refusals every fifth of an hour.
+    shop.0.clock.reserve(HOUR / 12, HOUR / 5);
     shop.post("/consumers", json!({"username": "ann"}));
     shop.post("/consumers/ann/key-auth", json!({"key": "ann"}));
     what_a_later_plugin_refuses_does_not_count(&shop, &backend);
@@ -146,10 +147,8 @@ fn a_penalty_stays_in_its_window(shop: &Shop, backend: &Backend) {
     let windows = json!({"limit": [5, 100], "window_size": [3_600, 86_400], "strategy": "cluster"});
     shop.add("sliding", backend, &[("rate-limiting-advanced", windows)]);
     assert_eq!(shop.served("sliding", 120), 5);
-    assert_eq!(
-        ["counted", "penalty", "used"].map(|member| shop.usage("sliding", member)),
-        [[5, 5], [115, 0], [120, 5]]
-    );
+    // The first 64 refusals are free.
+    assert_eq!(["counted", "penalty", "used"].map(|member| shop.usage("sliding", member)), [[5, 5], [51, 0], [56, 5]]);
 }
 
 fn a_shadow_runs_beside_the_real_limit(shop: &Shop, backend: &Backend) {

@@ -232,7 +232,7 @@ impl TrafficRun {
         self.oracle.decided(&decision);
         let true_ms = self.unix_us() / 1_000;
         if let Some(central) = &mut self.keys[key_index].central {
-            central.decide(decision.limit, true_ms, verdict.admitted);
+            central.decide(node, decision.limit, true_ms, verdict.admitted);
         }
         verdict.admitted
     }

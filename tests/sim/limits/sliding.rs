@@ -91,13 +91,14 @@ fn errors_in(world: &TrafficRun) -> Vec<f64> {
 #[test]
 fn a_few_regions_admit_what_a_central_counter_admits() {
     SMALL.check(1, 0.02);
-    Run { has_penalty: true, windows: 2, ..SMALL }.check(2, 0.04);
+    // Each node refuses more requests than are free.
+    Run { has_penalty: true, limit: 1_000.0, windows: 2, ..SMALL }.check(2, 0.04);
 }
 
 #[test]
 fn requests_at_one_node_are_decided_exactly() {
-    for has_penalty in [false, true] {
-        Run { distribution: Distribution::One(1), factor: 1.5, limit: 50.0, has_penalty, ..SMALL }.check(1, 0.0);
+    for (has_penalty, factor) in [(false, 1.5), (true, 1.5), (true, 20.0)] {
+        Run { distribution: Distribution::One(1), factor, limit: 50.0, has_penalty, ..SMALL }.check(1, 0.0);
     }
 }
 
@@ -169,9 +170,10 @@ mod large {
     #[test]
     #[ignore = "a large simulation"]
     fn thirty_five_regions_are_within_one_percent_with_the_penalty() {
-        let run = Run { has_penalty: true, windows: 2, ..REGIONS };
-        run.check(8, 0.01);
-        Run { distribution: Distribution::Zipf, ..run }.check(8, 0.01);
+        // Each node refuses more requests than are free.
+        let run = Run { has_penalty: true, limit: 4_000.0, windows: 2, ..REGIONS };
+        run.check(4, 0.01);
+        Run { distribution: Distribution::Zipf, ..run }.check(4, 0.01);
     }
 
     #[test]

@@ -5,9 +5,6 @@
 //! take turns under the lock of the reservations. If a peer, or a request with only one of the limits, exhausts a limit
 //! between the two steps, this request is refused, but may remain counted in limits that are earlier in the list. Those
 //! counters are not decremented again, because peers may have received the higher count already.
-//!
-//! The penalty counts a refused request in the limits that it exceeds, and in no other. A second counter has the
-//! penalties alone, so that they can be shown apart.
 
 use smallvec::SmallVec;
 
@@ -22,7 +19,6 @@ use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::calendar::Window;
 use crate::counter::keys::key_of;
-use crate::counter::keys::penalties_of;
 use crate::counter::limit::AUXILIARY_LIMIT;
 use crate::counter::limit::AnyLimit;
 use crate::counter::limit::Charge;
@@ -216,13 +212,6 @@ impl EstimatedCounters {
         is_provisional
     }
 
-    /// Counts a penalty in one limit, and in its counter of penalties. Nodes exchange that only if its counts are stored.
-    pub(crate) fn penalize(&self, request: &LimitHit, limit: &AnyLimit, amount: u64, unix_ms: u64) {
-        let apart = if limit.period.is_lasting() { request.consistency } else { Consistency::Local };
-        self.add(request.subject, request.consistency, &[*limit], Charge::spent(amount), unix_ms);
-        self.add_auxiliary(penalties_of(request.subject), apart, limit.period, amount, unix_ms);
-    }
-
     /// Counts in a counter that has no limit.
     pub(crate) fn add_auxiliary(
         &self,
@@ -376,10 +365,10 @@ impl EstimatedCounters {
     /// Like `one_hit`, with the charge of a request.
     #[inline]
     fn request_hit(&self, request: &LimitHit, kind: HitKind, limit: &AnyLimit, now_ms: u64) -> CounterHit<'_> {
-        let Charge { amount, has_penalty, is_shadow } = request.charge;
+        let Charge { amount, is_shadow, .. } = request.charge;
         // A limit in shadow mode delays nothing. With a real one, the request would wait for the counts.
         let kind = if is_shadow { HitKind::ByCounts } else { kind };
-        CounterHit { amount, kind, has_penalty, ..self.one_hit(request.subject, request.consistency, limit, now_ms) }
+        CounterHit { amount, kind, ..self.one_hit(request.subject, request.consistency, limit, now_ms) }
     }
 
     /// Returns the hit of one request on the counter of one limit. `now_ms` is cluster time.
@@ -407,7 +396,6 @@ impl EstimatedCounters {
             now_ms,
             amount: 1,
             kind: HitKind::ByCounts,
-            has_penalty: false,
             held: HeldOfCounter::NONE,
             gate: Gate::Ignores,
             parameters: &self.parameters,

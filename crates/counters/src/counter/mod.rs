@@ -28,6 +28,7 @@ mod limit;
 mod names;
 mod packed;
 mod parameters;
+mod penalty;
 mod period;
 pub mod quota;
 mod reserved;

@@ -21,8 +21,6 @@ pub(crate) struct CounterHit<'a> {
     /// Number that is counted if this counter admits the request. 0: only a refusal is recorded.
     pub amount: u64,
     pub kind: HitKind,
-    /// Whether the caller charges a penalty if the limit is reached. That refusal is then not recorded.
-    pub has_penalty: bool,
     pub held: HeldOfCounter<'a>,
     pub gate: Gate,
     pub parameters: &'a ClusterParameters,
@@ -77,7 +75,7 @@ impl CounterHit<'_> {
     /// Whether the counter records this refusal, so that the node reports it and asks for a part of the rest.
     pub(crate) fn records(&self, refusal: RefusalReason) -> bool {
         match refusal {
-            RefusalReason::LimitReached => !self.has_penalty && self.kind != HitKind::Spent,
+            RefusalReason::LimitReached => self.kind != HitKind::Spent,
             RefusalReason::Forecast | RefusalReason::NodeCap => true,
             RefusalReason::Held => false,
         }

@@ -102,9 +102,9 @@ fn headers_name_each_window_and_the_tightest_one() {
     assert_eq!(passed(&counters, &*plugin, at(0), 4), 4);
     let refused = send(&counters, &*plugin, at(0));
     assert_eq!((refused.0.as_str(), refused.header("x-ratelimit-remaining-hour")), (REFUSED, Some("95")));
-    // Six requests count, and weigh four once a third of the next window has passed.
-    assert_eq!([refused.header("ratelimit-reset"), refused.header("retry-after")], [Some("40"); 2]);
-    assert_eq!(send(&counters, &*plugin, at(40_000)).0, "continue");
+    // Five requests count, and weigh four once a fifth of the next window has passed.
+    assert_eq!([refused.header("ratelimit-reset"), refused.header("retry-after")], [Some("36"); 2]);
+    assert_eq!(send(&counters, &*plugin, at(36_000)).0, "continue");
 }
 
 #[test]
@@ -125,7 +125,8 @@ fn window_type_and_penalty_decide_what_passes_after_the_edge() {
         let config =
             json!({"limit": [10], "window_size": [60], "window_type": window_type, "disable_penalty": disable_penalty});
         let (counters, plugin) = (counters(), advanced(config));
-        assert_eq!([59_000, 90_000].map(|ms| passed(&counters, &*plugin, at(ms), 16)), [10, expected], "{window_type}");
+        // Of the 70 refusals before the edge, six have a penalty.
+        assert_eq!([59_000, 90_000].map(|ms| passed(&counters, &*plugin, at(ms), 80)), [10, expected], "{window_type}");
     }
 }
 
@@ -254,7 +255,7 @@ async fn throttled_requests_wait_in_a_bounded_queue_and_count_once() {
     let second = retry(second, 2_000).await;
     assert_eq!(describe(&retry(second, 4_000).await), REFUSED);
     assert_eq!(began.elapsed().as_secs(), 4);
-    // Three requests have counted, and still weigh one at the end of the next window.
+    // One request has counted, and still weighs one at the end of the next window.
     let fifth = retry(fifth, 19_000).await;
     assert_eq!(describe(&retry(fifth, 20_000).await), "continue");
 }
