@@ -2,6 +2,7 @@
 
 pub mod advanced;
 pub mod checks;
+pub mod exposure;
 pub mod header_names;
 pub mod identifier;
 pub mod strict;

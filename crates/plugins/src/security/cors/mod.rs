@@ -3,6 +3,9 @@
 //!
 //! A preflight request is an `OPTIONS` request that a browser sends before the actual request. As in Kong, the plugin
 //! receives it only if its route accepts the method `OPTIONS`.
+//!
+//! Departures from Kong: `exposed_headers` extends the service's list instead of replacing it, and the headers of limits
+//! are always exposed.
 
 mod origins;
 
@@ -15,6 +18,7 @@ use http::header::{
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
+use smallvec::SmallVec;
 use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::http1::response::ResponseHead;
@@ -27,6 +31,7 @@ use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
 use tidegate_plugin_kit::decode::header_config::header_value;
 use tidegate_plugin_kit::fields::{TEXT, flag};
+use tidegate_plugin_kit::limiting::exposure::{is_limit_header, join_lists};
 
 use crate::security::cors::origins::{AllowedOrigin, AllowedOrigins, pattern_message};
 
@@ -155,7 +160,9 @@ impl Plugin for Cors {
         if exchange.extensions.find::<PreflightHandled>().is_some() {
             return;
         }
-        let grant = self.grant(origin(exchange.request.fields()));
+        let origin = origin(exchange.request.fields());
+        let grant = self.grant(origin);
+        let exposed = self.exposed(exchange, head, origin.is_some() && grant.origin.is_some());
         if grant.origin.is_none() && exchange.has_response_header(head, &ALLOW_ORIGIN) {
             exchange.response_map(head).remove(ACCESS_CONTROL_ALLOW_ORIGIN);
         }
@@ -169,9 +176,7 @@ impl Plugin for Cors {
         if grant.credentials {
             headers.push((&ALLOW_CREDENTIALS, TRUE));
         }
-        if let Some(exposed) = &self.exposed_headers {
-            headers.push((&EXPOSE_HEADERS, exposed.clone()));
-        }
+        headers.extend(exposed.map(|names| (&EXPOSE_HEADERS, names)));
     }
 }
 
@@ -201,6 +206,20 @@ impl Cors {
             (AllowedOrigin::One(origin), _) => OriginGrant { origin: Some(origin), varies, credentials },
             (AllowedOrigin::None, _) => OriginGrant { origin: None, varies, credentials },
         }
+    }
+
+    /// Returns the value of `Access-Control-Expose-Headers`: the service's list, `exposed_headers`, and the headers of
+    /// limits if the response is for a web page. `None` if the service's list needs no change.
+    fn exposed(&self, exchange: &Exchange<'_>, head: &ResponseHead, is_for_page: bool) -> Option<HeaderValue> {
+        let mut lists: SmallVec<[&[u8]; 16]> = head.fields().values(&EXPOSE_HEADERS.header).collect();
+        let of_service = lists.len();
+        lists.extend(self.exposed_headers.as_ref().map(HeaderValue::as_bytes));
+        if is_for_page {
+            let present = head.fields().lines().map(|line| line.name);
+            let pending = exchange.response_headers.iter().map(|(name, _)| name.lower.as_bytes());
+            lists.extend(present.chain(pending).filter(|name| is_limit_header(name)));
+        }
+        if lists.len() == of_service { None } else { join_lists(&lists) }
     }
 
     /// Returns the headers of the response to a preflight request.

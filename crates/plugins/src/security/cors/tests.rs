@@ -107,6 +107,22 @@ fn other_responses_name_the_allowed_origin() {
 }
 
 #[test]
+fn pages_can_read_the_headers_of_limits_and_those_that_the_service_exposes() {
+    static REMAINING: StaticHeaderName = header_name!("ratelimit-remaining");
+    let check = |config: Value, origin: &str, expected: &str| {
+        let mut fixture = ExchangeFixture::get("/").with_header("origin", origin);
+        fixture.response_headers.push((&REMAINING, HeaderValue::from_static("0")));
+        let head = [("access-control-expose-headers", "X-A, X-B"), ("retry-after", "7"), ("x-private", "1")];
+        let found = filtered(config.clone(), &mut fixture, &head);
+        assert_eq!(found[0], format!("expose-headers: {expected}"), "{config} {origin}");
+    };
+    check(json!({}), "http://a.test", "X-A, X-B,retry-after,ratelimit-remaining");
+    check(json!({"exposed_headers": ["X-E"]}), "http://a.test", "X-A, X-B,X-E,retry-after,ratelimit-remaining");
+    check(json!({}), "", "X-A, X-B");
+    check(json!({"origins": ["http://a.test", "http://b.test"]}), "http://c.test", "X-A, X-B");
+}
+
+#[test]
 fn preflight_requests_can_be_left_to_the_upstream() {
     let config = json!({"preflight_continue": true});
     let upstream = [("access-control-allow-origin", "theirs")];

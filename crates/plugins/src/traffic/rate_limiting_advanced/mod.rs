@@ -36,6 +36,7 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::has_shared_queue;
+use tidegate_plugin_kit::limiting::exposure::expose;
 use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
 use tidegate_plugin_kit::limiting::strict;
 use tidegate_plugin_kit::limiting::windows::WindowLimits;
@@ -196,6 +197,7 @@ impl Plugin for AdvancedLimit {
                 (ResponseTask::Report(state), _, Some(policy)) => {
                     head.headers.append(IETF_POLICY, policy.clone());
                     head.headers.append(IETF_STATE, state);
+                    expose(exchange, &mut head.headers, &[IETF_POLICY, IETF_STATE]);
                 }
                 (ResponseTask::Count(_) | ResponseTask::Report(_), ..) => {}
             }

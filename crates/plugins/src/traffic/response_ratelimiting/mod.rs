@@ -4,27 +4,33 @@
 //! The option `policy` selects whose requests count, as for `rate-limiting`. As in Kong, a reached limit does not stop
 //! requests: only the responses that use more of the unit are replaced by status 429. With `block_on_first_violation`,
 //! requests are refused as well.
+//!
+//! Departure from Kong: both refusals have `Retry-After`, unless `hide_client_headers` is set.
+
+use std::time::Instant;
 
 use http::StatusCode;
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use serde::Deserialize;
 use serde_json::Value;
 use smallvec::SmallVec;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
 use tidegate_core::plugin::limits::DeclaredLimits;
-use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_core::plugin::{
+    BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
+};
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
-use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit};
+use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit, Window};
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_plugin_kit::decode::header_config::header_name;
 use tidegate_plugin_kit::fields::redis::{self};
 use tidegate_plugin_kit::fields::{TEXT, flag};
+use tidegate_plugin_kit::limiting::exposure::expose;
 use tidegate_plugin_kit::limiting::subject::LimitBy;
-use tidegate_plugin_kit::steps::refuse;
 use uuid::Uuid;
 
 use crate::old_fields::redis_aliases;
@@ -129,8 +135,13 @@ struct UnitLimits {
     headers: SmallVec<[[HeaderName; 2]; 2]>,
 }
 
-/// The remaining units of all limits before the request, in the order of the config.
-struct RemainingBefore(Vec<f64>);
+/// The state of the limits before a request.
+struct LimitsBefore {
+    /// The remaining units of all limits, in the order of the config.
+    remaining: Vec<f64>,
+    /// The time of the reading, in cluster time and on the monotonic clock; `None` if no limit was reached.
+    reached_at: Option<(u64, Instant)>,
+}
 
 /// Marks an exchange whose response is replaced, because it exceeds a limit.
 struct LimitExceeded;
@@ -201,42 +212,45 @@ impl Plugin for ResponseRateLimiting {
             let usage = exchange.counters.usage(subject, self.consistency, &unit.limits, exchange.now_ms);
             let available = unit.limits.iter().zip(usage).map(|(limit, usage)| limit.limit - usage as f64);
             let available: SmallVec<[f64; 2]> = available.collect();
-            if self.block_on_first_violation && available.iter().any(|available| *available <= 0.0) {
-                return refuse(StatusCode::TOO_MANY_REQUESTS, format!("API rate limit exceeded for '{}'", unit.unit));
-            }
             let least = available.iter().copied().fold(f64::INFINITY, f64::min).max(0.0);
             exchange.request_edits.headers.set(&unit.upstream_header, number_header(least));
             remaining.extend(available);
         }
-        if remaining.iter().any(|available| *available <= 0.0) {
+
+        let is_reached = remaining.iter().any(|available| *available <= 0.0);
+        let reached_at = is_reached.then(|| (exchange.counters.cluster_ms(exchange.now_ms), Instant::now()));
+        let before = LimitsBefore { remaining, reached_at };
+        if self.block_on_first_violation
+            && let Some((unit, retry_after)) = self.refusal(&before, |_| true)
+        {
+            let message = format!("API rate limit exceeded for '{unit}'").into();
+            let headers = Vec::from_iter((!self.hide_client_headers).then_some((RETRY_AFTER, retry_after)));
+            return Step::Respond(PluginResponse::Error { status: StatusCode::TOO_MANY_REQUESTS, message, headers });
+        }
+        if is_reached {
             Bill::await_verdict(exchange);
         }
-        exchange.extensions.insert(RemainingBefore(remaining));
+        exchange.extensions.insert(before);
         Step::Continue
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-        let Some(RemainingBefore(remaining)) = exchange.extensions.remove() else { return };
+        let Some(before) = exchange.extensions.remove::<LimitsBefore>() else { return };
         // The units of a stored response were counted when the service sent it.
         if exchange.extensions.find::<ReplayedResponse>().is_some() {
             head.headers.remove(&self.header);
         }
         let used: SmallVec<[u64; 4]> = self.limits.iter().map(|unit| used(head, &self.header, &unit.unit)).collect();
         head.headers.remove(&self.header);
-        let mut remaining = remaining.into_iter();
-        let mut is_exceeded = false;
-        for (unit, used) in self.limits.iter().zip(&used) {
-            for ((limit, [limit_name, remaining_name]), available) in
-                unit.limits.iter().zip(&unit.headers).zip(&mut remaining)
-            {
-                is_exceeded |= *used > 0 && available <= 0.0;
-                if !self.hide_client_headers {
-                    head.headers.insert(limit_name, number_header(limit.limit));
-                    head.headers.insert(remaining_name, number_header((available - *used as f64).max(0.0)));
-                }
-            }
+        if !self.hide_client_headers {
+            self.add_headers(exchange, head, &before.remaining, &used);
         }
-        if is_exceeded {
+
+        if let Some((_, retry_after)) = self.refusal(&before, |position| used[position] > 0) {
+            if !self.hide_client_headers {
+                head.headers.insert(RETRY_AFTER, retry_after);
+                expose(exchange, &mut head.headers, &[RETRY_AFTER]);
+            }
             head.status = StatusCode::TOO_MANY_REQUESTS;
             head.reason.clear();
             [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING].iter().for_each(|name| _ = head.headers.remove(name));
@@ -258,6 +272,39 @@ impl ResponseRateLimiting {
     fn subject(&self, exchange: &Exchange<'_>, unit: &str) -> u64 {
         let identifier = unit_identifier(unit, &self.limit_by.identifier(exchange));
         exchange.counters.subject(self.route, self.service, &identifier)
+    }
+
+    /// Returns the first needed unit with a reached limit, and the value of `Retry-After`: the seconds until all such
+    /// limits have a new window. `None` if there is no such unit. `is_needed` gets the position of a unit.
+    fn refusal(&self, before: &LimitsBefore, is_needed: impl Fn(usize) -> bool) -> Option<(&str, HeaderValue)> {
+        let (read_ms, read) = before.reached_at?;
+        let mut remaining = before.remaining.iter();
+        let mut first = None;
+        let mut end_s = 0;
+        for (position, unit) in self.limits.iter().enumerate() {
+            for (limit, available) in unit.limits.iter().zip(&mut remaining) {
+                if *available <= 0.0 && is_needed(position) {
+                    first = first.or(Some(&*unit.unit));
+                    end_s = end_s.max(Window::at(limit.period, read_ms / 1_000).end_s());
+                }
+            }
+        }
+        let now_s = (read_ms + read.elapsed().as_millis() as u64) / 1_000;
+        Some((first?, end_s.saturating_sub(now_s).max(1).into()))
+    }
+
+    /// Adds each limit and its remaining units to a response. `used`: the units of the request, in the order of `limits`.
+    fn add_headers(&self, exchange: &Exchange<'_>, head: &mut ResponseHead, remaining: &[f64], used: &[u64]) {
+        let mut remaining = remaining.iter();
+        for (unit, used) in self.limits.iter().zip(used) {
+            for ((limit, [limit_name, remaining_name]), available) in
+                unit.limits.iter().zip(&unit.headers).zip(&mut remaining)
+            {
+                head.headers.insert(limit_name, number_header(limit.limit));
+                head.headers.insert(remaining_name, number_header((available - *used as f64).max(0.0)));
+            }
+        }
+        expose(exchange, &mut head.headers, self.limits.iter().flat_map(|unit| unit.headers.iter().flatten()));
     }
 
     /// Counts the units that a request used. `used`: their numbers, in the order of `limits`.

@@ -1,0 +1,44 @@
+//! Lets web pages of other origins read the response headers of limits. Browsers hide all but a few headers from such
+//! pages, unless `Access-Control-Expose-Headers` lists them.
+
+use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ORIGIN};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use smallvec::SmallVec;
+use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::values::short_value::text_of;
+
+/// The name of each header that a limit sends begins with one of these.
+const LIMIT_HEADER_PREFIXES: [&str; 6] =
+    ["ratelimit", "retry-after", "x-ai-ratelimit-", "x-concurrency-", "x-ratelimit-", "x-should-retry"];
+
+/// Whether limits send a header of this name, which may be in any letter case.
+#[inline]
+pub fn is_limit_header(name: &[u8]) -> bool {
+    let starts_with =
+        |prefix: &&str| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()));
+    LIMIT_HEADER_PREFIXES.iter().any(starts_with)
+}
+
+/// Lists headers as readable, if the response allows a page of another origin to read it. Only for headers that a limit
+/// adds in `header_filter`: the plugin `cors` has run by then, and has listed the others.
+pub fn expose<'n>(exchange: &Exchange<'_>, headers: &mut HeaderMap, names: impl IntoIterator<Item = &'n HeaderName>) {
+    if !headers.contains_key(ACCESS_CONTROL_ALLOW_ORIGIN) || !exchange.request.fields().has(&ORIGIN) {
+        return;
+    }
+    let mut lists = Vec::from_iter(headers.get_all(ACCESS_CONTROL_EXPOSE_HEADERS).iter().map(HeaderValue::as_bytes));
+    for name in names {
+        lists.push(name.as_str().as_bytes());
+    }
+    if let Some(list) = join_lists(&lists) {
+        headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, list);
+    }
+}
+
+/// Joins comma-separated lists of header names; `None` if all are empty. Browsers accept a name that is listed twice.
+pub fn join_lists(lists: &[&[u8]]) -> Option<HeaderValue> {
+    let mut parts = SmallVec::<[&[u8]; 32]>::new();
+    for list in lists.iter().filter(|list| !list.is_empty()) {
+        parts.extend([b",".as_slice(), *list]);
+    }
+    text_of(parts.get(1..)?)
+}
