@@ -1,5 +1,5 @@
 //! Publishes the plugins of this node, and warns about writes of a plugin that some members cannot run, because of
-//! their version or their setting `plugins`. The same for hashed API keys, and for newer options of plans.
+//! their version or their setting `plugins`. The same for hashed API keys, and for newer options of limits.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -16,6 +16,8 @@ use tidegate_plugins::installed;
 
 /// A published entry that is no plugin: the node knows `stack`, and classes in `count_statuses`.
 const PLAN_OPTIONS: &str = "quota.stack";
+/// A published entry that is no plugin: the limits of the node support `ipv6_prefix`.
+const IPV6_PREFIX: &str = "limits.ipv6_prefix";
 
 /// Compares written plugins with those of the peers.
 struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);
@@ -23,7 +25,7 @@ struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);
 /// Publishes the plugins that this node runs. Returns `plugins` with the warnings about peers.
 pub fn share(plugins: Plugins, cluster: &Arc<dyn Cluster>) -> Plugins {
     let names = plugins.iter().map(|plugin| plugin.name).filter(|name| installed::can_run(name));
-    let names: Vec<&str> = names.chain([plugin_lists::HASHED_KEYS, PLAN_OPTIONS]).collect();
+    let names: Vec<&str> = names.chain([plugin_lists::HASHED_KEYS, PLAN_OPTIONS, IPV6_PREFIX]).collect();
     let custom: Vec<&str> = registry::all().iter().map(|plugin| plugin.declaration.name).collect();
     cluster.publish(plugin_lists::KEY, plugin_lists::published_form(&names, &custom));
     let review = Arc::new(PeerPlugins(AssertUnwindSafe(cluster.clone())));
@@ -52,6 +54,16 @@ impl ConfigReview for PeerPlugins {
         {
             return vec![format!(
                 "the earlier version on {nodes} {effect}: undo this write until all nodes are upgraded"
+            )];
+        }
+        if lacking.is_none()
+            && registry::named(plugin).is_none()
+            && config.get("ipv6_prefix").is_some_and(Value::is_number)
+            && let Some(nodes) = plugin_lists::some_nodes(&lists.lacking(IPV6_PREFIX))
+        {
+            return vec![format!(
+                "the earlier version on {nodes} ignores ipv6_prefix, and counts each IPv6 address separately: upgrade \
+                 these nodes"
             )];
         }
         Vec::from_iter(lacking.map(|nodes| {

@@ -85,7 +85,7 @@ pub(crate) struct ConsumptionOptions {
     /// The credential of the client
     #[arg(long, value_name = "ID")]
     pub credential: Option<String>,
-    /// The client IP
+    /// The client IP, or an IPv6 network such as `2001:db8::/64`
     #[arg(long)]
     pub ip: Option<String>,
     /// A header that the client sends; can be repeated

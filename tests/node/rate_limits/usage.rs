@@ -8,6 +8,7 @@ use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
+use crate::scenario::client::Client;
 
 pub const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -58,6 +59,29 @@ pub fn lines(usage: &Value, members: &[&str]) -> Vec<String> {
 
 pub fn usage(node: &Node, query: &str, members: &[&str]) -> Vec<String> {
     lines(&node.admin_ok("GET", &format!("/usage?{query}"), &Value::Null), members)
+}
+
+#[test]
+fn an_ipv6_network_is_limited_looked_up_and_reset_as_one_client() {
+    let backend = Backend::responding_ok();
+    let config = json!({"year": 2, "limit_by": "ip", "ipv6_prefix": 64});
+    let plugins = json!([{"name": "rate-limiting", "service": "a", "config": config}]);
+    let mut settings = without_store(&configuration(&backend, plugins));
+    settings.push(("trusted_ips".to_owned(), "127.0.0.1".to_owned()));
+    let node = Node::started(settings);
+    let status = |client: &str| {
+        let headers = [("X-Real-IP".to_owned(), client.to_owned())];
+        let response = Client::new(node.proxy, false).request("GET", "/a?apikey=ann", &headers, b"", WAIT_MAX);
+        response.unwrap().status
+    };
+    assert_eq!(["2001:db8::1", "2001:db8::2", "2001:db8::3", "2001:db8:0:1::1"].map(status), [200, 200, 429, 200]);
+
+    for ip in ["2001:db8::9", "2001:db8::/64"] {
+        assert_eq!(usage(&node, &format!("ip={ip}"), &["identifier", "used"]), ["2001:db8::/64 2"]);
+    }
+    assert_eq!(usage(&node, "ip=2001:db8::/48", &["identifier"]), [""; 0]);
+    node.admin_ok("POST", "/usage/reset", &json!({"ip": "2001:db8::/64"}));
+    assert_eq!(status("2001:db8::3"), 200);
 }
 
 #[test]

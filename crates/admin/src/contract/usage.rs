@@ -86,7 +86,7 @@ pub(crate) const ERASE: PathOperations = &[ApiOperation::own(
 const ARGUMENTS: &[JsonMember] = &[
     optional("consumer", Text, "The id, username or `custom_id` of the client's consumer."),
     optional("credential", Uuid, "The id of the client's credential; by default, all credentials of the consumer."),
-    optional("ip", Text, "The client IP."),
+    optional("ip", Text, "The client IP, or an IPv6 network that a limit with `ipv6_prefix` counts."),
     optional("header", List(&Text), "A header that the client sends, as `NAME:VALUE`; can be repeated."),
     optional("path", Text, "The path that the client requests."),
     optional("service", Text, "Selects the limits of the service with this id or name."),

@@ -15,7 +15,7 @@ use tidegate_plugin_kit::limiting::checks::SLIDING_LIMIT_MAX;
 use tidegate_plugin_kit::limiting::header_names;
 use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
-use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
 use uuid::Uuid;
 
 use crate::budget::policy::{Condition, ConditionConfig, Measure, Policy, PolicyLimit};
@@ -37,6 +37,8 @@ pub(super) struct BudgetConfig {
     identifier: String,
     header_name: Option<String>,
     path: Option<String>,
+    #[serde(default)]
+    ipv6_prefix: Ipv6Prefix,
     strategy: String,
     sync_rate: Option<f64>,
     namespace: Option<String>,
@@ -92,7 +94,8 @@ impl BudgetConfig {
                 key.push('+');
             }
             let limits = self.limits(&config, &label, &key)?;
-            let conditions = config.conditions.into_iter().map(Condition::new).collect::<Result<_, _>>()?;
+            let conditions = config.conditions.into_iter().map(|it| Condition::new(it, self.ipv6_prefix));
+            let conditions = conditions.collect::<Result<_, _>>()?;
             policies.push(Policy { label, conditions, is_of_provider, limits });
         }
         Ok(BudgetRules {
@@ -100,6 +103,7 @@ impl BudgetConfig {
             identifier: SubjectSelector {
                 namespace: namespace_id(self.namespace.as_deref(), plugin),
                 attributes: vec![LimitBy::named(&self.identifier, self.header_name.as_deref(), self.path.as_deref())?],
+                ipv6_prefix: self.ipv6_prefix,
             },
             policies,
             consistency: self.consistency()?,

@@ -9,6 +9,7 @@ use tidegate_plugin_kit::fields::{TEXT, enterprise_redis, flag};
 use tidegate_plugin_kit::limiting::advanced;
 use tidegate_plugin_kit::limiting::checks::{PATH, check_not_negative, check_size};
 use tidegate_plugin_kit::limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
+use tidegate_plugin_kit::limiting::subject::IPV6_PREFIX_FIELD;
 use uuid::Uuid;
 
 use crate::ai_rate_limiting_advanced::config::{BudgetConfig, ERROR_MESSAGE};
@@ -50,6 +51,7 @@ pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
         GUARANTEE_FIELD,
         WAIT_FIELD,
         Field::integer("default_max_tokens").tidegate_only().checks(&[Check::Between(1, 10_000_000)]),
+        IPV6_PREFIX_FIELD,
     ]),
     rules: &[DocumentRule::Custom { name: "", fields: &["config"], check: inconsistencies }],
     notices: &[ConfigNotice {

@@ -13,7 +13,7 @@ use tidegate_core::traffic::models::TokenCounts;
 use tidegate_counters::counter::AnyLimit;
 use tidegate_entity::syntax::path_readings::other_readings;
 use tidegate_plugin_kit::decode::header_config::header_name;
-use tidegate_plugin_kit::limiting::subject::{LimitBy, printable};
+use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy, printable};
 use uuid::Uuid;
 
 use crate::model::name::ModelName;
@@ -73,6 +73,7 @@ pub(crate) struct Condition {
     pub is_partition: bool,
     /// For `Property::Model`, the normal form of each value.
     models: Vec<ModelName>,
+    ipv6_prefix: Ipv6Prefix,
 }
 
 #[derive(PartialEq, Eq)]
@@ -154,7 +155,7 @@ impl Policy {
 }
 
 impl Condition {
-    pub(crate) fn new(config: ConditionConfig) -> Result<Self, String> {
+    pub(crate) fn new(config: ConditionConfig, ipv6_prefix: Ipv6Prefix) -> Result<Self, String> {
         let values = config.values.unwrap_or_default();
         let network = |text: &String| {
             let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
@@ -182,7 +183,7 @@ impl Condition {
             _ => Property::Provider,
         };
         let models = values.iter().filter(|_| property == Property::Model).map(|it| ModelName::new(it)).collect();
-        Ok(Self { property, values, models, is_partition: config.partition_by == Some(true) })
+        Ok(Self { property, values, models, ipv6_prefix, is_partition: config.partition_by == Some(true) })
     }
 
     /// Returns the value of a call; `None` if it has none, or none of the listed ones.
@@ -210,7 +211,7 @@ impl Condition {
             }
             Property::Address(networks) => {
                 let is_listed = networks.is_empty() || networks.iter().any(|network| network.contains(&address));
-                return is_listed.then(|| address.to_string().into());
+                return is_listed.then(|| self.ipv6_prefix.display_name(address).into());
             }
             // The plainest reading first, so that all spellings of a path share its counters.
             Property::Path => {
@@ -239,9 +240,11 @@ impl Condition {
         let text = || printable(&String::from_utf8_lossy(value));
         match &self.property {
             Property::ConsumerId | Property::Username | Property::CustomId => {
-                (Some("consumer"), LimitBy::Consumer.display_name(exchange).1)
+                (Some("consumer"), LimitBy::Consumer.display_name(exchange, self.ipv6_prefix).1)
             }
-            Property::Header(name) => (Some("header"), LimitBy::Header(name.clone()).display_name(exchange).1),
+            Property::Header(name) => {
+                (Some("header"), LimitBy::Header(name.clone()).display_name(exchange, self.ipv6_prefix).1)
+            }
             Property::ConsumerGroup(_) => (Some("consumer-group"), text()),
             Property::Address(_) => (Some("ip"), text()),
             Property::Path => (Some("path"), text()),

@@ -1,12 +1,14 @@
 //! The subject of a rate limit: the requests that are counted together. Each subject has an identifier, which selects
 //! the counter, and a display name.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use http::HeaderName;
 use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
+use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
+use tidegate_entity::declare::{Check, Field};
 use tidegate_entity::syntax::path_readings::other_readings;
 use uuid::Uuid;
 
@@ -22,6 +24,14 @@ const NAME_LEN_MAX: usize = 128;
 /// Maximum number of characters that are shown of a header value. At most a quarter of a value is shown, because the
 /// value may be an API key.
 const HEADER_PREFIX_LEN: usize = 8;
+
+/// The option of all limits that can count by client IP.
+pub const IPV6_PREFIX_FIELD: Field = Field::integer("ipv6_prefix").tidegate_only().checks(&[Check::Between(1, 128)]);
+
+/// The option `ipv6_prefix`: IPv6 clients whose addresses agree in this many leading bits are one subject. By default,
+/// each address is a subject.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub struct Ipv6Prefix(Option<u8>);
 
 /// The attribute of a request that identifies its subject: the option `limit_by` or `identifier`.
 pub enum LimitBy {
@@ -43,6 +53,33 @@ pub enum LimitBy {
     Header(HeaderName),
     /// All requests for this path are one subject.
     Path(Box<str>),
+}
+
+impl Ipv6Prefix {
+    /// Returns the identifier of a client: its address, or its network and the length of the prefix.
+    #[inline(always)]
+    pub fn identifier(self, client: IpAddr) -> Identifier {
+        let Some((network, length)) = self.network(client) else { return address_identifier(client) };
+        let mut identifier = address_identifier(network.into());
+        identifier.push(length);
+        identifier
+    }
+
+    /// Returns the name of a client, such as `192.0.2.7` or `2001:db8::/64`.
+    pub fn display_name(self, client: IpAddr) -> String {
+        match self.network(client) {
+            Some((network, length)) => format!("{network}/{length}"),
+            None => client.to_canonical().to_string(),
+        }
+    }
+
+    /// Returns the network of a client and the length of its prefix; `None` if the client counts by its whole address.
+    #[inline(always)]
+    fn network(self, client: IpAddr) -> Option<(Ipv6Addr, u8)> {
+        let length = self.0.filter(|length| *length < 128)?;
+        let IpAddr::V6(address) = client.to_canonical() else { return None };
+        Some((Ipv6Addr::from_bits(address.to_bits() & !(u128::MAX >> length)), length))
+    }
 }
 
 impl LimitBy {
@@ -75,7 +112,7 @@ impl LimitBy {
     /// Returns the identifier of the request's subject; if the request lacks the attribute, that of the client's
     /// address. The first byte is the kind of the identifier, so that a client cannot send a header value that equals
     /// another client's address or id.
-    pub fn identifier(&self, exchange: &Exchange<'_>) -> Identifier {
+    pub fn identifier(&self, exchange: &Exchange<'_>, ipv6_prefix: Ipv6Prefix) -> Identifier {
         let id = |tag, id: Option<Uuid>| id.map(|id| tagged(tag, id.as_bytes()));
         let credential = || exchange.credential.map(|credential| credential.id);
         let consumer = || exchange.consumer.map(|consumer| consumer.id).or_else(credential).map(consumer_identifier);
@@ -92,14 +129,14 @@ impl LimitBy {
             LimitBy::Header(name) => first_value(exchange, name).map(text_identifier),
             LimitBy::Path(path) => is_path(exchange, path).then(|| text_identifier(path.as_bytes())),
         };
-        found.unwrap_or_else(|| address_identifier(exchange.client_ip))
+        found.unwrap_or_else(|| ipv6_prefix.identifier(exchange.client_ip))
     }
 
     /// Returns the kind and the name of the request's subject, for the Admin API's list of limits.
     ///
     /// Header values may be secret. Those of `Authorization`, `Cookie` and `Proxy-Authorization` are not shown, and of
     /// other values only the first characters are.
-    pub fn display_name(&self, exchange: &Exchange<'_>) -> (&'static str, String) {
+    pub fn display_name(&self, exchange: &Exchange<'_>, ipv6_prefix: Ipv6Prefix) -> (&'static str, String) {
         let id = |kind, id: Option<Uuid>| id.map(|id| (kind, id.to_string()));
         let name = |name: Option<&[u8]>| name.map(|name| ("consumer", printable(&String::from_utf8_lossy(name))));
         let credential = || id("credential", exchange.credential.map(|credential| credential.id));
@@ -119,7 +156,7 @@ impl LimitBy {
             }
             LimitBy::Path(path) => is_path(exchange, path).then(|| ("path", printable(path))),
         };
-        found.unwrap_or_else(|| ("ip", exchange.client_ip.to_canonical().to_string()))
+        found.unwrap_or_else(|| ("ip", ipv6_prefix.display_name(exchange.client_ip)))
     }
 }
 
@@ -128,7 +165,7 @@ pub fn consumer_identifier(id: Uuid) -> Identifier {
     tagged(b'i', id.as_bytes())
 }
 
-/// Returns the identifier that `LimitBy::Address` gives the requests of a client.
+/// Returns the identifier that `LimitBy::Address` gives the requests of a client, without `ipv6_prefix`.
 #[inline(always)]
 pub fn address_identifier(address: IpAddr) -> Identifier {
     match address.to_canonical() {
@@ -211,6 +248,28 @@ mod tests {
         assert_eq!(printable(&"x".repeat(200)).chars().count(), NAME_LEN_MAX + 1);
     }
 
+    #[test]
+    fn only_ipv6_clients_are_counted_by_prefix() {
+        for (length, client, name) in [
+            (Some(64), "2001:db8:1:2:3:4:5:6", "2001:db8:1:2::/64"),
+            (Some(56), "2001:db8:1:2ff::1", "2001:db8:1:200::/56"),
+            (Some(1), "fdaa::1", "8000::/1"),
+            (Some(128), "2001:db8::1", "2001:db8::1"),
+            (None, "2001:db8::1", "2001:db8::1"),
+            (Some(8), "192.0.2.7", "192.0.2.7"),
+            (Some(64), "::ffff:192.0.2.7", "192.0.2.7"),
+        ] {
+            let prefix = Ipv6Prefix(length);
+            let client: IpAddr = client.parse().expect("an address");
+            assert_eq!(prefix.display_name(client), name);
+
+            let (address, length) = name.split_once('/').unwrap_or((name, ""));
+            let mut expected = address_identifier(address.parse().expect("an address"));
+            expected.extend(length.parse::<u8>().ok());
+            assert_eq!(prefix.identifier(client), expected, "{name}");
+        }
+    }
+
     /// Stored counts and the nodes of other versions find a counter by these bytes.
     #[test]
     fn the_identifier_of_each_attribute_is_fixed() {
@@ -229,7 +288,7 @@ mod tests {
             (LimitBy::Username, b'a', &[10, 0, 0, 1]),
             (LimitBy::CustomId, b'a', &[10, 0, 0, 1]),
         ] {
-            assert_eq!(limit_by.identifier(&exchange).split_first(), Some((&tag, bytes)));
+            assert_eq!(limit_by.identifier(&exchange, Ipv6Prefix::default()).split_first(), Some((&tag, bytes)));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod configs;
 mod enterprise;
+mod ipv6_prefix;
 mod properties;
 mod schemas;
 #[cfg(feature = "lua")]

@@ -4,7 +4,6 @@
 //! New streams are counted as `rate-limiting` counts requests. An open stream holds a place, as a request does in
 //! `concurrency-limiting`.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::shares_streams as is_shared;
-use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::subject::{IPV6_PREFIX_FIELD, Ipv6Prefix, LimitBy};
 use tidegate_plugin_kit::limiting::windows::WindowLimits;
 use tidegate_plugin_kit::steps::refuse;
 
@@ -51,6 +50,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
             .required()
             .default(Literal::Str("cluster"))
             .checks(&[Check::OneOf(&["local", "cluster"])]),
+        IPV6_PREFIX_FIELD,
     ]),
     rules: &[DocumentRule::AtLeastOneOf(&[
         "config.open",
@@ -73,6 +73,8 @@ const fn new_streams(period: &'static str) -> Field {
 struct Config {
     open: Option<u32>,
     limit_by: String,
+    #[serde(default)]
+    ipv6_prefix: Ipv6Prefix,
     policy: String,
 }
 
@@ -87,6 +89,7 @@ struct StreamRules {
     /// The limits of new streams.
     rates: WindowLimits,
     limit_by: LimitBy,
+    ipv6_prefix: Ipv6Prefix,
     consistency: Consistency,
 }
 
@@ -103,6 +106,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
             LimitBy::Service => LimitBy::ServiceOrNone,
             other => other,
         },
+        ipv6_prefix: config.ipv6_prefix,
         consistency: if is_shared { Consistency::Cluster } else { Consistency::Local },
     }))))
 }
@@ -117,7 +121,7 @@ impl Plugin for ConnectionLimiting {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let rules = &*self.0;
         let places = rules.open.map(|open| open.places.into());
-        let name = rules.limit_by.display_name(exchange);
+        let name = rules.limit_by.display_name(exchange, rules.ipv6_prefix);
         let open = Meter::new(rules.subject(exchange), name, rules.consistency, places.unwrap_or(0));
         let mut meters = open.for_limits(&rules.rates.limits);
         meters.extend(places.map(|_| open));
@@ -155,7 +159,7 @@ impl StreamRules {
         self.rates.decide(self, exchange, &hit, move |rules, exchange, ruling| {
             if ruling.verdict.needs_name {
                 exchange.counters.set_name(subject, &rules.rates.limits, || {
-                    let (limit_by, identifier) = rules.limit_by.display_name(exchange);
+                    let (limit_by, identifier) = rules.limit_by.display_name(exchange, rules.ipv6_prefix);
                     CounterName { limit_by, identifier, route: rules.scope.route, service: rules.scope.service }
                 });
             }
@@ -172,11 +176,11 @@ impl StreamRules {
         let subject = |entity: Option<Uuid>, address: &[u8]| {
             exchange.counters.subject(self.id, entity.unwrap_or_default(), address)
         };
-        match (&self.limit_by, exchange.client_ip.to_canonical()) {
-            (LimitBy::Route, _) => subject(exchange.route_id, &[]),
-            (LimitBy::ServiceOrNone, _) => subject(exchange.service_id, &[]),
-            (_, IpAddr::V4(address)) => subject(None, &address.octets()),
-            (_, IpAddr::V6(address)) => subject(None, &address.octets()),
+        match &self.limit_by {
+            LimitBy::Route => subject(exchange.route_id, &[]),
+            LimitBy::ServiceOrNone => subject(exchange.service_id, &[]),
+            // Without the first byte, which is the kind of the identifier.
+            _ => subject(None, &self.ipv6_prefix.identifier(exchange.client_ip)[1..]),
         }
     }
 }

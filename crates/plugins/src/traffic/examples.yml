@@ -40,6 +40,7 @@ connection-limiting:
                 config:
                   open: 20
                   minute: 100
+                  ipv6_prefix: 64
                   policy: cluster
   notes: >-
     The gateway must listen on that port, so start each node with `TIDEGATE_STREAM_LISTEN=0.0.0.0:5432`.
@@ -145,6 +146,7 @@ rate-limiting:
             config:
               minute: 100
               limit_by: ip
+              ipv6_prefix: 64
               policy: cluster
   notes: >-
     Further requests get status 429 with `Retry-After`. Keep `policy: cluster`, because by default each node admits
@@ -170,6 +172,7 @@ rate-limiting-advanced:
                   limit: [20, 1000]
                   window_size: [10, 3600]
                   identifier: ip
+                  ipv6_prefix: 64
                   strategy: cluster
   notes: >-
     Further requests get status 429. Keep `strategy: cluster`, because by default each node admits the whole limit.
@@ -253,6 +256,7 @@ response-ratelimiting:
                 videos:
                   day: 10
               limit_by: ip
+              ipv6_prefix: 64
               policy: cluster
               block_on_first_violation: true
   notes: >-

@@ -165,7 +165,7 @@ impl MeterSearch {
                     if meter.limit_by.iter().any(|attribute| ["route", "service"].contains(attribute)) {
                         finished.remove(&instance.id);
                     }
-                    if self.selection.owns(&meter.limit_by)
+                    if self.selection.owns(&meter)
                         && (period.is_none() || *period == meter.period.map(AnyPeriod::unshifted))
                         && (unit.is_none() || *unit == meter.unit)
                         && seen.insert((instance.id, meter.subject, meter.period))
@@ -198,7 +198,7 @@ impl MeterSearch {
             body: None,
             route_id: Some(plan.route_id),
             service_id: service_of(plan),
-            client_ip: selection.ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+            client_ip: selection.ip.map_or(Ipv4Addr::UNSPECIFIED.into(), |ip| ip.address),
             now_s: self.now_ms / 1000,
             now_ms: self.now_ms,
             consumer: consumer.as_deref(),

@@ -1,6 +1,6 @@
 //! The arguments of the endpoints for usage: whose counters they are about.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::Value;
@@ -10,6 +10,7 @@ use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::path;
 use tidegate_entity::validate::foreign_id;
+use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::{AnyPeriod, Period};
 use tidegate_plugins::bundled;
 use tidegate_store::ledger::Ledger;
@@ -43,7 +44,7 @@ pub(super) struct ConsumptionSelection {
     pub user: Option<String>,
     /// The credential that was named, or else all credentials of the consumer.
     pub credentials: Vec<Uuid>,
-    pub ip: Option<IpAddr>,
+    pub ip: Option<ClientIp>,
     pub headers: HeaderMap,
     /// The normalised path.
     pub path: Option<Vec<u8>>,
@@ -53,6 +54,32 @@ pub(super) struct ConsumptionSelection {
     pub plugin: Option<String>,
     pub period: Option<AnyPeriod>,
     pub unit: Option<String>,
+}
+
+/// The argument `ip`: an address, or an IPv6 network as limits with `ipv6_prefix` show it.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientIp {
+    pub address: IpAddr,
+    prefix_length: Option<u8>,
+}
+
+impl ClientIp {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let Some((address, length)) = text.split_once('/') else {
+            return Some(Self { address: text.parse().ok()?, prefix_length: None });
+        };
+        let length: u8 = length.parse().ok().filter(|length| *length < 128)?;
+        let network = address.parse::<Ipv6Addr>().ok()?.to_bits() & !(u128::MAX >> length);
+        Some(Self { address: Ipv6Addr::from_bits(network).into(), prefix_length: Some(length) })
+    }
+
+    /// Whether a counter of `address` is meant. A network selects only the counters of exactly that network, so that a
+    /// reset does not reach a part of it, or more than it.
+    fn selects(self, meter: &Meter) -> bool {
+        let Some(length) = self.prefix_length else { return true };
+        let network = format!("{}/{length}", self.address);
+        meter.identifier.split([',', ' ', '=']).any(|part| part == network)
+    }
 }
 
 impl ConsumptionError {
@@ -133,7 +160,11 @@ impl ConsumptionArguments {
                 .map(|key| find_named(kind, key, draft).ok_or_else(|| ConsumptionError::unknown(name, key)))
                 .transpose()
         };
-        let invalid_ip = |text: &str| ConsumptionError::Invalid(format!("ip: '{text}' is not an IP address"));
+        let invalid_ip = |text: &str| {
+            ConsumptionError::Invalid(format!(
+                "ip: '{text}' is not an IP address, or an IPv6 network such as 2001:db8::/64"
+            ))
+        };
         let key = self.first("consumer");
         let consumer =
             key.map(|key| customer_name::find(draft, key)).transpose().map_err(AmbiguousName::reply)?.flatten();
@@ -150,7 +181,7 @@ impl ConsumptionArguments {
             consumer,
             user: user.map(str::to_owned),
             credentials,
-            ip: self.first("ip").map(|text| text.parse().map_err(|_| invalid_ip(text))).transpose()?,
+            ip: self.first("ip").map(|text| ClientIp::parse(text).ok_or_else(|| invalid_ip(text))).transpose()?,
             headers: self.all("header").map(header).collect::<Result<_, _>>()?,
             path: self.first("path").map(|text| path::normalise(text.as_bytes()).into_owned()),
             service: entity(Kind::SERVICES, "service")?,
@@ -187,13 +218,14 @@ impl ConsumptionArguments {
 }
 
 impl ConsumptionSelection {
-    /// Whether a counter belongs to the selected client. `limit_by`: the attributes that identify the counter.
+    /// Whether a counter belongs to the selected client.
     ///
     /// The counter of a whole route or service does not belong to any of its clients.
-    pub(super) fn owns(&self, limit_by: &[&str]) -> bool {
+    pub(super) fn owns(&self, meter: &Meter) -> bool {
+        let limit_by = &meter.limit_by;
         let has = |attribute: &str| match attribute {
             "credential" => !self.credentials.is_empty(),
-            "ip" => self.ip.is_some(),
+            "ip" => self.ip.is_some_and(|ip| ip.selects(meter)),
             "header" => !self.headers.is_empty(),
             "path" => self.path.is_some(),
             "service" => self.service.is_some(),

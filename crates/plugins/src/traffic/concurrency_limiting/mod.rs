@@ -25,7 +25,7 @@ use uuid::Uuid;
 pub use crate::compat::shares_requests as is_shared;
 use tidegate_plugin_kit::decode::header_config;
 use tidegate_plugin_kit::fields::flag;
-use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::subject::{IPV6_PREFIX_FIELD, Ipv6Prefix, LimitBy};
 use tidegate_plugin_kit::steps::wait_then;
 
 /// The definition of `concurrency-limiting`.
@@ -56,6 +56,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         flag("hide_client_headers", false).required(),
         Field::integer("error_code").required().default(Literal::Int(429)).checks(&[Check::Between(400, 599)]),
         Field::string("error_message").required().default(Literal::Str("Too many requests in progress")),
+        IPV6_PREFIX_FIELD,
     ]),
     rules: &[DocumentRule::when(
         "config.limit_by",
@@ -73,6 +74,8 @@ static REMAINING: StaticHeaderName = header_name!("x-concurrency-remaining");
 struct Config {
     limit: u32,
     limit_by: String,
+    #[serde(default)]
+    ipv6_prefix: Ipv6Prefix,
     header_name: Option<String>,
     policy: String,
     queue_size: usize,
@@ -88,6 +91,7 @@ struct ConcurrencyLimiting {
     id: Uuid,
     limit: SlotLimit,
     limit_by: LimitBy,
+    ipv6_prefix: Ipv6Prefix,
     queue_timeout: Duration,
     responses: Responses,
 }
@@ -107,6 +111,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         id: build.id,
         limit: SlotLimit { places: config.limit, queue_len: config.queue_size, is_shared: config.policy == "cluster" },
         limit_by: LimitBy::named(&config.limit_by, config.header_name.as_deref(), None)?,
+        ipv6_prefix: config.ipv6_prefix,
         queue_timeout: Duration::from_millis(config.queue_timeout),
         responses: Responses {
             limit: (!config.hide_client_headers).then(|| config.limit.into()),
@@ -120,7 +125,9 @@ impl ConcurrencyLimiting {
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
         match &self.limit_by {
             LimitBy::Route => exchange.counters.subject(self.id, exchange.route_id.unwrap_or_default(), &[]),
-            limit_by => exchange.counters.subject(self.id, Uuid::nil(), &limit_by.identifier(exchange)),
+            limit_by => {
+                exchange.counters.subject(self.id, Uuid::nil(), &limit_by.identifier(exchange, self.ipv6_prefix))
+            }
         }
     }
 }
@@ -139,7 +146,7 @@ impl Plugin for ConcurrencyLimiting {
     }
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
-        let name = self.limit_by.display_name(exchange);
+        let name = self.limit_by.display_name(exchange, self.ipv6_prefix);
         let consistency = if self.limit.is_shared { Consistency::Cluster } else { Consistency::Local };
         vec![Meter::new(self.subject(exchange), name, consistency, self.limit.places.into())]
     }

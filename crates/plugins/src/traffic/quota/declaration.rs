@@ -7,6 +7,7 @@ use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_plugin_kit::fields::flag;
 use tidegate_plugin_kit::limiting::checks::PATH;
+use tidegate_plugin_kit::limiting::subject::IPV6_PREFIX_FIELD;
 use tidegate_plugin_kit::limiting::units::{COST_HEADER_FIELD, COUNT_STATUSES_FIELD, UnitRules};
 
 use crate::traffic::quota::calendar::find_zone;
@@ -37,6 +38,7 @@ pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
         flag("shadow", false),
         flag("hide_client_headers", false),
         Field::integer("strict_wait_ms").default(Literal::Int(1_000)).checks(&[Check::Between(0, 10_000)]),
+        IPV6_PREFIX_FIELD,
     ]),
     rules: &[DocumentRule::Custom { name: "", fields: &["config"], check: inconsistencies }],
     ..PluginDeclaration::EMPTY

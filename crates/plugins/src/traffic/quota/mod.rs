@@ -92,11 +92,12 @@ impl Plugin for Quota {
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let (_, limits) = self.0.limits_of(exchange);
+        let payer = LimitBy::Consumer.display_name(exchange, self.0.ipv6_prefix);
         let meter = |(limit, name): (&QuotaLimit, &str)| Meter {
             unit: Some(name.to_owned()),
             family: limit.family,
             period: Some(limit.period),
-            ..Meter::new(limit.subject, LimitBy::Consumer.display_name(exchange), limit.consistency(), limit.limit)
+            ..Meter::new(limit.subject, payer.clone(), limit.consistency(), limit.limit)
         };
         limits.iter().zip(self.0.limits.iter().map(|limit| &*limit.name)).map(meter).collect()
     }

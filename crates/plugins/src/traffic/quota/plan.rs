@@ -19,7 +19,7 @@ use tidegate_entity::syntax::path;
 use tidegate_entity::{Doc, Entity};
 use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
-use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
 use tidegate_plugin_kit::limiting::units::UnitRules;
 use uuid::Uuid;
 
@@ -52,6 +52,8 @@ struct QuotaConfig {
     shadow: Option<bool>,
     hide_client_headers: Option<bool>,
     strict_wait_ms: Option<u64>,
+    #[serde(default)]
+    ipv6_prefix: Ipv6Prefix,
 }
 
 #[derive(Deserialize, Hash)]
@@ -66,6 +68,8 @@ pub(super) struct QuotaPlan {
     pub id: Uuid,
     scope: Scope,
     pub namespace: Uuid,
+    /// For requests without a consumer and a credential, which count by client IP.
+    pub ipv6_prefix: Ipv6Prefix,
     pub limits: Box<[PlanLimit]>,
     pub calendar: BillingCalendar,
     pub units: Option<Arc<UnitRules>>,
@@ -104,6 +108,7 @@ impl QuotaPlan {
             id,
             scope,
             namespace: if is_shadow { SHADOWS } else { QUOTAS },
+            ipv6_prefix: config.ipv6_prefix,
             limits: Box::default(),
             calendar: BillingCalendar::new(&config.time_zone, config.anchor == "consumer")?,
             units: UnitRules::new(doc)?.map(Arc::new),
@@ -172,7 +177,7 @@ impl QuotaPlan {
 
     /// Returns the name under which the Admin API shows the counter of the limit at this position.
     pub(super) fn name(&self, exchange: &Exchange<'_>, at: usize) -> CounterName {
-        let (limit_by, payer) = LimitBy::Consumer.display_name(exchange);
+        let (limit_by, payer) = LimitBy::Consumer.display_name(exchange, self.ipv6_prefix);
         let identifier = format!("{payer} ({})", self.limits[at].name);
         CounterName { limit_by, identifier, route: self.scope.route, service: self.scope.service }
     }

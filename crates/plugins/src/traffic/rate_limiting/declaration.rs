@@ -12,6 +12,7 @@ use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration}
 use tidegate_plugin_kit::fields::redis::{self};
 use tidegate_plugin_kit::limiting::checks::{PATH, STRICT_SECOND_MIN};
 use tidegate_plugin_kit::limiting::strict;
+use tidegate_plugin_kit::limiting::subject::IPV6_PREFIX_FIELD;
 
 use crate::old_fields::redis_aliases;
 
@@ -57,6 +58,7 @@ static FIELDS: &[Field] = &[
     Field::number("sync_rate").required().default(Literal::Int(-1)),
     strict::GUARANTEE_FIELD,
     strict::WAIT_FIELD,
+    IPV6_PREFIX_FIELD,
 ];
 
 static RULES: &[DocumentRule] = &[

@@ -33,7 +33,7 @@ use uuid::Uuid;
 #[doc(hidden)]
 pub use crate::compat::{is_strict, strict_limits};
 use tidegate_plugin_kit::limiting::strict;
-use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
 use tidegate_plugin_kit::limiting::windows::WindowLimits;
 use tidegate_plugin_kit::steps::refuse;
 
@@ -46,6 +46,8 @@ pub static PLUGIN: PluginDefinition =
 #[derive(Deserialize)]
 struct Config {
     limit_by: Option<String>,
+    #[serde(default)]
+    ipv6_prefix: Ipv6Prefix,
     header_name: Option<String>,
     path: Option<String>,
     policy: Option<String>,
@@ -67,6 +69,7 @@ struct PeriodRules {
     /// The values of `limits` for response headers, in the same order.
     limit_headers: SmallVec<[HeaderValue; 1]>,
     limit_by: LimitBy,
+    ipv6_prefix: Ipv6Prefix,
     consistency: Consistency,
     /// The route that the instance is scoped to; nil if none. Instances with the same route and service share their
     /// counters.
@@ -92,6 +95,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         limit_headers: response_headers::limit_headers(&limits),
         limits,
         limit_by: LimitBy::named(limit_by, config.header_name.as_deref(), config.path.as_deref())?,
+        ipv6_prefix: config.ipv6_prefix,
         consistency: config.consistency(),
         route,
         service,
@@ -122,7 +126,12 @@ impl Plugin for RateLimiting {
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let rules = &*self.0;
-        let meter = Meter::new(rules.subject(exchange), rules.limit_by.display_name(exchange), rules.consistency, 0);
+        let meter = Meter::new(
+            rules.subject(exchange),
+            rules.limit_by.display_name(exchange, rules.ipv6_prefix),
+            rules.consistency,
+            0,
+        );
         Meter { family: rules.windows.strict.0, ..meter }.for_limits(&rules.limits)
     }
 
@@ -138,7 +147,7 @@ impl Plugin for RateLimiting {
 impl PeriodRules {
     #[inline]
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
-        exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange))
+        exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange, self.ipv6_prefix))
     }
 
     fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
@@ -167,7 +176,7 @@ impl PeriodRules {
 
     /// Returns the name under which the Admin API shows the counter: that of the subject, and the scope of the limit.
     fn name(&self, exchange: &Exchange<'_>) -> CounterName {
-        let (limit_by, identifier) = self.limit_by.display_name(exchange);
+        let (limit_by, identifier) = self.limit_by.display_name(exchange, self.ipv6_prefix);
         let scope = |id: Uuid| Some(id).filter(|id| !id.is_nil());
         CounterName { limit_by, identifier, route: scope(self.route), service: scope(self.service) }
     }

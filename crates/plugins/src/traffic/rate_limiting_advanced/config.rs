@@ -6,7 +6,7 @@ use tidegate_base::order::Order;
 use tidegate_counters::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
 use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
 use tidegate_plugin_kit::limiting::strict::namespace_id;
-use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
 use uuid::Uuid;
 
 use crate::traffic::rate_limiting_advanced::throttling::ThrottlingConfig;
@@ -22,6 +22,8 @@ pub(crate) struct AdvancedConfig {
     counter_key: Option<String>,
     header_name: Option<String>,
     path: Option<String>,
+    #[serde(default)]
+    ipv6_prefix: Ipv6Prefix,
     strategy: String,
     sync_rate: Option<f64>,
     namespace: Option<String>,
@@ -86,6 +88,7 @@ impl AdvancedConfig {
         Ok(SubjectSelector {
             namespace: namespace_id(shadow.as_deref().or(self.namespace.as_deref()), plugin),
             attributes,
+            ipv6_prefix: self.ipv6_prefix,
         })
     }
 

@@ -13,6 +13,7 @@ use tidegate_plugin_kit::limiting::checks::{
     PATH, SLIDING_LIMIT_MAX, STRICT_SECOND_MIN, check_not_negative, check_size,
 };
 use tidegate_plugin_kit::limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
+use tidegate_plugin_kit::limiting::subject::IPV6_PREFIX_FIELD;
 
 /// Declares the config of both plugins, with two lists of further fields at their places in Kong's order.
 macro_rules! config {
@@ -61,6 +62,7 @@ pub(crate) static ADVANCED: PluginDeclaration = PluginDeclaration {
             ])]),
             Field::string("header_name").checks(&[Check::Format(&format::HEADER_NAME)]),
             Field::string("path").checks(&[Check::Described(&PATH)]),
+            IPV6_PREFIX_FIELD,
         ],
         [
             flag("enforce_consumer_groups", false),

@@ -30,7 +30,7 @@ use tidegate_plugin_kit::decode::header_config::header_name;
 use tidegate_plugin_kit::fields::redis::{self};
 use tidegate_plugin_kit::fields::{TEXT, flag};
 use tidegate_plugin_kit::limiting::exposure::expose;
-use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::subject::{IPV6_PREFIX_FIELD, Ipv6Prefix, LimitBy};
 use uuid::Uuid;
 
 use crate::old_fields::redis_aliases;
@@ -65,6 +65,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
             Field::map("limits", &TEXT, &Field::record("", &LIMITS).checks(&[Check::Custom(check_order)]))
                 .required()
                 .checks(&[Check::LenMin(1)]),
+            IPV6_PREFIX_FIELD,
         ])
     },
     rules: &[
@@ -103,6 +104,8 @@ fn check_order(limits: &Value) -> Result<(), String> {
 struct Config {
     header_name: Option<String>,
     limit_by: Option<String>,
+    #[serde(default)]
+    ipv6_prefix: Ipv6Prefix,
     policy: Option<String>,
     block_on_first_violation: bool,
     hide_client_headers: bool,
@@ -114,6 +117,7 @@ struct ResponseRateLimiting {
     /// The response header in which the service reports the units that a request used.
     header: HeaderName,
     limit_by: LimitBy,
+    ipv6_prefix: Ipv6Prefix,
     consistency: Consistency,
     /// The route that the instance is scoped to; nil if none.
     route: Uuid,
@@ -151,6 +155,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     Ok(Box::new(ResponseRateLimiting {
         header: header_name(config.header_name.as_deref().unwrap_or("x-kong-limit"))?,
         limit_by: LimitBy::named(config.limit_by.as_deref().unwrap_or("consumer"), None, None)?,
+        ipv6_prefix: config.ipv6_prefix,
         consistency: match config.policy.as_deref() {
             Some("cluster" | "redis") => Consistency::Cluster,
             _ => Consistency::Local,
@@ -198,7 +203,7 @@ impl Plugin for ResponseRateLimiting {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let of_unit = |unit: &UnitLimits| {
             let subject = self.subject(exchange, &unit.unit);
-            let name = self.limit_by.display_name(exchange);
+            let name = self.limit_by.display_name(exchange, self.ipv6_prefix);
             let meter = Meter { unit: Some(unit.unit.to_string()), ..Meter::new(subject, name, self.consistency, 0) };
             meter.for_limits(&unit.limits)
         };
@@ -270,7 +275,7 @@ impl ResponseRateLimiting {
     /// Returns the subject of the counters for one unit. Its first byte differs from those of `rate-limiting`, so the
     /// plugins do not share counters.
     fn subject(&self, exchange: &Exchange<'_>, unit: &str) -> u64 {
-        let identifier = unit_identifier(unit, &self.limit_by.identifier(exchange));
+        let identifier = unit_identifier(unit, &self.limit_by.identifier(exchange, self.ipv6_prefix));
         exchange.counters.subject(self.route, self.service, &identifier)
     }
 
@@ -321,7 +326,7 @@ impl ResponseRateLimiting {
 
     /// Returns the name under which the Admin API shows the counters of a unit.
     fn name(&self, exchange: &Exchange<'_>, unit: &str) -> CounterName {
-        let (limit_by, identifier) = self.limit_by.display_name(exchange);
+        let (limit_by, identifier) = self.limit_by.display_name(exchange, self.ipv6_prefix);
         let scope = |id: Uuid| Some(id).filter(|id| !id.is_nil());
         let identifier = format!("{identifier} ({unit})");
         CounterName { limit_by, identifier, route: scope(self.route), service: scope(self.service) }

@@ -1,7 +1,6 @@
 //! The search for a client, which takes all arguments of `/usage`.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use maud::{Markup, html};
 use tidegate_admin_http::query::{QueryArguments, link};
@@ -12,7 +11,7 @@ use crate::console::page::Page;
 use crate::console::pages::limits::cells::{self, PATH};
 use crate::console::visit::Visit;
 use crate::endpoints::usage::current_limits::counted_header;
-use crate::endpoints::usage::selection::{FILTERS, IDENTIFIERS, credential_kinds};
+use crate::endpoints::usage::selection::{ClientIp, FILTERS, IDENTIFIERS, credential_kinds};
 
 /// Maximum number of header names under which a text is searched.
 const HEADERS_MAX: usize = 20;
@@ -84,7 +83,7 @@ fn meanings(visit: &Visit, text: &str) -> Vec<(&'static str, String)> {
     let is_id = text.parse::<Uuid>().is_ok();
     let name = match text {
         _ if exists(Kind::CONSUMERS) => "consumer",
-        _ if text.parse::<IpAddr>().is_ok() => "ip",
+        _ if ClientIp::parse(text).is_some() => "ip",
         _ if is_id && credential_kinds().any(exists) => "credential",
         _ if exists(Kind::SERVICES) => "service",
         _ if exists(Kind::ROUTES) => "route",
