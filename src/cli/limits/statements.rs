@@ -5,10 +5,10 @@ use tidegate_admin::answers::usage_report::{StatementList, StatementRow};
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::traffic::StatementOptions;
 use crate::cli::limits::export::{self, UsageListing, format_standing};
-use crate::cli::terminal::{cell, printable, table};
+use crate::cli::terminal::{cell, listed, printable, table};
 
-const COLUMNS: [&str; 10] =
-    ["CONSUMER", "PLAN", "LIMIT", "FROM", "TO", "INCLUDED", "CREDITED", "USED", "EXCESS", "FINAL"];
+const COLUMNS: [&str; 11] =
+    ["CONSUMER", "PLAN", "LIMIT", "FROM", "TO", "INCLUDED", "CREDITED", "USED", "EXCESS", "FINAL", "EARLIER_PLANS"];
 /// Number of the first columns, which name a row.
 const TEXT_COLUMNS: usize = 5;
 
@@ -29,11 +29,20 @@ impl UsageListing for StatementList {
     fn format(&self, rows: &[StatementRow]) -> String {
         let table = match rows {
             [] => "No statements.\n".to_owned(),
-            rows => table(COLUMNS, TEXT_COLUMNS, rows.iter().map(cells)),
+            rows => table(header(rows), TEXT_COLUMNS, rows.iter().map(cells)),
         };
         let sentences = [&*self.notes, &*self.pending].concat();
         format!("{table}\n{}", format_standing(self.is_final, &self.missing, &sentences))
     }
+}
+
+/// Returns the header of the table. The column of earlier plans is left out unless a row has one.
+fn header(rows: &[StatementRow]) -> [&'static str; COLUMNS.len()] {
+    let mut header = COLUMNS;
+    if rows.iter().all(|row| row.earlier_plans.is_empty()) {
+        header[COLUMNS.len() - 1] = "";
+    }
+    header
 }
 
 fn cells(row: &StatementRow) -> [String; COLUMNS.len()] {
@@ -49,5 +58,6 @@ fn cells(row: &StatementRow) -> [String; COLUMNS.len()] {
         row.used.to_string(),
         row.excess.to_string(),
         if row.is_final { "yes" } else { "no" }.to_owned(),
+        listed(&row.earlier_plans),
     ]
 }

@@ -174,6 +174,10 @@ fn expect_june(fleet: &Fleet, year: i16, expected: &[String]) {
         let ended = format!("ended_after={year}-05-31T22:00&at={year}-06-30T22:00");
         assert_eq!(statements(node, &ended), (expected.to_vec(), true));
         assert_eq!(statements(node, &format!("{query}&plan=pro")).0, expected[..1]);
+        assert_eq!(
+            read(node, &format!("/usage/statements?{query}&plan=pro"))["data"][0]["earlier_plans"],
+            json!(["free"])
+        );
         for row in read(node, &format!("/usage/statements?{query}"))["data"].as_array().unwrap() {
             let [id, from, to] = ["consumer_id", "starts_at", "ends_at"].map(|it| row[it].as_str().unwrap());
             let report = read(node, &format!("/usage/report?consumer={id}&from={from}&to={to}"));
@@ -256,7 +260,10 @@ fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
 
     let csv = printed("usage statements --consumer 000123 --csv --text spreadsheet");
     assert!(
-        csv.starts_with(&format!("\u{feff}consumer_id,username,custom_id,{}\r\n", COLUMNS[1..].join(","))),
+        csv.starts_with(&format!(
+            "\u{feff}consumer_id,username,custom_id,{},earlier_plans\r\n",
+            COLUMNS[1..].join(",")
+        )),
         "{csv}"
     );
     assert!([r#""=""000123""""#, ",5,0,10,5,false", ",5,3,2,0,false"].iter().all(|it| csv.contains(it)), "{csv}");
@@ -278,6 +285,16 @@ fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
     ] {
         assert!(refusal(&node, &format!("/usage/statements?{query}")).contains(way_out), "{query}");
     }
+
+    add_plan(&node, "pro", 50, "UTC", "calendar");
+    write(&node, "POST", "/consumers/ann/consumer_groups", json!({"group": "pro"}));
+    write(&node, "DELETE", "/consumers/ann/consumer_groups/free", Value::Null);
+    let csv = printed("usage statements --plan pro --csv");
+    assert!(csv.ends_with(",50,3,2,0,false,free\r\n"), "{csv}");
+    let table = printed("usage statements --plan pro");
+    assert!(table.contains("EARLIER_PLANS") && table.contains("free"), "{table}");
+    assert!(node.get(node.admin, "/console/config/consumers/ann").unwrap().text().contains("Earlier: "));
+
     let plan = format!("/plugins/{}", read(&node, "/consumer_groups/free/plugins")["data"][0]["id"].as_str().unwrap());
     let moved = node.admin("PATCH", &plan, &json!({"config": {"time_zone": "Europe/Berlin"}})).unwrap();
     assert!(moved.header("warning").unwrap().contains("another time_zone"));

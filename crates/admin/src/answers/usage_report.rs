@@ -130,6 +130,8 @@ pub struct StatementRow {
     pub custom_id: Option<String>,
     /// The consumer group that had the limit at the end of the period; null if the limit is not that of a group.
     pub plan: Option<String>,
+    /// The other plans that the customer had in the period, with the most recent one last.
+    pub earlier_plans: Vec<String>,
     /// The name of the limit.
     pub limit_name: String,
     /// The start of the period.

@@ -1,7 +1,7 @@
 //! Statements: for each customer and each limit of a day and longer, what a period included and what was used of it.
 //!
-//! A row depends on the parts of its period alone, and not on their order. So it is the same on all nodes, and never changes
-//! once these are final. The view `usage_statements` in PostgreSQL follows the same rules.
+//! A row depends only on the parts of its period, and not on their order. So it is the same on all nodes, and never changes
+//! once those parts are final. The view `usage_statements` in PostgreSQL follows the same rules, but has no earlier plans.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +37,8 @@ pub struct Statement {
     pub username: Option<String>,
     pub custom_id: Option<String>,
     pub plan: Option<String>,
+    /// The other plans that the customer had in the period. The plan that applied last comes last.
+    pub earlier_plans: Vec<String>,
     pub included: u64,
     pub credited: u64,
     pub used: u64,
@@ -61,7 +63,18 @@ struct OpenStatement {
     configured: Option<DatedTerms>,
     /// Of the last note: the credits, and whether the configuration had the limit.
     noted: (u64, u64, bool),
+    plans: PlanHistory,
     used: u64,
+}
+
+/// The plans that the lines of one row name.
+#[derive(Default)]
+struct PlanHistory {
+    /// The time and the plan of the last note from before the period. A node with an outdated configuration can have
+    /// written an older note, about a plan that had ended by then.
+    at_start: (u64, Option<String>),
+    /// For each plan, the time of its last line within the period.
+    last_ms: BTreeMap<String, u64>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -189,21 +202,56 @@ impl OpenStatement {
             self.requested = self.requested.take().max(dated);
         }
 
+        self.plans.add(line, terms);
         for (_, totals) in &line.hours {
             add_to(&mut self.used, totals.counts.units);
         }
     }
 
-    /// `None` for a limit that the customer has lost without using it, and for a day without use.
+    /// Returns the row; `None` for a day without use, and for an unused limit that the customer has lost and that belonged
+    /// to no plan.
     fn finish(self, customer: Uuid, period: &LimitPeriod) -> Option<Statement> {
         let Self { names: (_, username, custom_id), noted: (_, credited, is_listed), used, .. } = self;
-        let is_subscribed = is_listed && period.end_s - period.start_s > LONGEST_DAY_S;
-        if !is_subscribed && used == 0 && credited == 0 && self.requested.is_none() {
+        let mut earlier_plans = self.plans.into_names();
+        let is_idle = used == 0 && credited == 0 && self.requested.is_none();
+        let is_day = period.end_s - period.start_s <= LONGEST_DAY_S;
+        if is_idle && (is_day || !is_listed && earlier_plans.is_empty()) {
             return None;
         }
 
-        let is_from_token = self.requested.as_ref().is_some_and(|terms| terms.is_unlisted);
-        let DatedTerms { plan, included, .. } = self.configured.filter(|_| !is_from_token).or(self.requested)?;
-        Some(Statement { customer, period: period.clone(), username, custom_id, plan, included, credited, used })
+        let (plan, included) = if is_idle && !is_listed {
+            // The customer has left without using the plan. A job that invoices by `plan` must not charge for it.
+            (None, 0)
+        } else {
+            let is_from_token = self.requested.as_ref().is_some_and(|terms| terms.is_unlisted);
+            let terms = self.configured.filter(|_| !is_from_token).or(self.requested)?;
+            (terms.plan, terms.included)
+        };
+        earlier_plans.retain(|name| Some(name) != plan.as_ref());
+        let period = period.clone();
+        Some(Statement { customer, period, username, custom_id, plan, earlier_plans, included, credited, used })
+    }
+}
+
+impl PlanHistory {
+    fn add(&mut self, line: &UsageLine, terms: &LimitTerms) {
+        let as_of_ms = line.as_of_ms;
+        if as_of_ms / 1_000 < terms.period.start_s {
+            if line.is_note() {
+                self.at_start = std::mem::take(&mut self.at_start).max((as_of_ms, terms.plan.clone()));
+            }
+        } else if let Some(plan) = &terms.plan {
+            let last_ms = self.last_ms.entry(plan.clone()).or_default();
+            *last_ms = as_of_ms.max(*last_ms);
+        }
+    }
+
+    /// Returns each plan once, in the order of their last lines.
+    fn into_names(mut self) -> Vec<String> {
+        if let (as_of_ms, Some(plan)) = self.at_start {
+            self.last_ms.entry(plan).or_insert(as_of_ms);
+        }
+        let by_time = BTreeSet::from_iter(self.last_ms.into_iter().map(|(plan, last_ms)| (last_ms, plan)));
+        by_time.into_iter().map(|(_, plan)| plan).collect()
     }
 }

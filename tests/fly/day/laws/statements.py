@@ -62,6 +62,7 @@ def exported_rows_of(machine: Machine, month: Month) -> list[dict]:
     rows: list[dict] = list(csv.DictReader(text.splitlines()))
     for row in rows:
         row["final"] = row["final"] == "true"
+        row["earlier_plans"] = row["earlier_plans"].split(",") if row["earlier_plans"] else []
         for column in ["included", "credited", "used", "excess"]:
             row[column] = int(row[column])
     return rows

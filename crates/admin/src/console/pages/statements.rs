@@ -44,7 +44,10 @@ fn line(row: &StatementRow) -> Markup {
     html! {
         tr {
             th scope="row" { (parts::name(&row.limit_name)) }
-            td { @if let Some(plan) = &row.plan { (parts::name(plan)) } @else { span.muted { "None" } } }
+            td {
+                @if let Some(plan) = &row.plan { (parts::name(plan)) } @else { span.muted { "None" } }
+                @if !row.earlier_plans.is_empty() { span.below { "Earlier: " (parts::name(&row.earlier_plans.join(", "))) } }
+            }
             @for bound in [&row.starts_at, &row.ends_at] { td.nowrap { (time(bound).strftime("%-d %b %Y, %H:%M UTC")) } }
             @for count in [row.included, row.credited, row.used, row.excess] { td.num { (units::count(count)) } }
             td { @if row.is_final { (parts::badge(Tone::Good, "final")) } @else { span.muted.nowrap { "so far" } } }

@@ -31,7 +31,8 @@ impl PlanSource for MonthlyPlan {
 }
 
 fn terms(limit: u64, unix_s: u64) -> LimitTerms {
-    LimitTerms::new(LimitPeriod::new("calls", Window::at(Period::Month.into(), unix_s)), Some("pro"), limit)
+    let period = LimitPeriod::new("calls", Window::at(Period::Month.into(), unix_s));
+    LimitTerms::new(period, Some(&format!("plan{limit}")), limit)
 }
 
 impl LoneNode {
@@ -52,6 +53,14 @@ impl LoneNode {
         let sheet = self.persister.statements(&refresh, at_s..=at_s, self.now);
         let (rows, _) = sheet.page(None, None, 9).unwrap();
         rows.iter().map(|row| (row.included, row.used, sheet.periods[&row.period].is_final)).collect()
+    }
+
+    /// Returns the plan and the earlier plans of the only row.
+    fn plans(&mut self, at_s: u64) -> (Option<String>, String) {
+        let refresh = self.persister.refresh_statements(at_s, self.now);
+        let (rows, _) = self.persister.statements(&refresh, at_s..=at_s, self.now).page(None, None, 9).unwrap();
+        assert_eq!(rows.len(), 1, "{rows:?}");
+        (rows[0].plan.clone(), rows[0].earlier_plans.join(" "))
     }
 
     fn has_a_name_on_disk(&self) -> bool {
@@ -84,7 +93,26 @@ fn a_period_has_the_plan_of_its_last_second_and_a_late_response_counts_in_the_ne
 }
 
 #[test]
-fn a_customer_who_has_left_keeps_a_statement_only_if_the_plan_was_used() {
+fn a_statement_names_the_earlier_plans_of_its_own_period() {
+    let mut node = LoneNode::start(Arc::default(), START_S);
+    for limit in [20, 200, 50, 200, 20] {
+        node.set_limit(limit);
+        node.pass(2);
+        node.pass(DAY_S);
+    }
+    let of_january = (Some("plan20".to_owned()), "plan50 plan200".to_owned());
+    assert_eq!(node.plans(START_S), of_january);
+
+    node.pass(30 * DAY_S);
+    node.pass(2);
+    node.set_limit(70);
+    node.pass(2);
+    assert_eq!(node.plans(START_S), of_january);
+    assert_eq!(node.plans(FEBRUARY_S), (Some("plan70".to_owned()), "plan20".to_owned()));
+}
+
+#[test]
+fn a_customer_who_has_left_keeps_a_statement_that_names_the_plan() {
     for is_used in [false, true] {
         let mut node = LoneNode::start(Arc::default(), START_S);
         node.set_limit(10);
@@ -92,7 +120,9 @@ fn a_customer_who_has_left_keeps_a_statement_only_if_the_plan_was_used() {
         node.pass(2);
         node.set_limit(0);
         node.pass(32 * DAY_S);
-        assert_eq!(node.statements(START_S), Vec::from_iter(is_used.then_some((10, 2, true))));
+        assert_eq!(node.statements(START_S), [if is_used { (10, 2, true) } else { (0, 0, true) }]);
+        let plan = "plan10".to_owned();
+        assert_eq!(node.plans(START_S), if is_used { (Some(plan), String::new()) } else { (None, plan) });
         assert_eq!(node.statements(FEBRUARY_S), []);
     }
 }

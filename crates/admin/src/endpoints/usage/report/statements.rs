@@ -169,6 +169,7 @@ impl RowSource for StatementRows {
             ("used", row.used.to_string()),
             ("excess", row.excess.to_string()),
             ("final", row.is_final.to_string()),
+            ("earlier_plans", text.field(Some(row.earlier_plans.join(",")).filter(|names| !names.is_empty()))),
         ]
     }
 }
@@ -229,7 +230,8 @@ impl StatementRows {
 
     fn row(&self, statement: Statement) -> StatementRow {
         let excess = statement.excess();
-        let Statement { customer, period, username, custom_id, plan, included, credited, used, .. } = statement;
+        let Statement { customer, period, username, custom_id, plan, earlier_plans, included, credited, used, .. } =
+            statement;
         let [username, custom_id] = self.consumers.names(customer, [username, custom_id]);
         StatementRow {
             is_final: self.sheet.periods.get(&period).is_some_and(|standing| standing.is_final),
@@ -237,6 +239,7 @@ impl StatementRows {
             username,
             custom_id,
             plan,
+            earlier_plans,
             limit_name: period.name,
             starts_at: timestamp(period.start_s).to_string(),
             ends_at: timestamp(period.end_s).to_string(),
