@@ -21,7 +21,7 @@ use tidegate_store::StoreError;
 use tidegate_store::counts::CountFile;
 
 use crate::node::counts::database;
-use crate::node::counts::driver::{Keeper, NextCalls, PersisterDriver, Surroundings};
+use crate::node::counts::driver::{NextCalls, Persister, PersisterDriver, Surroundings};
 use crate::settings::general::COUNTER_BYTES;
 
 pub(super) type CountDriver = PersisterDriver<CountPersister>;
@@ -48,7 +48,7 @@ pub(super) fn add_handlers(driver: &Arc<CountDriver>, handlers: &mut Handlers) {
     });
 }
 
-impl Keeper for CountPersister {
+impl Persister for CountPersister {
     type Call = PersisterTask;
     type Outcome = PersisterInput;
     type Requests = CountRequests;
@@ -113,8 +113,8 @@ impl PersisterHost for NodeHost {
         self.cluster.take_received_counts()
     }
 
-    fn use_book(&mut self, book: Arc<Checkpoint>, changed: &Checkpoint) {
-        self.cluster.use_count_book(book, changed);
+    fn use_book(&mut self, checkpoint: Arc<Checkpoint>, changed: &Checkpoint) {
+        self.cluster.use_count_book(checkpoint, changed);
     }
 
     fn has_peer_slots(&self) -> bool {
@@ -125,12 +125,12 @@ impl PersisterHost for NodeHost {
         self.file.is_full()
     }
 
-    fn append(&mut self, books: &[Checkpoint]) -> bool {
-        self.file.append(books).is_ok()
+    fn append(&mut self, checkpoints: &[Checkpoint]) -> bool {
+        self.file.append(checkpoints).is_ok()
     }
 
-    fn rewrite(&mut self, book: &Checkpoint) -> bool {
-        self.file.rewrite(book).is_ok()
+    fn rewrite(&mut self, checkpoint: &Checkpoint) -> bool {
+        self.file.rewrite(checkpoint).is_ok()
     }
 }
 
@@ -149,19 +149,19 @@ async fn try_perform(driver: &CountDriver, task: PersisterTask) -> Result<Persis
     match task {
         PersisterTask::Ask { node_id, incarnation, question } => {
             let cluster = &context.cluster;
-            let book = match question {
+            let checkpoint = match question {
                 BookQuestion::Whole => cluster.call(COUNT_BOOK, &node_id, &BookQuery { whole: true }).await,
                 BookQuestion::Own => cluster.call(COUNT_BOOK, &node_id, &BookQuery { whole: false }).await,
                 BookQuestion::Beyond(digests) => cluster.call(COUNT_PARTS, &node_id, &digests).await,
             };
-            Ok(PersisterInput::Answer { node_id, incarnation, book })
+            Ok(PersisterInput::Answer { node_id, incarnation, book: checkpoint })
         }
         PersisterTask::Probe => database::table(context)?.last_id().await.map(PersisterInput::Probed),
         PersisterTask::Read { rules, replaces } => {
             database::read(context, rules, replaces).await.map(PersisterInput::Read)
         }
-        PersisterTask::Store(book) => {
-            let is_merge_due = database::store(context, book).await?;
+        PersisterTask::Store(checkpoint) => {
+            let is_merge_due = database::store(context, checkpoint).await?;
             on_inserted(driver, is_merge_due);
             Ok(PersisterInput::Stored)
         }
@@ -173,11 +173,11 @@ async fn answer(driver: Arc<CountDriver>, question: BookQuestion) -> Result<Vec<
 }
 
 /// Writes a checkpoint that a peer has sent to the database.
-async fn store_for_peer(driver: Arc<CountDriver>, book: Vec<u8>) -> Result<BookReceipt, CallError> {
-    Checkpoint::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
+async fn store_for_peer(driver: Arc<CountDriver>, checkpoint: Vec<u8>) -> Result<BookReceipt, CallError> {
+    Checkpoint::decode(&mut &checkpoint[..]).map_err(|_| CallError::Unknown)?;
 
     let table = database::table(&driver.context).map_err(|_| CallError::Lost)?;
-    let is_merge_due = table.append(&book).await.map_err(|_| CallError::Lost)?;
+    let is_merge_due = table.append(&checkpoint).await.map_err(|_| CallError::Lost)?;
     on_inserted(&driver, is_merge_due);
     Ok(BookReceipt::Stored)
 }

@@ -53,13 +53,13 @@ pub(super) async fn read(
 }
 
 /// Writes one checkpoint, through a peer if this node keeps no connection. Returns whether the rows should be merged.
-pub(super) async fn store(context: &PersisterContext, book: Arc<Checkpoint>) -> Result<bool, StoreError> {
-    let is_forwarded = !context.ledger.store().keeps_connections() && book.len() <= FORWARDED_LEN_MAX;
+pub(super) async fn store(context: &PersisterContext, checkpoint: Arc<Checkpoint>) -> Result<bool, StoreError> {
+    let is_forwarded = !context.ledger.store().keeps_connections() && checkpoint.len() <= FORWARDED_LEN_MAX;
     if is_forwarded
         && let Some(access) = &context.access
         && let Some(peer) = access.best()
     {
-        let whole = book.clone();
+        let whole = checkpoint.clone();
         let parts: Vec<Vec<u8>> =
             blocking(move || whole.parts(PART_LEN).iter().map(Checkpoint::encode).collect()).await?;
         if parts.iter().all(|part| part.len() <= PART_BYTES_MAX) {
@@ -70,7 +70,7 @@ pub(super) async fn store(context: &PersisterContext, book: Arc<Checkpoint>) -> 
         }
     }
 
-    let bytes = blocking(move || book.encode()).await?;
+    let bytes = blocking(move || checkpoint.encode()).await?;
     table(context)?.append(&bytes).await
 }
 
@@ -78,9 +78,9 @@ pub(super) fn table(context: &PersisterContext) -> Result<&dyn CountTable, Store
     context.ledger.store().count_table().ok_or(StoreError::ReadOnly)
 }
 
-async fn forward(context: &PersisterContext, peer: &NearPeer, books: Vec<Vec<u8>>) -> Result<(), CallError> {
-    for book in books {
-        context.cluster.call(STORE_COUNTS, &peer.node_id, &book).await?;
+async fn forward(context: &PersisterContext, peer: &NearPeer, checkpoints: Vec<Vec<u8>>) -> Result<(), CallError> {
+    for checkpoint in checkpoints {
+        context.cluster.call(STORE_COUNTS, &peer.node_id, &checkpoint).await?;
     }
     Ok(())
 }

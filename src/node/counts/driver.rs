@@ -26,7 +26,7 @@ pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A state machine that keeps the totals of processes on the disk, at the peers and in the database.
-pub(super) trait Keeper: Send + Sized + 'static {
+pub(super) trait Persister: Send + Sized + 'static {
     /// A call to a peer or to the database.
     type Call: Send + 'static;
     type Outcome: Send + 'static;
@@ -88,7 +88,7 @@ pub(super) struct NextCalls<Call> {
 }
 
 /// Owns a persister. Its task polls it; other tasks reach it through `change` and `request`.
-pub(super) struct PersisterDriver<K: Keeper> {
+pub(super) struct PersisterDriver<K: Persister> {
     pub context: Arc<PersisterContext>,
     persister: Arc<tokio::sync::Mutex<LazyPersister<K>>>,
     /// As of the persister's last update.
@@ -104,7 +104,7 @@ pub(super) struct PersisterDriver<K: Keeper> {
 
 type LazyPersister<K> = LazyLock<K, Box<dyn FnOnce() -> K + Send>>;
 
-impl<K: Keeper> PersisterDriver<K> {
+impl<K: Persister> PersisterDriver<K> {
     /// Starts the task. `load` runs on a thread that may block.
     pub(super) fn start(
         load: Box<dyn FnOnce() -> K + Send>,

@@ -20,7 +20,7 @@ use tidegate_proto::call::topics::METERING;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::node::counts::driver::{DISK_TIMEOUT, Keeper, NextCalls, PersisterDriver, Surroundings};
+use crate::node::counts::driver::{DISK_TIMEOUT, NextCalls, Persister, PersisterDriver, Surroundings};
 use crate::node::counts::plans::SnapshotPlans;
 
 /// Time for which a report waits for the other copies if the database is near. It then names those that it lacks.
@@ -41,7 +41,7 @@ pub(super) fn add_handlers(driver: &Arc<UsageDriver>, handlers: &mut Handlers) {
     });
 }
 
-impl Keeper for UsagePersister {
+impl Persister for UsagePersister {
     type Call = UsageCall;
     type Outcome = (UsageErrand, Result<UsageAnswer, CallError>);
     /// The nodes that an operator has removed.

@@ -75,7 +75,7 @@ impl NodeReclaimer {
         peers::exchange(context);
         let roster = context.roster();
         let has_all = query.nodes.keys().all(|node| roster.members.contains_key(node));
-        let counts = timeout(DISK_TIMEOUT, self.counts.book()).await.ok().flatten();
+        let counts = timeout(DISK_TIMEOUT, self.counts.checkpoint()).await.ok().flatten();
         let counts = counts.filter(|_| has_all).ok_or(ReclaimError::Interrupted)?;
         let mut reclaimed = context.rights.change(|rights, now| rights.reclaim(&query, holdings, &counts, now))?;
         context.until(DISK_TIMEOUT, |rights, _| rights.is_durable().then_some(())).await;

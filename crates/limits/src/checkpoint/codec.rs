@@ -84,7 +84,7 @@ impl Checkpoint {
 
     /// Decodes the record at the start of `bytes`, and advances `bytes` to its end. The error names the defect.
     pub fn decode(bytes: &mut &[u8]) -> Result<Self, &'static str> {
-        Self::decode_known(bytes).map(|(book, _)| book)
+        Self::decode_known(bytes).map(|(checkpoint, _)| checkpoint)
     }
 
     /// Like `decode`. Also returns whether that is all, because a later version may have further fields and periods.

@@ -13,7 +13,7 @@ const RANK_SHIFT: u32 = 20;
 /// A run, and the position of its checkpoint among those that are merged.
 pub(super) struct MergeInput<'a> {
     pub run: &'a Run,
-    pub book: usize,
+    pub checkpoint: usize,
 }
 
 /// What a merge does with the rows of a group.
@@ -101,7 +101,7 @@ impl MergeInput<'_> {
     /// A folded total gets the position of its checkpoint as its process.
     fn total(&self, row: Row) -> Total {
         let total = self.run.total(row);
-        Total { process: if total.process == FOLDED { self.book as ProcessId } else { total.process }, ..total }
+        Total { process: if total.process == FOLDED { self.checkpoint as ProcessId } else { total.process }, ..total }
     }
 }
 

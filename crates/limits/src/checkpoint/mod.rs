@@ -95,21 +95,21 @@ impl Checkpoint {
     }
 
     /// Merges checkpoints into one. Later checkpoints have the more recent limits.
-    pub fn merge<'a>(books: impl IntoIterator<Item = &'a Checkpoint>, rules: MergeRules) -> Self {
-        let books: Vec<&Checkpoint> = books.into_iter().collect();
-        Self::merge_after(&books, 0, union(&books, rules), rules)
+    pub fn merge<'a>(checkpoints: impl IntoIterator<Item = &'a Checkpoint>, rules: MergeRules) -> Self {
+        let checkpoints: Vec<&Checkpoint> = checkpoints.into_iter().collect();
+        Self::merge_after(&checkpoints, 0, union(&checkpoints, rules), rules)
     }
 
     /// Like `merge` of this checkpoint and its changes. It reads all totals only if some have to be folded or removed.
     pub(crate) fn extended(&self, changes: &[Checkpoint], rules: MergeRules) -> Self {
-        let books: Vec<&Checkpoint> = std::iter::once(self).chain(changes).collect();
-        let processes = union(&books, rules);
+        let checkpoints: Vec<&Checkpoint> = std::iter::once(self).chain(changes).collect();
+        let processes = union(&checkpoints, rules);
         let mut len: usize = changes.iter().map(Self::len).sum();
 
         let has_expired = self.runs.iter().any(|run| run.expires_s <= rules.now_ms / 1_000);
         let is_full = self.len() + len > rules.totals_max().saturating_add(rules.totals_max() / SLACK_DIVISOR);
         if has_expired || is_full || processes.folds_more_than(&self.processes) {
-            return Self::merge_after(&books, 0, processes, rules);
+            return Self::merge_after(&checkpoints, 0, processes, rules);
         }
 
         let mut kept = &self.runs[..];
@@ -117,7 +117,7 @@ impl Checkpoint {
             len += last.rows.len();
             kept = earlier;
         }
-        Self::merge_after(&books, kept.len(), processes, rules)
+        Self::merge_after(&checkpoints, kept.len(), processes, rules)
     }
 
     /// Returns the number of totals. In the checkpoint of a node, it includes some that greater ones have replaced.
@@ -204,11 +204,15 @@ impl Checkpoint {
         Self::of_run(self.key, self.processes.clone(), builder.finish())
     }
 
-    /// Merges all runs of `books`, except the first `kept` runs of the first checkpoint.
-    fn merge_after(books: &[&Checkpoint], kept: usize, processes: ProcessTable, rules: MergeRules) -> Self {
-        let runs = books.iter().enumerate().flat_map(|(book, it)| it.runs.iter().map(move |run| (book, run)));
-        let inputs: Vec<MergeInput<'_>> = runs.clone().skip(kept).map(|(book, run)| MergeInput { run, book }).collect();
-        let tables: Vec<&ProcessTable> = books.iter().map(|book| &book.processes).collect();
+    /// Merges all runs of `checkpoints`, except the first `kept` runs of the first checkpoint.
+    fn merge_after(checkpoints: &[&Checkpoint], kept: usize, processes: ProcessTable, rules: MergeRules) -> Self {
+        let runs = checkpoints
+            .iter()
+            .enumerate()
+            .flat_map(|(checkpoint, it)| it.runs.iter().map(move |run| (checkpoint, run)));
+        let inputs: Vec<MergeInput<'_>> =
+            runs.clone().skip(kept).map(|(checkpoint, run)| MergeInput { run, checkpoint }).collect();
+        let tables: Vec<&ProcessTable> = checkpoints.iter().map(|checkpoint| &checkpoint.processes).collect();
         let mut merged = merge::merge(&inputs, &tables, &processes, rules.now_ms);
 
         let len = merged.rows.len();
@@ -217,11 +221,11 @@ impl Checkpoint {
         }
         let dropped = len - merged.rows.len();
 
-        let key = books.iter().filter_map(|book| book.key).min();
-        let mut book = Self { dropped, ..Self::of_run(key, processes, merged) };
-        book.runs.splice(..0, runs.take(kept).map(|(_, run)| run.clone()));
-        book.processes = book.processes.needed_for(book.groups().map(TotalGroup::part));
-        book
+        let key = checkpoints.iter().filter_map(|checkpoint| checkpoint.key).min();
+        let mut checkpoint = Self { dropped, ..Self::of_run(key, processes, merged) };
+        checkpoint.runs.splice(..0, runs.take(kept).map(|(_, run)| run.clone()));
+        checkpoint.processes = checkpoint.processes.needed_for(checkpoint.groups().map(TotalGroup::part));
+        checkpoint
     }
 
     fn of_run(key: Option<HashKey>, processes: ProcessTable, run: Run) -> Self {
@@ -267,9 +271,9 @@ impl std::fmt::Debug for HashKey {
 }
 
 /// Returns the processes of all checkpoints, of which those that are due are marked as folded.
-fn union(books: &[&Checkpoint], rules: MergeRules) -> ProcessTable {
+fn union(checkpoints: &[&Checkpoint], rules: MergeRules) -> ProcessTable {
     let mut processes = ProcessTable::default();
-    for (_, process) in books.iter().flat_map(|book| book.processes.iter()) {
+    for (_, process) in checkpoints.iter().flat_map(|checkpoint| checkpoint.processes.iter()) {
         processes.insert(process.clone());
     }
     processes.mark_folded(rules.now_ms, rules.is_informed);

@@ -19,13 +19,14 @@ impl Checkpoint {
 
     /// Lets the counters of the process `me` read this checkpoint. It has all totals that were taken from them so far.
     pub(crate) fn lend_to(self: &Arc<Self>, counters: &Counters, me: ProcessId, now_ms: u64) {
-        let book = self.clone();
-        let lookup =
-            move |key, window, received: &[ReceivedCount]| book.recall(me, book.totals_at(key), window, received);
+        let checkpoint = self.clone();
+        let lookup = move |key, window, received: &[ReceivedCount]| {
+            checkpoint.recall(me, checkpoint.totals_at(key), window, received)
+        };
         counters.use_stored(Box::new(lookup), now_ms);
 
-        let book = self.clone();
-        counters.use_ranking(Box::new(move |max, now_ms| book.fullest(me, max, now_ms)));
+        let checkpoint = self.clone();
+        counters.use_ranking(Box::new(move |max, now_ms| checkpoint.fullest(me, max, now_ms)));
     }
 
     /// Returns the counts of a counter by its `totals` in this checkpoint, and by those that were `received` since.

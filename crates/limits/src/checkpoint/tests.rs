@@ -50,8 +50,8 @@ fn checkpoint_in(
     Checkpoint::new(None, processes, totals)
 }
 
-fn sum(book: &Checkpoint, key: u64) -> u64 {
-    book.totals_of(key).iter().map(|total| total.count).sum()
+fn sum(checkpoint: &Checkpoint, key: u64) -> u64 {
+    checkpoint.totals_of(key).iter().map(|total| total.count).sum()
 }
 
 fn counters() -> Arc<Counters> {
@@ -86,12 +86,12 @@ fn relay(sync: &mut CounterSync, process: CountingProcess, key: u64, count: u64)
     sync.on(SyncInput::Counts { peer: "peer".to_owned(), counts }, NOW_MS);
 }
 
-/// Merges `new` into `book` and passes the result to the request path, as a node does.
-fn learn(book: &mut Arc<Checkpoint>, new: &Checkpoint, sync: &mut CounterSync, counters: &Counters) {
+/// Merges `new` into `checkpoint` and passes the result to the request path, as a node does.
+fn learn(checkpoint: &mut Arc<Checkpoint>, new: &Checkpoint, sync: &mut CounterSync, counters: &Counters) {
     let (processes, received) = sync.take_received();
-    *book = Arc::new(Checkpoint::merge([&**book, &Checkpoint::new(None, processes, received), new], RULES));
-    book.by_key().for_each(|totals| Checkpoint::restore_shared(totals, None, counters, NOW_MS));
-    sync.use_book(book.clone(), book, NOW_MS);
+    *checkpoint = Arc::new(Checkpoint::merge([&**checkpoint, &Checkpoint::new(None, processes, received), new], RULES));
+    checkpoint.by_key().for_each(|totals| Checkpoint::restore_shared(totals, None, counters, NOW_MS));
+    sync.use_book(checkpoint.clone(), checkpoint, NOW_MS);
 }
 
 proptest! {
@@ -100,11 +100,11 @@ proptest! {
     fn the_packed_cell_and_the_book_merge_like_a_gcounter(
         reports in prop::collection::vec((0..5_usize, 1..4_u64, 1..500_u64, any::<bool>()), 1..40),
     ) {
-        let (counters, mut book) = (counters(), Arc::<Checkpoint>::default());
+        let (counters, mut checkpoint) = (counters(), Arc::<Checkpoint>::default());
         let (mut sync, mut expected) = (sync(&counters), BTreeMap::<u64, GCounter<usize>>::new());
         for (node, key, count, is_stored) in reports {
             if is_stored {
-                learn(&mut book, &checkpoint_of([(running(node), key, count)]), &mut sync, &counters);
+                learn(&mut checkpoint, &checkpoint_of([(running(node), key, count)]), &mut sync, &counters);
             } else {
                 relay(&mut sync, running(node), key, count);
             }
@@ -113,9 +113,9 @@ proptest! {
             expected.entry(key).or_default().merge(reported);
             prop_assert_eq!(cached(&counters, key), u64::try_from(expected[&key].read()).unwrap());
         }
-        learn(&mut book, &Checkpoint::default(), &mut sync, &counters);
+        learn(&mut checkpoint, &Checkpoint::default(), &mut sync, &counters);
         for (key, counter) in expected {
-            prop_assert_eq!(sum(&book, key), u64::try_from(counter.read()).unwrap());
+            prop_assert_eq!(sum(&checkpoint, key), u64::try_from(counter.read()).unwrap());
         }
     }
 
@@ -140,9 +140,9 @@ proptest! {
     fn the_news_of_a_book_merge_like_the_whole_book(
         rows in prop::collection::vec((0..2_usize, 0..5_usize, 1..6_u64, 1..9_u64), 0..40), have_ended: [u8; 2],
     ) {
-        let [own, other] = [0, 1].map(|book| {
-            let process = |node: usize| if have_ended[book] >> node & 1 == 1 { ended(node) } else { running(node) };
-            let rows = rows.iter().filter(|(of, ..)| *of == book).map(|(_, node, key, count)| (process(*node), *key, *count));
+        let [own, other] = [0, 1].map(|checkpoint| {
+            let process = |node: usize| if have_ended[checkpoint] >> node & 1 == 1 { ended(node) } else { running(node) };
+            let rows = rows.iter().filter(|(of, ..)| *of == checkpoint).map(|(_, node, key, count)| (process(*node), *key, *count));
             Checkpoint::merge([&checkpoint_of(rows)], RULES)
         });
         prop_assert_eq!(Checkpoint::merge([&other.news_for(&own), &own], RULES), Checkpoint::merge([&other, &own], RULES));
@@ -163,15 +163,15 @@ proptest! {
             };
             Checkpoint::merge([&checkpoint_of(of_nodes.iter().enumerate().map(row))], RULES)
         };
-        let mut books: Vec<Checkpoint> = views.iter().map(|of_nodes| view(of_nodes)).collect();
-        let merged = Checkpoint::merge(books.iter().chain(&books), RULES);
+        let mut checkpoints: Vec<Checkpoint> = views.iter().map(|of_nodes| view(of_nodes)).collect();
+        let merged = Checkpoint::merge(checkpoints.iter().chain(&checkpoints), RULES);
         prop_assert!(sum(&merged, 1) <= truth.iter().sum());
-        prop_assert!(books.iter().all(|book| sum(book, 1) <= sum(&merged, 1)));
-        prop_assert_eq!(&Checkpoint::merge(books.iter().rev(), RULES), &merged);
+        prop_assert!(checkpoints.iter().all(|checkpoint| sum(checkpoint, 1) <= sum(&merged, 1)));
+        prop_assert_eq!(&Checkpoint::merge(checkpoints.iter().rev(), RULES), &merged);
 
         let complete: Vec<(u64, bool)> = complete_folds.into_iter().map(|folds| (u64::MAX, folds)).collect();
-        books.insert(complete_at.min(books.len()), view(&complete));
-        let one_by_one = books.iter().fold(Checkpoint::default(), |merged, book| Checkpoint::merge([&merged, book], RULES));
+        checkpoints.insert(complete_at.min(checkpoints.len()), view(&complete));
+        let one_by_one = checkpoints.iter().fold(Checkpoint::default(), |merged, checkpoint| Checkpoint::merge([&merged, checkpoint], RULES));
         prop_assert_eq!(sum(&one_by_one, 1), truth.iter().sum::<u64>());
     }
 
@@ -180,9 +180,9 @@ proptest! {
         let process = |node| if node < 2 { ended(node) } else { running(node) };
         let rows = rows.into_iter().map(|(node, key, count)| (process(node), key, count));
         let window = Window::at(AnyPeriod::sliding(400 * 86_400).unwrap(), NOW_MS / 1_000);
-        let mut book = Checkpoint::merge([&checkpoint_in(window, is_local, rows)], RULES);
-        book.key = Some(HashKey { created_ms: 5, bytes: [9; 16] });
-        prop_assert_eq!(Checkpoint::decode(&mut &book.encode()[..]), Ok(book));
+        let mut checkpoint = Checkpoint::merge([&checkpoint_in(window, is_local, rows)], RULES);
+        checkpoint.key = Some(HashKey { created_ms: 5, bytes: [9; 16] });
+        prop_assert_eq!(Checkpoint::decode(&mut &checkpoint.encode()[..]), Ok(checkpoint));
     }
 
     /// The checksum is right, so the bytes reach the decoder of the message.
@@ -192,9 +192,9 @@ proptest! {
         let len = message.len();
         changes.into_iter().for_each(|(at, byte)| message[at % len] = byte);
         let record = [&(len as u32).to_le_bytes()[..], &crc32fast::hash(&message).to_le_bytes(), &message].concat();
-        if let Ok(book) = Checkpoint::decode(&mut &record[..]) {
+        if let Ok(checkpoint) = Checkpoint::decode(&mut &record[..]) {
             let (counters, mut merged) = (counters(), Arc::default());
-            learn(&mut merged, &book, &mut sync(&counters), &counters);
+            learn(&mut merged, &checkpoint, &mut sync(&counters), &counters);
             prop_assert!(Checkpoint::decode(&mut &merged.encode()[..]).is_ok());
         }
     }
@@ -202,7 +202,7 @@ proptest! {
 
 #[test]
 fn a_yearly_counter_does_not_grow_with_deployments() {
-    let (mut book, start_ms) = (Checkpoint::default(), year().start_s() * 1_000);
+    let (mut checkpoint, start_ms) = (Checkpoint::default(), year().start_s() * 1_000);
     for deployment in 1..=300 {
         // Each day, a deployment replaces the three nodes by ones with new ids.
         let now_ms = start_ms + deployment * 24 * HOUR_MS;
@@ -210,31 +210,35 @@ fn a_yearly_counter_does_not_grow_with_deployments() {
             let process = CountingProcess::new(&format!("{deployment}-{node}"), now_ms - HOUR_MS, now_ms);
             (CountingProcess { ended_ms: now_ms, ..process }, 1, 2)
         };
-        book = Checkpoint::merge([&book, &checkpoint_of((0..3).map(process))], MergeRules { now_ms, ..RULES });
-        assert!(book.len() <= 4, "{book:?}");
-        assert_eq!(sum(&book, 1), deployment * 6);
+        checkpoint =
+            Checkpoint::merge([&checkpoint, &checkpoint_of((0..3).map(process))], MergeRules { now_ms, ..RULES });
+        assert!(checkpoint.len() <= 4, "{checkpoint:?}");
+        assert_eq!(sum(&checkpoint, 1), deployment * 6);
     }
     let next_year = MergeRules { now_ms: year().end_s() * 1_000 + HOUR_MS, ..RULES };
-    assert_eq!(Checkpoint::merge([&book], next_year), Checkpoint::default());
+    assert_eq!(Checkpoint::merge([&checkpoint], next_year), Checkpoint::default());
 }
 
 #[test]
 fn a_crash_loop_is_folded_at_once() {
-    let mut book = Checkpoint::default();
+    let mut checkpoint = Checkpoint::default();
     for start in 1..=50 {
         let now_ms = NOW_MS + start * 1_000;
         let rules = MergeRules { now_ms, is_informed: false, ..RULES };
-        book = Checkpoint::merge([&book, &checkpoint_of([(CountingProcess::new("a", now_ms, now_ms), 1, 1)])], rules);
+        checkpoint = Checkpoint::merge(
+            [&checkpoint, &checkpoint_of([(CountingProcess::new("a", now_ms, now_ms), 1, 1)])],
+            rules,
+        );
     }
-    assert_eq!((book.len(), sum(&book, 1)), (4, 50));
+    assert_eq!((checkpoint.len(), sum(&checkpoint, 1)), (4, 50));
 }
 
 #[test]
 fn a_silent_process_is_folded_after_a_week_and_counts_again_in_later_windows() {
-    let book = checkpoint_of([(running(0), 1, 5)]);
+    let checkpoint = checkpoint_of([(running(0), 1, 5)]);
     let after_days = |days: u64| MergeRules { now_ms: NOW_MS + days * 24 * HOUR_MS, ..RULES };
-    assert_eq!(Checkpoint::merge([&book], after_days(6)), book);
-    let folded = Checkpoint::merge([&book], after_days(7));
+    assert_eq!(Checkpoint::merge([&checkpoint], after_days(6)), checkpoint);
+    let folded = Checkpoint::merge([&checkpoint], after_days(7));
     assert_eq!(folded.totals()[0].process, FOLDED);
     let later = Window::at(Period::Day.into(), after_days(9).now_ms / 1_000);
     let merged = Checkpoint::merge([&folded, &checkpoint_in(later, false, [(running(0), 2, 3)])], after_days(9));
@@ -243,13 +247,18 @@ fn a_silent_process_is_folded_after_a_week_and_counts_again_in_later_windows() {
 
 #[test]
 fn slots_of_folded_processes_count_once_and_the_fold_is_not_relayed() {
-    let (counters, mut book) = (counters(), Arc::<Checkpoint>::default());
+    let (counters, mut checkpoint) = (counters(), Arc::<Checkpoint>::default());
     let mut sync = sync(&counters);
     relay(&mut sync, ended(0), 1, 30);
-    learn(&mut book, &checkpoint_of([(ended(0), 1, 30), (ended(1), 1, 12), (running(2), 1, 5)]), &mut sync, &counters);
+    learn(
+        &mut checkpoint,
+        &checkpoint_of([(ended(0), 1, 30), (ended(1), 1, 12), (running(2), 1, 5)]),
+        &mut sync,
+        &counters,
+    );
     relay(&mut sync, ended(1), 1, 12);
     relay(&mut sync, running(2), 1, 6);
-    assert_eq!((book.len(), cached(&counters, 1)), (2, 48));
+    assert_eq!((checkpoint.len(), cached(&counters, 1)), (2, 48));
     sync.on(SyncInput::CountsPull { peer: "peer".to_owned() }, NOW_MS);
     let sent = sync.poll(NOW_MS).into_iter().filter_map(|SyncOutput::Send { frame, .. }| match frame {
         tidegate_proto::frame::Frame::Counts(counts) => Some(counts.groups),
@@ -261,8 +270,8 @@ fn slots_of_folded_processes_count_once_and_the_fold_is_not_relayed() {
 
 #[test]
 fn local_totals_fold_into_the_greatest() {
-    let book = Checkpoint::merge([&checkpoint_in(year(), true, [(ended(0), 1, 30), (ended(1), 1, 12)])], RULES);
-    assert_eq!((book.len(), sum(&book, 1)), (1, 30));
+    let checkpoint = Checkpoint::merge([&checkpoint_in(year(), true, [(ended(0), 1, 30), (ended(1), 1, 12)])], RULES);
+    assert_eq!((checkpoint.len(), sum(&checkpoint, 1)), (1, 30));
 }
 
 #[test]
@@ -270,11 +279,11 @@ fn a_sliding_counter_is_restored_with_its_previous_window() {
     let period = AnyPeriod::sliding(7_200).unwrap();
     let (window, key) = (Window::at(period, NOW_MS / 1_000), Counters::key(77, period));
     for (is_local, consistency) in [(true, Consistency::Local), (false, Consistency::Cluster)] {
-        let books = [(window.previous().previous(), 1), (window.previous(), 40), (window, 9)]
+        let checkpoints = [(window.previous().previous(), 1), (window.previous(), 40), (window, 9)]
             .map(|(window, count)| checkpoint_in(window, is_local, [(running(0), key, count)]));
-        let (book, counters) = (Checkpoint::merge(&books, RULES), counters());
-        Checkpoint::restore_local(book.totals(), &counters, NOW_MS);
-        Checkpoint::restore_shared(book.totals(), None, &counters, NOW_MS);
+        let (checkpoint, counters) = (Checkpoint::merge(&checkpoints, RULES), counters());
+        Checkpoint::restore_local(checkpoint.totals(), &counters, NOW_MS);
+        Checkpoint::restore_shared(checkpoint.totals(), None, &counters, NOW_MS);
         let counts = counters.window_counts(77, consistency, period, NOW_MS);
         assert_eq!((counts.previous, counts.current), (40, 9), "{consistency:?}");
     }
@@ -283,13 +292,13 @@ fn a_sliding_counter_is_restored_with_its_previous_window() {
 #[test]
 fn a_flood_of_keys_does_not_displace_the_most_used() {
     let flood = checkpoint_of((1..=5_000).map(|key| (running(0), key, if key % 1_000 == 0 { 900 } else { 1 })));
-    let book = Checkpoint::merge([&flood], RULES);
-    assert_eq!((book.len(), book.dropped()), (3_500, 1_500));
-    assert!((1..=5).all(|thousand| sum(&book, thousand * 1_000) == 900));
+    let checkpoint = Checkpoint::merge([&flood], RULES);
+    assert_eq!((checkpoint.len(), checkpoint.dropped()), (3_500, 1_500));
+    assert!((1..=5).all(|thousand| sum(&checkpoint, thousand * 1_000) == 900));
 }
 
 #[test]
-fn a_small_change_of_a_large_book_copies_none_of_its_totals() {
+fn a_small_change_of_a_large_checkpoint_copies_none_of_its_totals() {
     let large = checkpoint_of((1..=3_000).map(|key| (running(0), key, 1)));
     let changed = large.extended(&[checkpoint_of([(running(0), 7, 2)])], RULES);
     assert!(Arc::ptr_eq(&large.runs[0], &changed.runs[0]));
@@ -300,6 +309,6 @@ fn a_small_change_of_a_large_book_copies_none_of_its_totals() {
 fn the_oldest_key_wins() {
     let with_key =
         |created_ms, byte| Checkpoint { key: Some(HashKey { created_ms, bytes: [byte; 16] }), ..Checkpoint::default() };
-    let books = [with_key(7, 1), Checkpoint::default(), with_key(5, 2), with_key(6, 0)];
-    assert_eq!(Checkpoint::merge(&books, RULES), with_key(5, 2));
+    let checkpoints = [with_key(7, 1), Checkpoint::default(), with_key(5, 2), with_key(6, 0)];
+    assert_eq!(Checkpoint::merge(&checkpoints, RULES), with_key(5, 2));
 }

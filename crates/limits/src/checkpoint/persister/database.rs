@@ -80,8 +80,8 @@ impl DatabaseExchange {
 
         // The first read brings the key that the rows are to have.
         self.storing = replica.unsent.iter().flatten().next().filter(|_| self.has_read).cloned();
-        if let Some(book) = &self.storing {
-            return Some(PersisterTask::Store(book.clone()));
+        if let Some(checkpoint) = &self.storing {
+            return Some(PersisterTask::Store(checkpoint.clone()));
         }
         if now.mono_ms < self.read_due_ms() {
             return Some(PersisterTask::Probe);
@@ -96,7 +96,7 @@ impl DatabaseExchange {
         if let Some(stored) = self.storing.take()
             && let Some(unsent) = &mut replica.unsent
         {
-            unsent.retain(|book| !Arc::ptr_eq(book, &stored));
+            unsent.retain(|checkpoint| !Arc::ptr_eq(checkpoint, &stored));
         }
         self.need = self.need.max(Need::Regular);
     }
@@ -132,11 +132,11 @@ impl DatabaseExchange {
 
         replica.complete(now);
         let me = replica.me.id();
-        let lacking = replica.book.beyond(&stored.book, |total| !total.counter.is_local || total.process == me);
+        let lacking = replica.checkpoint.beyond(&stored.book, |total| !total.counter.is_local || total.process == me);
         if !lacking.is_empty() || stored.book.key.is_none() && !is_first {
             replica.queue(lacking, now);
         }
-        let news = stored.book.news_for(&replica.book);
+        let news = stored.book.news_for(&replica.checkpoint);
         drop(stored);
         replica.learn(vec![news], now)
     }

@@ -33,9 +33,9 @@ impl Digests {
         self.busy.extend(changes.groups().map(|group| (group.process, now_ms)));
     }
 
-    /// Records that the parts of an answer are merged into `book`.
-    pub(super) fn on_answer(&mut self, answer: Vec<u64>, book: &Checkpoint) {
-        let own: BTreeSet<u64> = book.digests().into_values().collect();
+    /// Records that the parts of an answer are merged into `checkpoint`.
+    pub(super) fn on_answer(&mut self, answer: Vec<u64>, checkpoint: &Checkpoint) {
+        let own: BTreeSet<u64> = checkpoint.digests().into_values().collect();
         self.merged.extend(answer.into_iter().filter(|digest| !own.contains(digest)));
         self.merged.drain(..self.merged.len().saturating_sub(MERGED_MAX));
     }
@@ -44,9 +44,9 @@ impl Digests {
         self.merged.clear();
     }
 
-    /// Returns the question for what a peer has beyond `book`.
-    pub(super) fn question(&mut self, book: &Checkpoint, now_ms: u64) -> BookDigests {
-        let offered = self.quiet_parts(book.digests(), now_ms).map(|(_, digest)| digest).take(SENT_MAX).collect();
+    /// Returns the question for what a peer has beyond `checkpoint`.
+    pub(super) fn question(&mut self, checkpoint: &Checkpoint, now_ms: u64) -> BookDigests {
+        let offered = self.quiet_parts(checkpoint.digests(), now_ms).map(|(_, digest)| digest).take(SENT_MAX).collect();
         BookDigests { offered, unwanted: self.busy.keys().chain(&self.merged).copied().take(SENT_MAX).collect() }
     }
 
@@ -54,13 +54,13 @@ impl Digests {
     pub(super) fn compare(
         &mut self,
         question: &BookDigests,
-        book: &Checkpoint,
+        checkpoint: &Checkpoint,
         now_ms: u64,
     ) -> (BTreeSet<(ProcessId, AnyWindow)>, bool) {
         let known: BTreeSet<u64> = question.offered.iter().chain(&question.unwanted).copied().collect();
         let is_lacking =
             |((process, _), digest): &((ProcessId, _), u64)| !known.contains(process) && !known.contains(digest);
-        let parts = book.digests();
+        let parts = checkpoint.digests();
         let own: BTreeSet<u64> = parts.values().chain(&self.merged).copied().collect();
         let lacking = self.quiet_parts(parts, now_ms).filter(is_lacking).map(|(part, _)| part).collect();
         (lacking, question.offered.iter().any(|digest| !own.contains(digest)))

@@ -14,7 +14,7 @@ pub trait PersisterHost: Send {
     fn take_received(&mut self) -> Checkpoint;
 
     /// See `CounterSync::use_book`.
-    fn use_book(&mut self, book: Arc<Checkpoint>, changed: &Checkpoint);
+    fn use_book(&mut self, checkpoint: Arc<Checkpoint>, changed: &Checkpoint);
 
     /// See `CounterSync::has_peer_slots`.
     fn has_peer_slots(&self) -> bool;
@@ -23,10 +23,10 @@ pub trait PersisterHost: Send {
     fn is_file_full(&self) -> bool;
 
     /// Appends checkpoints to the file. Returns whether they are durable.
-    fn append(&mut self, books: &[Checkpoint]) -> bool;
+    fn append(&mut self, checkpoints: &[Checkpoint]) -> bool;
 
     /// Replaces the file with one checkpoint. Returns whether it is durable.
-    fn rewrite(&mut self, book: &Checkpoint) -> bool;
+    fn rewrite(&mut self, checkpoint: &Checkpoint) -> bool;
 }
 
 /// A peer as the list of members shows it.
@@ -127,7 +127,7 @@ impl StoredCounts {
     pub fn read(rows: Vec<(i64, Vec<u8>)>, rules: MergeRules) -> Self {
         let last_id = rows.iter().map(|(id, _)| *id).max().unwrap_or(0);
         let mut ids = Vec::new();
-        let mut books = Vec::new();
+        let mut checkpoints = Vec::new();
         let mut len = 0;
         let count = rows.len();
         for (id, bytes) in rows {
@@ -135,9 +135,9 @@ impl StoredCounts {
             // No version can read a damaged row, but a later one needs what it has written.
             ids.extend(decoded.as_ref().map_or(Some(id), |(_, is_whole)| is_whole.then_some(id)));
             let skipped = |defect: &&str| tracing::warn!(id, "skipped a row of the table counts: {defect}");
-            books.extend(decoded.inspect_err(skipped).map(|(book, _)| book));
+            checkpoints.extend(decoded.inspect_err(skipped).map(|(checkpoint, _)| checkpoint));
             len += bytes.len() as u64;
         }
-        Self { book: Checkpoint::merge(&books, rules), has_later_rows: ids.len() < count, ids, last_id, len }
+        Self { book: Checkpoint::merge(&checkpoints, rules), has_later_rows: ids.len() < count, ids, last_id, len }
     }
 }

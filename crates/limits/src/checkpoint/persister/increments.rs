@@ -30,7 +30,7 @@ impl LateCounts {
         Self {
             counters: replica.counters.clone(),
             me: replica.me.clone(),
-            stored: replica.book.clone(),
+            stored: replica.checkpoint.clone(),
             marks: std::mem::take(&mut replica.marks),
             passed,
         }

@@ -1,5 +1,5 @@
 //! Keeps the counts of windows of an hour and longer beyond the end of a process: on the disk, in the database, and at
-//! the peers. `books` defines their form.
+//! the peers. `checkpoints` defines their form.
 //!
 //! All of these hold copies of the same growing totals, so the cure for every lost or late count is the same: compare
 //! regularly (`peers`, `database`), and merge (`replica`).
@@ -107,8 +107,8 @@ impl CountPersister {
         host: Box<dyn PersisterHost>,
         now: Now,
     ) -> Self {
-        let is_new_disk = loaded.book.key.is_none();
-        let expects_peers = has_running_peer(&loaded.book, &me.node_id, now);
+        let is_new_disk = loaded.checkpoint.key.is_none();
+        let expects_peers = has_running_peer(&loaded.checkpoint, &me.node_id, now);
         let mut replica = CheckpointReplica::new(
             loaded,
             CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms),
@@ -169,8 +169,8 @@ impl CountPersister {
                 self.policies = periods;
                 self.are_policies_applied = false;
             }
-            (PersisterInput::Answer { node_id, incarnation, book }, _) => {
-                self.on_answer(&node_id, incarnation, book, now);
+            (PersisterInput::Answer { node_id, incarnation, book: checkpoint }, _) => {
+                self.on_answer(&node_id, incarnation, checkpoint, now);
             }
             (PersisterInput::Read(stored), Some(database)) => {
                 if !database.has_read {
@@ -222,9 +222,9 @@ impl CountPersister {
 
         let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.replica, now)));
         self.peers.ask(self.replica.me.incarnation, now.mono_ms, &mut tasks);
-        let CheckpointReplica { book, digests, .. } = &mut self.replica;
+        let CheckpointReplica { checkpoint, digests, .. } = &mut self.replica;
         let question = |is_invited: bool| {
-            let question = digests.question(book, now.mono_ms);
+            let question = digests.question(checkpoint, now.mono_ms);
             (is_invited || !question.offered.is_empty() || !question.unwanted.is_empty())
                 .then_some(BookQuestion::Beyond(question))
         };
@@ -248,8 +248,9 @@ impl CountPersister {
     pub fn status(&self) -> PersisterStatus {
         let has_failed = self.database.as_ref().is_some_and(|database| database.lane.has_failed());
         let mut unsent = self.replica.unsent.iter().flatten();
-        let is_stored = unsent.all(|book| book.is_empty() && !self.replica.has_counted);
-        let is_compared = self.replica.book.is_empty() || self.database.as_ref().is_none_or(|it| !it.has_to_compare());
+        let is_stored = unsent.all(|checkpoint| checkpoint.is_empty() && !self.replica.has_counted);
+        let is_compared =
+            self.replica.checkpoint.is_empty() || self.database.as_ref().is_none_or(|it| !it.has_to_compare());
         PersisterStatus {
             is_open: matches!(self.phase, Phase::Open | Phase::Stopped),
             is_blocked: has_failed && !is_stored,
@@ -276,21 +277,21 @@ impl CountPersister {
     pub fn answer(&mut self, question: &BookQuestion, now: Now) -> Vec<u8> {
         if let BookQuestion::Beyond(question) = question {
             self.replica.collect(false, now);
-            let (lacking, has_more) = self.replica.digests.compare(question, &self.replica.book, now.mono_ms);
+            let (lacking, has_more) = self.replica.digests.compare(question, &self.replica.checkpoint, now.mono_ms);
             if has_more {
                 self.peers.compare_soon(true);
             }
             return self.replica.excerpt(|group| lacking.contains(&group.part()));
         }
         self.replica.complete(now);
-        let own = processes_of(&self.replica.book, |node_id| node_id == self.replica.me.node_id);
+        let own = processes_of(&self.replica.checkpoint, |node_id| node_id == self.replica.me.node_id);
         self.replica.excerpt(|group| matches!(question, BookQuestion::Whole) || own.contains(&group.process))
     }
 
     /// Returns all counts of long windows that this node has.
     pub fn book(&mut self, now: Now) -> std::sync::Arc<Checkpoint> {
         self.replica.complete(now);
-        self.replica.book.clone()
+        self.replica.checkpoint.clone()
     }
 
     /// Writes the changed counts to the disk now.
@@ -308,7 +309,7 @@ impl CountPersister {
     pub fn stop(&mut self, now: Now) {
         self.phase = Phase::Stopped;
         self.replica.save_last(now);
-        let has_counts = self.replica.has_counted || !self.replica.book.is_empty();
+        let has_counts = self.replica.has_counted || !self.replica.checkpoint.is_empty();
         if let Some(database) = &mut self.database {
             database.stop(has_counts);
         }
@@ -323,15 +324,15 @@ impl CountPersister {
 
     fn on_answer(&mut self, node_id: &str, incarnation: u64, answer: Result<Vec<u8>, CallError>, now: Now) {
         let len = answer.as_ref().map_or(0, Vec::len);
-        let book = answer.and_then(|bytes| Checkpoint::decode(&mut &bytes[..]).map_err(|_| CallError::Lost));
-        let outcome = book.as_ref().map(|_| len).map_err(|error| *error);
+        let checkpoint = answer.and_then(|bytes| Checkpoint::decode(&mut &bytes[..]).map_err(|_| CallError::Lost));
+        let outcome = checkpoint.as_ref().map(|_| len).map_err(|error| *error);
         let is_comparison = self.peers.on_answer(node_id, incarnation, outcome, now.mono_ms);
 
-        let Ok(book) = book else { return };
+        let Ok(checkpoint) = checkpoint else { return };
         if is_comparison {
-            self.compared.extend(book.digests().into_values());
+            self.compared.extend(checkpoint.digests().into_values());
         }
-        self.answers.push(book.news_for(&self.replica.book));
+        self.answers.push(checkpoint.news_for(&self.replica.checkpoint));
     }
 
     fn merge_answers(&mut self, now: Now) {
@@ -342,7 +343,7 @@ impl CountPersister {
             }
         }
         if !self.compared.is_empty() {
-            self.replica.digests.on_answer(std::mem::take(&mut self.compared), &self.replica.book);
+            self.replica.digests.on_answer(std::mem::take(&mut self.compared), &self.replica.checkpoint);
         }
     }
 
@@ -374,6 +375,6 @@ impl CountPersister {
 }
 
 /// Whether a checkpoint has counts of a process of another node that may still run.
-fn has_running_peer(book: &Checkpoint, node_id: &str, now: Now) -> bool {
-    book.processes.iter().any(|(_, process)| process.node_id != node_id && process.may_run(now.cluster_ms))
+fn has_running_peer(checkpoint: &Checkpoint, node_id: &str, now: Now) -> bool {
+    checkpoint.processes.iter().any(|(_, process)| process.node_id != node_id && process.may_run(now.cluster_ms))
 }

@@ -31,7 +31,7 @@ const UNSENT_MAX: usize = 32;
 pub struct LoadedCounts {
     /// The counters of the node, with the stored key.
     pub counters: Arc<Counters>,
-    pub(super) book: Checkpoint,
+    pub(super) checkpoint: Checkpoint,
     key: HashKey,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct CheckpointReplica {
     pub counters: Arc<Counters>,
     pub me: CountingProcess,
     key: HashKey,
-    pub book: Arc<Checkpoint>,
+    pub checkpoint: Arc<Checkpoint>,
     pub digests: Digests,
     /// Changes that the file lacks.
     unwritten: Vec<Checkpoint>,
@@ -63,28 +63,28 @@ pub(super) struct CheckpointReplica {
 
 impl LoadedCounts {
     /// Creates the counters for the checkpoints of a file. The key in `options` is used if they have none.
-    pub fn new(books: Vec<Checkpoint>, options: CounterOptions, now_ms: u64) -> Self {
+    pub fn new(checkpoints: Vec<Checkpoint>, options: CounterOptions, now_ms: u64) -> Self {
         let capacity = options.capacity.saturating_mul(CHECKPOINT_PER_TABLE);
-        let book = Checkpoint::merge(&books, MergeRules { now_ms, capacity, is_informed: false });
-        drop(books);
-        let key = book.key.unwrap_or(HashKey { created_ms: now_ms, bytes: options.key });
+        let checkpoint = Checkpoint::merge(&checkpoints, MergeRules { now_ms, capacity, is_informed: false });
+        drop(checkpoints);
+        let key = checkpoint.key.unwrap_or(HashKey { created_ms: now_ms, bytes: options.key });
         let counters = Arc::new(Counters::new(CounterOptions { key: key.bytes, ..options }));
-        if !book.is_empty() {
-            tracing::info!(totals = book.len(), "loaded the counts of rate limits from the disk");
+        if !checkpoint.is_empty() {
+            tracing::info!(totals = checkpoint.len(), "loaded the counts of rate limits from the disk");
         }
-        Self { counters, book, key }
+        Self { counters, checkpoint, key }
     }
 }
 
 impl CheckpointReplica {
     pub(super) fn new(loaded: LoadedCounts, me: CountingProcess, host: Box<dyn PersisterHost>, now: Now) -> Self {
-        let LoadedCounts { counters, key, book } = loaded;
+        let LoadedCounts { counters, key, checkpoint } = loaded;
         let mut replica = Self {
             host,
             counters,
             me,
             key,
-            book: Arc::default(),
+            checkpoint: Arc::default(),
             digests: Digests::default(),
             unwritten: Vec::new(),
             written_len: 0,
@@ -97,13 +97,13 @@ impl CheckpointReplica {
             signed_ms: 0,
             saved_ms: now.cluster_ms,
         };
-        replica.publish(book, &Checkpoint::default(), now);
+        replica.publish(checkpoint, &Checkpoint::default(), now);
         replica
     }
 
     /// Whether `save` has nothing to do, because the node has no counts.
     pub(super) fn is_idle(&self, now: Now) -> bool {
-        let has_counts = self.counters.stats().counters > 0 || !self.book.is_empty();
+        let has_counts = self.counters.stats().counters > 0 || !self.checkpoint.is_empty();
         let has_writes = self.disk_retry_ms.is_some() || !self.unwritten.is_empty() || self.is_sign_due(now);
         !has_counts && !has_writes && !self.counters.received().has_untaken()
     }
@@ -120,7 +120,7 @@ impl CheckpointReplica {
         let is_sign_due = self.is_sign_due(now);
         self.collect(is_sign_due, now);
         self.observe(peers, is_sign_due, now);
-        let is_worth_rewriting = self.book.len() <= SMALL_CHECKPOINT_LEN.max(self.written_len / 2);
+        let is_worth_rewriting = self.checkpoint.len() <= SMALL_CHECKPOINT_LEN.max(self.written_len / 2);
         self.write(is_sign_due && is_worth_rewriting, now);
     }
 
@@ -132,7 +132,7 @@ impl CheckpointReplica {
         self.write(false, now);
     }
 
-    /// Brings `book` up to date.
+    /// Brings `checkpoint` up to date.
     pub(super) fn complete(&mut self, now: Now) {
         self.collect(false, now);
         self.write(false, now);
@@ -140,23 +140,28 @@ impl CheckpointReplica {
 
     /// Returns the selected shared totals for a peer.
     pub(super) fn excerpt(&self, is_selected: impl Fn(&TotalGroup) -> bool) -> Vec<u8> {
-        self.book.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
+        self.checkpoint.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
     }
 
     /// Merges the news of peers or of the database (`Checkpoint::news_for`), and lets the counters decide with the result.
     /// Returns whether a total has changed.
-    pub(super) fn learn(&mut self, books: Vec<Checkpoint>, now: Now) -> bool {
-        if let Some(key) = books.iter().filter_map(|book| book.key).min().filter(|key| *key < self.key) {
+    pub(super) fn learn(&mut self, checkpoints: Vec<Checkpoint>, now: Now) -> bool {
+        if let Some(key) =
+            checkpoints.iter().filter_map(|checkpoint| checkpoint.key).min().filter(|key| *key < self.key)
+        {
             self.adopt(key, now);
         }
 
         // The lengths spare the comparison when a node starts without counts.
-        let has_news = |book: &Checkpoint| self.book.len() < book.len() || !book.shared_beyond(&self.book).is_empty();
-        if !books.iter().any(has_news) {
+        let has_news = |checkpoint: &Checkpoint| {
+            self.checkpoint.len() < checkpoint.len() || !checkpoint.shared_beyond(&self.checkpoint).is_empty()
+        };
+        if !checkpoints.iter().any(has_news) {
             // A process is marked as folded only together with the totals that include it.
-            let processes = books.iter().flat_map(|book| book.processes.iter()).filter(|(id, process)| {
-                self.book.processes.find(*id).is_some_and(|known| known.ended_ms < process.ended_ms)
-            });
+            let processes =
+                checkpoints.iter().flat_map(|checkpoint| checkpoint.processes.iter()).filter(|(id, process)| {
+                    self.checkpoint.processes.find(*id).is_some_and(|known| known.ended_ms < process.ended_ms)
+                });
             let mut ended = ProcessTable::default();
             for (_, process) in processes {
                 ended.insert(CountingProcess { folded_ms: 0, ..process.clone() });
@@ -167,9 +172,9 @@ impl CheckpointReplica {
         }
 
         self.complete(now);
-        let merged = Checkpoint::merge(books.iter().chain([&*self.book]), self.rules(now));
-        drop(books);
-        let changed = merged.shared_beyond(&self.book);
+        let merged = Checkpoint::merge(checkpoints.iter().chain([&*self.checkpoint]), self.rules(now));
+        drop(checkpoints);
+        let changed = merged.shared_beyond(&self.checkpoint);
         self.publish(merged, &changed, now);
         let has_changed = !changed.is_empty();
         self.unwritten.push(changed);
@@ -181,10 +186,15 @@ impl CheckpointReplica {
     pub(super) fn continue_local(&mut self, now: Now) {
         let me = self.me.id();
         let is_earlier = |total: &Total| total.counter.is_local && total.process != me;
-        if self.book.groups().any(|group| group.is_local && group.process != me) {
-            self.restore_local(&self.book.clone(), is_earlier, |local, shared| local.process == shared.process, now);
+        if self.checkpoint.groups().any(|group| group.is_local && group.process != me) {
+            self.restore_local(
+                &self.checkpoint.clone(),
+                is_earlier,
+                |local, shared| local.process == shared.process,
+                now,
+            );
             // They are own counts from here on.
-            self.publish(self.book.select(|total| !is_earlier(total)), &Checkpoint::default(), now);
+            self.publish(self.checkpoint.select(|total| !is_earlier(total)), &Checkpoint::default(), now);
             self.collect(false, now);
             self.write(true, now);
         }
@@ -213,10 +223,10 @@ impl CheckpointReplica {
         self.complete(now);
         let me = self.me.id();
         let is_due = |it: &TotalGroup| it.is_local && it.process == me && periods.is_only_shared(it.window.period);
-        if !self.book.groups().any(is_due) {
+        if !self.checkpoint.groups().any(is_due) {
             return;
         }
-        for Total { counter, .. } in self.book.iter().filter(|total| is_due(&total.group())) {
+        for Total { counter, .. } in self.checkpoint.iter().filter(|total| is_due(&total.group())) {
             self.counters.share_stored(counter.key, counter.window.period, now.cluster_ms);
         }
         self.collect(false, now);
@@ -224,14 +234,14 @@ impl CheckpointReplica {
     }
 
     /// Queues a checkpoint for the database.
-    pub(super) fn queue(&mut self, book: Checkpoint, now: Now) {
+    pub(super) fn queue(&mut self, checkpoint: Checkpoint, now: Now) {
         // These checkpoints are only a part of the counts, so they are no basis for folding.
         let rules = MergeRules { is_informed: false, ..self.rules(now) };
         let Some(unsent) = &mut self.unsent else { return };
         if unsent.len() >= UNSENT_MAX {
-            *unsent = [Arc::new(Checkpoint::merge(unsent.iter().map(|book| &**book), rules))].into();
+            *unsent = [Arc::new(Checkpoint::merge(unsent.iter().map(|checkpoint| &**checkpoint), rules))].into();
         }
-        unsent.push_back(Arc::new(book));
+        unsent.push_back(Arc::new(checkpoint));
     }
 
     pub(super) fn rules(&self, now: Now) -> MergeRules {
@@ -250,14 +260,14 @@ impl CheckpointReplica {
     /// Adds the selected local totals of a checkpoint to the counters, each less the shared totals that include it.
     fn restore_local(
         &self,
-        book: &Checkpoint,
+        checkpoint: &Checkpoint,
         is_selected: impl Fn(&Total) -> bool,
         is_included: impl Fn(&Total, &Total) -> bool,
         now: Now,
     ) {
         let mut rests = Vec::new();
-        for totals in book.keys().filter(|totals| totals.iter().any(&is_selected)) {
-            let own = self.book.totals_at(totals[0].counter.key);
+        for totals in checkpoint.keys().filter(|totals| totals.iter().any(&is_selected)) {
+            let own = self.checkpoint.totals_at(totals[0].counter.key);
             let shared = own.iter().filter(|total| !total.counter.is_local);
             rests.extend(totals.iter().filter(|total| is_selected(total)).map(|local| {
                 let including =
@@ -318,13 +328,13 @@ impl CheckpointReplica {
     /// Records the peers that have left, and with each sign of life those that run. A peer that was out of reach at the
     /// last ones, as after a suspension, is recorded at once, because it could be folded before the next.
     fn observe(&mut self, peers: &[PersisterPeer], is_sign_due: bool, now: Now) {
-        if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || self.book.is_empty() {
+        if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || self.checkpoint.is_empty() {
             return;
         }
         let mut processes = ProcessTable::default();
         for peer in peers {
             let process = CountingProcess::new(&peer.node_id, peer.incarnation, 0);
-            let known = self.book.processes.find(process.id());
+            let known = self.checkpoint.processes.find(process.id());
             let is_overdue =
                 known.is_some_and(|known| now.cluster_ms.saturating_sub(known.seen_ms) >= 2 * SIGN_OF_LIFE_MS);
             match peer.presence {
@@ -353,8 +363,8 @@ impl CheckpointReplica {
             return;
         }
         let is_durable = if rewrites || self.disk_retry_ms.is_some() || self.host.is_file_full() {
-            self.written_len = self.book.len();
-            self.host.rewrite(&self.book)
+            self.written_len = self.checkpoint.len();
+            self.host.rewrite(&self.checkpoint)
         } else {
             self.written_len += unwritten.iter().map(Checkpoint::len).sum::<usize>();
             self.host.append(&unwritten)
@@ -365,25 +375,25 @@ impl CheckpointReplica {
     /// Adds changes to the checkpoint that the counters have already.
     fn add(&mut self, changes: Vec<Checkpoint>, now: Now) {
         if !changes.is_empty() {
-            self.publish(self.book.extended(&changes, self.rules(now)), &Checkpoint::default(), now);
+            self.publish(self.checkpoint.extended(&changes, self.rules(now)), &Checkpoint::default(), now);
             self.unwritten.extend(changes);
         }
     }
 
     /// Replaces the checkpoint. The counters with totals in `changed` follow it.
-    fn publish(&mut self, mut book: Checkpoint, changed: &Checkpoint, now: Now) {
-        if book.dropped() > 0 {
+    fn publish(&mut self, mut checkpoint: Checkpoint, changed: &Checkpoint, now: Now) {
+        if checkpoint.dropped() > 0 {
             self.counters.record_loss();
         }
-        book.key = Some(self.key);
-        self.book = Arc::new(book);
-        self.book.lend_to(&self.counters, self.me.id(), now.cluster_ms);
+        checkpoint.key = Some(self.key);
+        self.checkpoint = Arc::new(checkpoint);
+        self.checkpoint.lend_to(&self.counters, self.me.id(), now.cluster_ms);
 
         for Total { counter, .. } in changed.keys().filter_map(|totals| totals.first().copied()) {
             let window = AnyWindow::at(counter.window.period, now.cluster_ms / 1_000);
             self.counters.refresh(counter.key, window, now.cluster_ms);
         }
-        self.host.use_book(self.book.clone(), changed);
+        self.host.use_book(self.checkpoint.clone(), changed);
     }
 }
 
@@ -398,6 +408,6 @@ pub(super) fn totals_of(reading: &AnyReading, process: ProcessId) -> impl Iterat
 }
 
 /// Returns the processes of the selected nodes.
-pub(super) fn processes_of(book: &Checkpoint, is_selected: impl Fn(&str) -> bool) -> BTreeSet<ProcessId> {
-    book.processes.iter().filter(|(_, process)| is_selected(&process.node_id)).map(|(id, _)| id).collect()
+pub(super) fn processes_of(checkpoint: &Checkpoint, is_selected: impl Fn(&str) -> bool) -> BTreeSet<ProcessId> {
+    checkpoint.processes.iter().filter(|(_, process)| is_selected(&process.node_id)).map(|(id, _)| id).collect()
 }

@@ -38,7 +38,7 @@ pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
 pub(super) struct SegmentStore {
     pub files: Arc<BufferedFiles>,
     stubs: Option<Arc<dyn UsageFiles>>,
-    parts: BTreeMap<PartId, ShelvedPart>,
+    parts: BTreeMap<PartId, SegmentFile>,
     pub index: SegmentIndex,
     /// Ids of the usage files that are unreadable or missing. An id is removed when a peer or the database supplies an
     /// intact copy, or when the file's day expires.
@@ -54,7 +54,7 @@ pub(super) struct SegmentStore {
     pub list_failure: Option<String>,
 }
 
-struct ShelvedPart {
+struct SegmentFile {
     head: PartHead,
     details: PartDetails,
     sorted_len: usize,
@@ -175,7 +175,7 @@ impl SegmentStore {
             }
         }
         let is_old = |head: &PartHead| head.day.saturating_add(HOURLY_DAYS) < today;
-        let due = self.parts.iter().find(|(_, ShelvedPart { head, tail_len, trim_s, .. })| {
+        let due = self.parts.iter().find(|(_, SegmentFile { head, tail_len, trim_s, .. })| {
             if let Some(trim_s) = trim_s {
                 return *trim_s <= self.index.terms.closed_s();
             }
@@ -309,7 +309,7 @@ impl SegmentStore {
         Ok(())
     }
 
-    fn read_head(&mut self, id: PartId, is_stub: bool, checks_blocks: bool) -> io::Result<ShelvedPart> {
+    fn read_head(&mut self, id: PartId, is_stub: bool, checks_blocks: bool) -> io::Result<SegmentFile> {
         let mut reader = self.open(id, is_stub)?;
         if checks_blocks {
             for block in reader.blocks_from(Uuid::nil()) {
@@ -320,7 +320,7 @@ impl SegmentStore {
         let tail_len = self.index.read(&mut reader)?;
         let trim_s = is_stub.then(|| reader.first_notes_end_s());
         let PartReader { head, details, sorted_len, .. } = reader;
-        Ok(ShelvedPart { head, details, sorted_len: sorted_len as usize, tail_len, trim_s })
+        Ok(SegmentFile { head, details, sorted_len: sorted_len as usize, tail_len, trim_s })
     }
 
     fn append(&mut self, increment: PartIncrement, bytes: &[u8], is_durable: bool) -> io::Result<()> {
@@ -360,7 +360,7 @@ impl SegmentStore {
         if may_have_stub && self.files.failure().is_none() {
             let _ = self.remove_stub(id);
         }
-        self.parts.insert(id, ShelvedPart { head, details, sorted_len: bytes.len(), tail_len: Some(0), trim_s: None });
+        self.parts.insert(id, SegmentFile { head, details, sorted_len: bytes.len(), tail_len: Some(0), trim_s: None });
         Ok(())
     }
 
@@ -407,7 +407,7 @@ impl SegmentStore {
     }
 }
 
-impl ShelvedPart {
+impl SegmentFile {
     fn is_stub(&self) -> bool {
         self.trim_s.is_some()
     }

@@ -6,11 +6,11 @@ use crate::usage::files::UsageFiles;
 use crate::usage::head::PartId;
 use crate::usage::message::PartVersion;
 use crate::usage::part::{PartChange, PartReader, WholePart};
-use crate::usage::segments::{SegmentStore, ShelvedPart};
+use crate::usage::segments::{SegmentFile, SegmentStore};
 
 impl SegmentStore {
     pub(in crate::usage) fn is_stub(&self, id: PartId) -> bool {
-        self.parts.get(&id).is_some_and(ShelvedPart::is_stub)
+        self.parts.get(&id).is_some_and(SegmentFile::is_stub)
     }
 
     pub(in crate::usage) fn last_evicted_day(&self) -> Option<u32> {
@@ -19,7 +19,7 @@ impl SegmentStore {
 
     /// Returns the parts before a day that do not fit beside the stubs and all later parts, the oldest first.
     pub(in crate::usage) fn surplus(&self, files_len_max: u64, before_day: u32) -> Vec<PartId> {
-        let mut files_len: u64 = self.parts.values().filter(|part| part.is_stub()).map(ShelvedPart::len).sum();
+        let mut files_len: u64 = self.parts.values().filter(|part| part.is_stub()).map(SegmentFile::len).sum();
         let mut surplus = Vec::new();
         for (id, part) in self.parts.iter().rev().filter(|(_, part)| !part.is_stub()) {
             files_len += part.len();
@@ -79,7 +79,7 @@ impl SegmentStore {
 
         self.note(stubs.replace(id, &bytes))?;
         self.damaged.remove(&id);
-        self.parts.insert(id, ShelvedPart { head, details, sorted_len: bytes.len(), tail_len: Some(0), trim_s });
+        self.parts.insert(id, SegmentFile { head, details, sorted_len: bytes.len(), tail_len: Some(0), trim_s });
         Ok(())
     }
 }
