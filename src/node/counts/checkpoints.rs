@@ -1,5 +1,4 @@
-//! Connects the persister of checkpoints (`tidegate_limits::checkpoint::persister`) with its driver, its file and its
-//! calls.
+//! Connects the count persister (`tidegate_limits::checkpoint::persister`) with its driver, its file and its calls.
 
 use std::sync::Arc;
 
@@ -134,7 +133,7 @@ impl PersisterHost for NodeHost {
     }
 }
 
-/// Returns what helps when tables for `room` counters are full.
+/// Returns the advice for the operator when tables for `room` counters are full.
 fn way_out(room: usize) -> String {
     let fitting = MemoryShare::Limits.current_bytes() / COUNTER_BYTES;
     if fitting > room + room / 4 {

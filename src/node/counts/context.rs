@@ -1,4 +1,4 @@
-//! The parts of the node that the persisters of counts and of usage work with.
+//! The parts of the node that the count persister and the usage persister share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +30,7 @@ pub(super) struct PersisterContext {
     pub has_counts: AtomicBool,
 }
 
-/// What the plugins of the live configuration count.
+/// The limits that the plugins of the live configuration declare.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct ConfiguredLimits {
     pub periods: PolicyPeriods,

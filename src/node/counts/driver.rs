@@ -1,4 +1,4 @@
-//! The task that polls a persister of totals, and performs its calls.
+//! The task that polls a persister, and performs its calls.
 //!
 //! A persister writes its files itself, so it runs on threads that may block. Each persister has a driver of its own,
 //! so that a long merge of counts delays no usage. Whoever waits for a persister needs a time limit, because a disk can
@@ -30,12 +30,12 @@ pub(super) trait Persister: Send + Sized + 'static {
     /// A call to a peer or to the database.
     type Call: Send + 'static;
     type Outcome: Send + 'static;
-    /// What other tasks can leave for the persister without waiting for it.
+    /// The requests that other tasks can queue without waiting for the persister.
     type Requests: Default + Send + 'static;
 
     /// The name of the task.
     const NAME: &'static str;
-    /// The totals, as messages name them.
+    /// The name of the totals in log messages.
     const TOTALS: &'static str;
     /// The code of the problem while `waits_for_database` holds.
     const DATABASE_PROBLEM: &'static str;
@@ -96,7 +96,7 @@ pub(super) struct PersisterDriver<K: Persister> {
     requests: Mutex<K::Requests>,
     /// Why the last call to the database has failed.
     database_error: Mutex<String>,
-    /// Has the persister polled.
+    /// Wakes the task, so that it polls the persister.
     changed: Notify,
     /// Announces each poll.
     polls: watch::Sender<()>,
@@ -124,8 +124,7 @@ impl<K: Persister> PersisterDriver<K> {
         driver
     }
 
-    /// Runs `work` on the updated persister, and has the persister polled. `None` if it panics, or if the runtime
-    /// stops.
+    /// Updates the persister, runs `work` on it, and wakes the task. `None` if `work` panics, or if the runtime stops.
     pub(super) async fn change<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut K, Now) -> T + Send + 'static,
@@ -139,7 +138,7 @@ impl<K: Persister> PersisterDriver<K> {
         self.enter(notifying).await.ok()
     }
 
-    /// Adds to the requests for the next update, and has the persister polled.
+    /// Queues a request for the next update, and wakes the task.
     pub(super) fn request(&self, add: impl FnOnce(&mut K::Requests)) {
         add(&mut self.requests.locked());
         self.changed.notify_one();

@@ -1,4 +1,4 @@
-//! Gives the persister of usage its room on the disk, and lets reports read the evicted days from PostgreSQL.
+//! Sets the disk budget of the usage persister, and lets reports read the evicted days from PostgreSQL.
 
 use std::path::Path;
 use std::sync::Arc;

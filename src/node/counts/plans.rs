@@ -1,4 +1,4 @@
-//! Gives the persister of usage the plans of a snapshot, which it records for statements.
+//! Gives the usage persister the plans of a snapshot, which it records for statements.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tidegate_plugins::traffic::quota::{ListedPlans, PLUGIN};
 use tidegate_snapshot::compiled::Snapshot;
 use uuid::Uuid;
 
-/// Has the snapshot only if that has quotas.
+/// Keeps the snapshot only if the snapshot has quotas.
 pub(super) struct SnapshotPlans(Option<Arc<Snapshot>>);
 
 impl SnapshotPlans {

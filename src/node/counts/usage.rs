@@ -1,4 +1,4 @@
-//! Connects the persister of usage (`tidegate_limits::usage`) with its driver, its calls and the Admin API.
+//! Connects the usage persister (`tidegate_limits::usage`) with its driver, its calls and the Admin API.
 
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};

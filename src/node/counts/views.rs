@@ -1,4 +1,4 @@
-//! Tells the views of the usage in PostgreSQL which periods are final, and whose names are erased.
+//! Records in PostgreSQL which periods are final and whose names are erased, for the usage views.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A period can wait a week for a node. So attempts after the longest pause follow a poll, and wake no database.
 const RETRY: Backoff = Backoff::from_ms(1_000, 30_000);
 
-/// What one instance of the database has to know.
+/// The facts that one instance of the database has to store.
 #[derive(Default, PartialEq)]
 struct ViewFacts {
     instance: u64,
@@ -25,7 +25,7 @@ struct ViewFacts {
     erased: Vec<Uuid>,
 }
 
-/// The last attempt to tell these facts has failed.
+/// The last attempt to store these facts has failed.
 struct Setback {
     earlier_failures: u32,
     at: Instant,

@@ -87,7 +87,8 @@ impl Checkpoint {
         Self::decode_known(bytes).map(|(checkpoint, _)| checkpoint)
     }
 
-    /// Like `decode`. Also returns whether that is all, because a later version may have further fields and periods.
+    /// Like `decode`. Also returns whether the whole record was understood; a later version may write further fields
+    /// and periods.
     pub(crate) fn decode_known(bytes: &mut &[u8]) -> Result<(Self, bool), &'static str> {
         let message = record::take(bytes).map_err(RecordDefect::as_str)?;
         let known = CheckpointMessage::decode(message).map_err(|_| "the message is malformed")?;

@@ -66,8 +66,8 @@ pub(super) fn merge(inputs: &[MergeInput<'_>], tables: &[&ProcessTable], union: 
     builder.finish()
 }
 
-/// Removes keys until at most `len_max` totals remain: last those that have used half of their limit, and before them
-/// those with great counts in long windows. So a flood of new clients displaces no monthly quota.
+/// Removes keys until at most `len_max` totals remain. It prefers to keep counters that have used half of their limit,
+/// and then large counts in long windows. So a flood of new clients displaces no monthly quota.
 pub(super) fn trim(run: &mut Run, len_max: usize) {
     // A histogram, because sorting the keys by rank would need more memory than the run.
     let mut lens_by_rank = vec![0; 1 << (u32::BITS - RANK_SHIFT)];

@@ -67,11 +67,11 @@ pub struct Checkpoint {
     runs: Vec<Arc<Run>>,
     /// Number of totals that the merge which made this checkpoint has dropped for lack of room.
     dropped: usize,
-    /// All totals, for the methods of earlier releases that lend them.
+    /// A cached copy of all totals, for the released methods that return references to them.
     pub(crate) unpacked: OnceLock<Vec<Total>>,
 }
 
-/// What a merge removes and folds.
+/// The rules by which a merge removes and folds totals.
 #[derive(Clone, Copy, Debug)]
 pub struct MergeRules {
     /// Counters that have expired at this time are removed.
@@ -120,7 +120,8 @@ impl Checkpoint {
         Self::merge_after(&checkpoints, kept.len(), processes, rules)
     }
 
-    /// Returns the number of totals. In the checkpoint of a node, it includes some that greater ones have replaced.
+    /// Returns the number of totals. In the checkpoint of a node, that includes superseded totals that no merge has
+    /// dropped yet.
     pub fn len(&self) -> usize {
         self.runs.iter().map(|run| run.rows.len()).sum()
     }
@@ -169,7 +170,7 @@ impl Checkpoint {
         RunReader::new(&self.runs).totals_of(key)
     }
 
-    /// Returns what the totals have besides keys and counts, without reading them.
+    /// Returns the groups of the totals (window, process and limit), without reading the rows.
     pub(crate) fn groups(&self) -> impl Iterator<Item = &TotalGroup> {
         self.runs.iter().flat_map(|run| &run.groups)
     }

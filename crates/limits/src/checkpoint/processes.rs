@@ -20,7 +20,7 @@ const ENDED_MS: u64 = 2 * SIGN_OF_LIFE_MS;
 /// Time in ms without a sign of life after which a process is folded although its end is not known. Long, because a
 /// process that was only cut off would then count twice.
 const SILENT_MS: u64 = 7 * 86_400_000;
-/// A sign of life up to this many ms after the end of a process is put down to clocks and delays.
+/// A sign of life up to this many ms after the end of a process is attributed to clock skew and delays.
 const LATE_SIGN_MS: u64 = 60_000;
 /// A process is folded at once when its node has had this many later ones, so that a crash loop cannot fill the
 /// checkpoint.
@@ -73,7 +73,7 @@ impl CountingProcess {
 }
 
 impl ProcessTable {
-    /// Adds a process, or merges it with what is known of it. Returns its id.
+    /// Adds a process, or merges it with its existing entry. Returns its id.
     pub fn insert(&mut self, process: CountingProcess) -> ProcessId {
         let id = process.id();
         let times = (process.seen_ms, process.ended_ms, process.folded_ms);

@@ -17,7 +17,8 @@ impl Checkpoint {
         }
     }
 
-    /// Lets the counters of the process `me` read this checkpoint. It has all totals that were taken from them so far.
+    /// Attaches this checkpoint to the counters of the process `me`, which reload evicted counts from it. It must
+    /// contain all totals that were collected from those counters so far.
     pub(crate) fn lend_to(self: &Arc<Self>, counters: &Counters, me: ProcessId, now_ms: u64) {
         let checkpoint = self.clone();
         let lookup = move |key, window, received: &[ReceivedCount]| {

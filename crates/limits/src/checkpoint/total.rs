@@ -30,7 +30,7 @@ pub struct Total {
     pub limit: u64,
 }
 
-/// What a total has besides its key and its count.
+/// The window, the process and the limit of a total, which many totals share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct TotalGroup {
     pub process: ProcessId,
@@ -48,7 +48,7 @@ pub(crate) struct KeyTotals(SmallVec<[Total; 2]>);
 const CHECKPOINT_POSITIONS: Range<ProcessId> = 0..1 << 63;
 
 impl CounterId {
-    /// Whether no decision needs the counter any more.
+    /// Whether the counter has expired, so that no decision depends on it.
     pub fn has_expired(self, now_ms: u64) -> bool {
         now_ms / 1_000 >= self.window.expires_s()
     }

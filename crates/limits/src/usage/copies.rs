@@ -93,7 +93,7 @@ impl UsageCopy {
         }
     }
 
-    /// Whether the segment store has all that the copy has of the days before `day`.
+    /// Whether this node has stored everything that the copy has of the days before `day`.
     pub(super) fn is_fetched_before(&self, segments: &SegmentStore, day: u32) -> bool {
         self.is_surveyed && !self.has_more(segments, &(0..=day.saturating_sub(1)))
     }

@@ -1,9 +1,9 @@
-//! What a node needs in order to leave its oldest parts to the database, and to read them from there.
+//! Evicts the oldest parts from the disk once the database has them, and reads them from there.
 //!
-//! An *evicted* part leaves a *stub* on the segment store: a part with the same head and periods, whose only lines are
+//! An *evicted* part leaves a *stub* in the segment store: a part with the same head and periods, whose only lines are
 //! the notes that still apply. So the node still compares equal with its peers and the database, and neither sends the
-//! part again. It also knows which version a report needs, and notices if a restore of the database has lost that
-//! version.
+//! part again. The stub also records which version a report needs, which reveals a restore of the database that has
+//! lost that version.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ use crate::usage::files::UsageFiles;
 use crate::usage::head::{PartDetails, PartHead, PartId};
 use tidegate_counters::usage::line::UsageLine;
 
-/// Where a persister leaves the parts that do not fit.
+/// The disk budget of the parts, and the database that keeps those beyond it.
 pub struct UsageEviction {
     /// Maximum number of bytes of all parts and stubs. The last days, and the parts that the database lacks, may exceed it.
     pub files_len_max: u64,

@@ -1,4 +1,4 @@
-//! The files of the parts. Those that a failing disk refuses stay in memory, until it takes them.
+//! The files of the parts. A file that cannot be written stays in memory until the disk works again.
 //!
 //! So a node with a full disk is still a copy: it has the usage of a peer that stops or loses its disk, and passes it on.
 

@@ -1,4 +1,4 @@
-//! Decides whether the usage of a period is final, and whose last seconds it lacks.
+//! Decides whether the usage of a period is final, and lists the processes whose last requests are missing from it.
 //!
 //! A period is final if every node that may have counted in it has closed its hours, and this node has all that the
 //! other copies have of it. A node that does not answer may be cut off and counting, or have more on its disk, so it
@@ -12,7 +12,7 @@ use crate::usage::part::PartHead;
 use tidegate_counters::usage::PATIENCE_S;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 
-/// Time in seconds without a sign of life after which a node counts as ended, as in the checkpoints.
+/// Time in seconds without a sign of life after which a node counts as ended. Checkpoints use the same time.
 const SILENT_S: u64 = 7 * DAY_S;
 /// Maximum time in seconds for which a running process keeps an hour open.
 const OPEN_MAX_S: u64 = HOUR_S + PATIENCE_S;
@@ -37,7 +37,7 @@ pub struct LostProcess {
     pub hour_s: u64,
 }
 
-/// What a node knows after it has asked the other copies.
+/// The inputs of the decision, after the other copies were asked.
 pub(super) struct Evidence<'a> {
     pub me: &'a PartHead,
     /// All parts, in the order of their days.
@@ -47,7 +47,7 @@ pub(super) struct Evidence<'a> {
     pub now_s: u64,
 }
 
-/// What the parts say about the processes.
+/// The state of the processes, according to the heads of their parts.
 struct Processes<'a> {
     /// The latest head of each process, by node id and incarnation.
     latest: BTreeMap<(&'a str, u64), &'a PartHead>,

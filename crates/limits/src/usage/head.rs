@@ -1,4 +1,4 @@
-//! What a part has besides its lines.
+//! The head of a part: its process, its version and its state.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +21,7 @@ pub struct PartId {
     pub process: ProcessId,
 }
 
-/// Whose part it is, and how far it has grown.
+/// The process that a part belongs to, and the version that the part has reached.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PartHead {
     #[prost(uint32, tag = "1")]

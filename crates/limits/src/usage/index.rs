@@ -1,4 +1,4 @@
-//! What the parts of the segment store say together, kept in memory: their periods, and the notes that still apply.
+//! The in-memory index of the segment store: the periods of all parts, and the notes that still apply.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Seek};

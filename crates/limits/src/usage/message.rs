@@ -1,5 +1,5 @@
-//! What a persister asks another copy of the usage, and what that answers. Peers and the database get the same
-//! questions.
+//! The requests that a persister sends to another copy of the usage, and their responses. Peers and the database get
+//! the same requests.
 
 use prost::{Message, Oneof};
 

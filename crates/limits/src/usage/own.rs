@@ -109,7 +109,7 @@ impl OwnParts {
         std::mem::take(&mut self.fresh)
     }
 
-    /// Puts the increments on the segment store, until that fails.
+    /// Writes the increments to the segment store, until a write fails.
     pub(super) fn write(&mut self, segments: &mut SegmentStore) {
         while let Some(increment) = self.unwritten.front() {
             if segments.take(&increment.piece(), true).is_err() {
@@ -125,7 +125,7 @@ impl OwnParts {
         }
     }
 
-    /// Returns what brings a copy of a part from the version `after` to the latest one that this node has.
+    /// Returns the pieces that update a copy of a part from the version `after` to the latest one that this node has.
     pub(super) fn excerpt(&self, segments: &mut SegmentStore, id: PartId, after: u64) -> Vec<UsagePiece> {
         let mut pieces = segments.excerpt(id, after);
         pieces.extend(follow(&self.unwritten, id, after.max(segments.version(id))).0);

@@ -61,7 +61,7 @@ pub struct PartWriter {
     blocks: Vec<u8>,
 }
 
-/// What changes when a part is written again.
+/// The changes to apply when a part is rewritten.
 #[derive(Default)]
 pub(super) struct PartChange {
     pub next: Option<PartIncrement>,

@@ -176,7 +176,7 @@ impl UsagePeriod {
         })
     }
 
-    /// Has the segment store check the file of a part, and returns the error for the report.
+    /// Marks the file of a part for a check by the segment store, and returns the error for the report.
     fn unreadable(&self, part: &ListedPart, error: &io::Error) -> String {
         self.suspects.locked().insert(part.id);
         format!("cannot read the file usage/{}: {error}: ask again, or ask another node", part.id.file_name())

@@ -48,7 +48,7 @@ pub trait UsageArchive: Send + Sync {
 
 pub type Awaited<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// What the rows of a report differ in, and which usage they have.
+/// How the rows of a report are grouped, and which usage they include.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReportQuery {
     pub by_consumer: bool,
@@ -302,7 +302,7 @@ impl OpenPage for MonthPage<'_> {
 }
 
 impl ReportPage<'_> {
-    /// Returns the last place if the page is full.
+    /// Returns the position of the last row if the page is full.
     fn last(&self) -> Option<&ReportPlace> {
         self.sums.last_key_value().filter(|_| self.sums.len() >= self.size).map(|(place, _)| place)
     }

@@ -17,7 +17,7 @@ use tidegate_counters::usage::{day_of, hour_of};
 /// Length in seconds of the day on which the clocks go back.
 const LONGEST_DAY_S: u64 = 25 * HOUR_S;
 
-/// Some periods, and their parts.
+/// The periods for which statements are requested, and the usage recorded in them.
 #[non_exhaustive]
 pub struct StatementSheet {
     /// Only the periods that stay in this map get rows.
@@ -33,7 +33,7 @@ pub type StatementPlace = (Uuid, LimitPeriod);
 pub struct Statement {
     pub customer: Uuid,
     pub period: LimitPeriod,
-    /// The latest names that the period has.
+    /// The last names that were recorded in the period.
     pub username: Option<String>,
     pub custom_id: Option<String>,
     pub plan: Option<String>,
@@ -54,7 +54,8 @@ struct StatementPage<'a> {
     earlier_release: Option<&'a ListedPart>,
 }
 
-/// Each member begins with the time of its line, so the greater one is the later one.
+/// A row whose lines are still being added. Each dated field begins with the time of its line, so the greater value is
+/// the later one.
 #[derive(Default)]
 struct OpenStatement {
     names: (u64, Option<String>, Option<String>),
@@ -86,7 +87,8 @@ struct DatedTerms {
 }
 
 impl StatementSheet {
-    /// Returns up to `size` rows after a place, and the place after which further rows may follow. Blocks.
+    /// Returns up to `size` rows after the position `after`, and the position after which further rows may follow.
+    /// Blocks.
     pub fn page(
         &self,
         customers: Option<&BTreeSet<Uuid>>,
@@ -155,7 +157,7 @@ impl OpenPage for StatementPage<'_> {
 }
 
 impl<'a> StatementPage<'a> {
-    /// Returns the last place if the page is full.
+    /// Returns the position of the last row if the page is full.
     fn last(&self) -> Option<(Uuid, &'a LimitPeriod)> {
         self.rows.last_key_value().filter(|_| self.rows.len() >= self.size).map(|(place, _)| *place)
     }

@@ -134,7 +134,7 @@ impl NotedTerms {
         self.periods.values().map(|notes| notes.latest.len()).sum()
     }
 
-    /// Has the next review visit these customers.
+    /// Marks these customers for the next review.
     pub(super) fn outdate(&mut self, customers: impl IntoIterator<Item = Uuid>) {
         let Some(outdated) = &mut self.outdated else { return };
         outdated.extend(customers);

@@ -1,9 +1,9 @@
-//! Decides when the rows of the database are added to, compared with the checkpoint, and merged. One task runs at a
-//! time.
+//! Decides when to insert rows into the database, when to compare them with the checkpoint, and when to merge them. One
+//! task runs at a time.
 //!
-//! A comparison reads all rows, merges them, and stores what they lack, whichever process has counted it. Every node
-//! compares at its start. The few that are near the database go on to do so when its rows have changed, and sooner after
-//! anything that may have lost counts.
+//! A comparison reads all rows, merges them, and stores the totals that they lack, whichever process has counted those.
+//! Every node compares at its start. The few nodes near the database compare again whenever the rows have changed, and
+//! sooner after any event that may have lost counts.
 
 use std::sync::Arc;
 
@@ -58,7 +58,8 @@ enum Need {
     None,
     Regular,
     Urgent,
-    /// Also on a node that is not near: its key may differ from that of one which has started at the same moment.
+    /// Even a node far from the database compares again, because a node that started at the same moment may have stored
+    /// another key.
     Recheck,
     #[default]
     AtOnce,
@@ -119,7 +120,8 @@ impl DatabaseExchange {
         self.on_last_id(poll.last_count_id);
     }
 
-    /// Merges the contents of the database, and queues what it lacks. Returns whether it had news.
+    /// Merges the contents of the database, and queues the totals that the database lacks. Returns whether it had new
+    /// totals.
     pub(super) fn on_read(&mut self, stored: StoredCounts, replica: &mut CheckpointReplica, now: Now) -> bool {
         self.lane.reset();
         let is_first = !std::mem::replace(&mut self.has_read, true);

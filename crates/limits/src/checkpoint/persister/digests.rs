@@ -44,7 +44,7 @@ impl Digests {
         self.merged.clear();
     }
 
-    /// Returns the question for what a peer has beyond `checkpoint`.
+    /// Returns the request for the parts that a peer has and `checkpoint` lacks.
     pub(super) fn question(&mut self, checkpoint: &Checkpoint, now_ms: u64) -> BookDigests {
         let offered = self.quiet_parts(checkpoint.digests(), now_ms).map(|(_, digest)| digest).take(SENT_MAX).collect();
         BookDigests { offered, unwanted: self.busy.keys().chain(&self.merged).copied().take(SENT_MAX).collect() }

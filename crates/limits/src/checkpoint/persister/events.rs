@@ -1,4 +1,4 @@
-//! What the persister of counts needs of its surroundings, what it is told, and what it asks for.
+//! The interface of the count persister: its host, its inputs and its tasks.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ pub enum PeerPresence {
     Connected,
     /// It may run, and a connection may open soon.
     Expected,
-    /// It runs, but only other peers hear it.
+    /// It runs, but is reachable only through other peers.
     Indirect,
     Dead,
     Left,
@@ -118,7 +118,7 @@ pub struct StoredCounts {
     pub(super) last_id: i64,
     /// Number of bytes of all rows.
     pub(super) len: u64,
-    /// Whether a row has more than this version can read.
+    /// Whether a row has fields or periods that only a later version can read.
     pub(super) has_later_rows: bool,
 }
 
@@ -132,7 +132,7 @@ impl StoredCounts {
         let count = rows.len();
         for (id, bytes) in rows {
             let decoded = Checkpoint::decode_known(&mut &bytes[..]);
-            // No version can read a damaged row, but a later one needs what it has written.
+            // A damaged row may be replaced, because no version can read it. A row of a later version must stay.
             ids.extend(decoded.as_ref().map_or(Some(id), |(_, is_whole)| is_whole.then_some(id)));
             let skipped = |defect: &&str| tracing::warn!(id, "skipped a row of the table counts: {defect}");
             checkpoints.extend(decoded.inspect_err(skipped).map(|(checkpoint, _)| checkpoint));

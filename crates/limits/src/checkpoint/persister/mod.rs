@@ -1,7 +1,7 @@
 //! Keeps the counts of windows of an hour and longer beyond the end of a process: on the disk, in the database, and at
-//! the peers. `checkpoints` defines their form.
+//! the peers. All of them store a `Checkpoint`.
 //!
-//! All of these hold copies of the same growing totals, so the cure for every lost or late count is the same: compare
+//! They hold copies of the same growing totals, so every lost or late count is repaired in the same way: compare
 //! regularly (`peers`, `database`), and merge (`replica`).
 //!
 //! A state machine: the results of tasks and the time are inputs, and tasks are outputs. A request only sets a bit for its
@@ -67,10 +67,10 @@ pub struct CountPersister {
     policies: PolicyPeriods,
     /// Whether the local counts were checked against `policies`.
     are_policies_applied: bool,
-    /// The news in the answers of peers since the last poll. They are merged together, because each merge reads the
+    /// The new totals that peers have sent since the last poll. They are merged together, because each merge reads the
     /// whole checkpoint.
     answers: Vec<Checkpoint>,
-    /// The digests of those that answer a comparison.
+    /// The digests of the answers that belong to a comparison.
     compared: Vec<u64>,
     /// Monotonic time in ms of the next save.
     save_due_ms: u64,
@@ -88,7 +88,7 @@ enum Phase {
     Stopped,
 }
 
-/// What the rest of the node has to know.
+/// The state of the persister, for the other tasks of the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PersisterStatus {
     /// Whether the wait for the counts is over.
@@ -258,7 +258,7 @@ impl CountPersister {
         }
     }
 
-    /// Returns a sentence for ten minutes after counts were dropped for lack of room.
+    /// Returns the text of a problem, for ten minutes after counts were dropped for lack of room.
     pub fn room_problem(&self) -> Option<String> {
         (self.save_due_ms < self.is_full_until_ms).then(|| {
             format!(

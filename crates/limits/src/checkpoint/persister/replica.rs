@@ -1,4 +1,5 @@
-//! The checkpoint of this node: collects changed counts, writes them to the disk, and merges what others have.
+//! The checkpoint of this node: collects changed counts, writes them to the disk, and merges the totals of peers and of
+//! the database.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOpt
 use crate::escrow::Now;
 use tidegate_counters::policies::PolicyPeriods;
 
-/// Time in ms after its start, or after a long pause, from which a process has the last totals of the processes that ended before.
+/// Time in ms that a process needs, after its start or a long pause, to receive the last totals of processes that have
+/// ended.
 const INFORMED_AFTER_MS: u64 = 600_000;
 /// Interval in ms at which the states of the peers are recorded. Shorter than the time for which a node that left is listed.
 const OBSERVE_INTERVAL_MS: u64 = 60_000;
@@ -27,7 +29,7 @@ const SMALL_CHECKPOINT_LEN: usize = 16_384;
 /// Maximum number of checkpoints that wait for the database. At the bound, they are merged into one.
 const UNSENT_MAX: usize = 32;
 
-/// What the disk had at the start.
+/// The counts that were on the disk at the start.
 pub struct LoadedCounts {
     /// The counters of the node, with the stored key.
     pub counters: Arc<Counters>,
@@ -35,7 +37,7 @@ pub struct LoadedCounts {
     key: HashKey,
 }
 
-/// The counts of long windows as this node has them.
+/// This node's copy of the counts of long windows.
 pub(super) struct CheckpointReplica {
     pub host: Box<dyn PersisterHost>,
     pub counters: Arc<Counters>,
@@ -143,8 +145,8 @@ impl CheckpointReplica {
         self.checkpoint.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
     }
 
-    /// Merges the news of peers or of the database (`Checkpoint::news_for`), and lets the counters decide with the result.
-    /// Returns whether a total has changed.
+    /// Merges new totals from peers or from the database (`Checkpoint::news_for`), and publishes the result to the
+    /// counters. Returns whether a total has changed.
     pub(super) fn learn(&mut self, checkpoints: Vec<Checkpoint>, now: Now) -> bool {
         if let Some(key) =
             checkpoints.iter().filter_map(|checkpoint| checkpoint.key).min().filter(|key| *key < self.key)
@@ -252,7 +254,8 @@ impl CheckpointReplica {
         }
     }
 
-    /// Whether the process was suspended for long, or its clock has jumped. The others then only seem to be silent.
+    /// Whether the process was suspended for long, or its clock has jumped. Its peers then only appear to have been
+    /// silent.
     fn has_paused(&self, now: Now) -> bool {
         now.cluster_ms.abs_diff(self.saved_ms) >= INFORMED_AFTER_MS
     }
@@ -279,7 +282,7 @@ impl CheckpointReplica {
         }
     }
 
-    /// All processes sign at the same times, so that an idle database can sleep between them.
+    /// All processes record their signs of life at the same times, so that an idle database can sleep in between.
     fn is_sign_due(&self, now: Now) -> bool {
         now.cluster_ms / SIGN_OF_LIFE_MS != self.signed_ms / SIGN_OF_LIFE_MS
     }
@@ -372,7 +375,7 @@ impl CheckpointReplica {
         self.disk_retry_ms = (!is_durable).then_some(now.mono_ms + DISK_RETRY_PAUSE_MS);
     }
 
-    /// Adds changes to the checkpoint that the counters have already.
+    /// Extends the checkpoint with changes that the counters already contain.
     fn add(&mut self, changes: Vec<Checkpoint>, now: Now) {
         if !changes.is_empty() {
             self.publish(self.checkpoint.extended(&changes, self.rules(now)), &Checkpoint::default(), now);
@@ -380,7 +383,7 @@ impl CheckpointReplica {
         }
     }
 
-    /// Replaces the checkpoint. The counters with totals in `changed` follow it.
+    /// Replaces the checkpoint, and updates the counters that have totals in `changed`.
     fn publish(&mut self, mut checkpoint: Checkpoint, changed: &Checkpoint, now: Now) {
         if checkpoint.dropped() > 0 {
             self.counters.record_loss();

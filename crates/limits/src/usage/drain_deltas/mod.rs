@@ -1,7 +1,7 @@
-//! Moves counts and usage from a process that has handed over to the process that has the node now.
+//! Moves counts and usage from a draining process to its successor, after a zero-downtime restart.
 //!
-//! Requests that drain are counted after the last save of their process. The successor adds these increments to its own
-//! totals. Not to those of the old process: they are final, and may be folded or continued already. So a batch must be
+//! Draining requests are counted after the last save of their process. The successor adds these increments to its own
+//! totals, because those of the old process are final, and may be folded or continued already. So a batch must be
 //! adopted at most once.
 //!
 //! A batch is `HEADER`, the record of a checkpoint, and the record of a usage increment for each day.

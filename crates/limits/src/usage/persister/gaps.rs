@@ -1,4 +1,4 @@
-//! The sentences about parts of which this node, or a peer, has no usable copy.
+//! The problem texts for parts of which this node, or a peer, has no usable copy.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

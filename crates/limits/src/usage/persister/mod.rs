@@ -188,7 +188,7 @@ impl UsagePersister {
         }
     }
 
-    /// Has all copies asked for their news. An hour belongs to the period in which it begins. `poll` has to follow.
+    /// Asks all copies for their new usage. An hour belongs to the period in which it begins. `poll` has to follow.
     pub fn refresh(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
         let UsageRefresh { range, .. } = self.unrefreshed(period, now);
         self.refresh_exactly(range, now)
@@ -207,14 +207,13 @@ impl UsagePersister {
         self.refresh_exactly(at_s.saturating_sub(longest_s)..at_s.saturating_add(longest_s), now)
     }
 
-    /// Like `refresh`, for the parts that are on the segment store. No copy is asked, so the period is final only on a
-    /// lone node.
+    /// Like `refresh`, for the stored parts alone. No copy is asked, so the period is final only on a lone node.
     pub fn unrefreshed(&self, period: Range<u64>, _now: Now) -> UsageRefresh {
         let [start, end] = [period.start, period.end].map(|unix_s| hour_of(unix_s.saturating_add(HOUR_S - 1)));
         UsageRefresh { number: u64::MAX, range: start..end }
     }
 
-    /// Whether all copies that can be reached have answered or failed, and their news are on the segment store.
+    /// Whether all reachable copies have answered or failed, and their new usage is stored.
     pub fn is_refreshed(&self, refresh: &UsageRefresh) -> bool {
         self.calls.connected().all(|copy| {
             copy.failed_refresh >= refresh.number || copy.is_older || self.closed_by(copy, refresh).is_some()
@@ -449,8 +448,8 @@ impl UsagePersister {
         }
     }
 
-    /// Returns the time up to which a copy has closed its hours, if the segment store has all that it had of the period
-    /// then.
+    /// Returns the time up to which a copy has closed its hours, if this node has stored all that the copy had of the
+    /// period then.
     fn closed_by(&self, copy: &UsageCopy, refresh: &UsageRefresh) -> Option<u64> {
         let is_merged =
             copy.answered_refresh >= refresh.number && !copy.has_more(&self.stock.segments, &refresh.days());

@@ -1,4 +1,4 @@
-//! Decides when this process reviews the terms of customers (`metering::terms`).
+//! Decides when this process reviews the terms of customers (`usage::terms`).
 //!
 //! The oldest node does so soon after a change. The others wait for its notes, so they seldom write the same. No node
 //! waits beyond the end of a period, its own stop, or a request for statements.

@@ -1,4 +1,4 @@
-//! The usage that this node can send: the parts on its segment store, and the increments that wait for the disk.
+//! The usage that this node can send: the parts in its segment store, and the increments that wait for the disk.
 
 use crate::escrow::Now;
 use crate::usage::copies::{UsageCopy, by_span, digest};

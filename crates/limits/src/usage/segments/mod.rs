@@ -1,4 +1,4 @@
-//! The parts that this node has: one file for each, and their heads in memory.
+//! The segment store: one file for each part that this node has, and the heads of all parts in memory.
 
 mod stubs;
 
@@ -143,7 +143,7 @@ impl SegmentStore {
         parts.map(|(id, part)| (*id, part.details.rank(&part.head)))
     }
 
-    /// Whether a copy of this rank would replace that of the segment store.
+    /// Whether a copy of this rank would replace the stored one.
     pub(super) fn wants(&self, id: PartId, rank: PartRank) -> bool {
         if self.lost.contains(&id) { rank >= self.rank(id) } else { rank > self.rank(id) }
     }
@@ -153,8 +153,8 @@ impl SegmentStore {
         if piece.is_whole { self.take_whole(&piece.bytes) } else { self.take_increment(&piece.bytes, is_durable) }
     }
 
-    /// Returns what brings a copy of a part from the version `after` to that of the segment store. Empty if that cannot
-    /// be read.
+    /// Returns the pieces that update a copy of a part from the version `after` to the stored version. Empty if they
+    /// cannot be read.
     pub(super) fn excerpt(&mut self, id: PartId, after: u64) -> Vec<UsagePiece> {
         let (pieces, reached) = follow(&self.recent.increments, id, after);
         if reached >= self.version(id) { pieces } else { Vec::from_iter(self.whole(id)) }
@@ -231,14 +231,14 @@ impl SegmentStore {
         self.replace(whole)
     }
 
-    /// Checks a copy of a part, and adds it to the index. `None` if the segment store does not want it.
+    /// Checks a copy of a part, and adds it to the index. `None` if the copy is not needed.
     fn received(&mut self, bytes: &[u8], change: PartChange) -> io::Result<Option<WholePart>> {
         let reader = PartReader::new(Cursor::new(bytes))?;
         if !self.wants(reader.head.id(), reader.details.rank(&reader.head)) {
             return Ok(None);
         }
 
-        // Not the bytes as they are, because they are not checked.
+        // The part is encoded again, because its bytes as received are not checked.
         let whole = reader.rewritten(change, &self.index.erasures.all)?;
         self.index.read(&mut PartReader::new(Cursor::new(&whole.bytes))?)?;
         self.recent.remove(whole.head.id());
