@@ -43,7 +43,7 @@ struct KindProperties {
 /// All frame kinds, in the order of `FrameKind`.
 const KINDS: &[KindProperties] = &[
     properties(FrameKind::Hello, 1, "hello", 1, 4 << 10),
-    properties(FrameKind::Heartbeat, 2, "beat", 1, 1 << 10),
+    properties(FrameKind::Heartbeat, 2, "beat", 1, 16 << 10),
     properties(FrameKind::Spans, 3, "spans", 1, FRAME_LEN_MAX),
     properties(FrameKind::Pull, 4, "pull", 1, 512 << 10),
     properties(FrameKind::FullSyncRequired, 5, "whole", 1, 512 << 10),

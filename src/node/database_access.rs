@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use tidegate_base::clock::until_next;
 use tidegate_base::lock::Lock;
 use tidegate_cluster::core::database_distance::{self, Candidate};
-use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState};
 use tidegate_proto::call::CallError;
 use tidegate_store::ledger::Ledger;
 use tidegate_store::ledger::near_peers::{NearPeer, NearPeers, WRITE};
@@ -100,7 +100,7 @@ impl DatabaseAccess {
         }
     }
 
-    /// Whether this node keeps connections, and has a direct link to a peer that is the nearest to the database.
+    /// Whether this node keeps connections, and can call a peer that is the nearest to the database.
     pub(super) fn is_standby(&self) -> bool {
         self.is_standby.load(Ordering::Relaxed)
     }
@@ -125,7 +125,7 @@ impl DatabaseAccess {
             (node.state == MemberState::Alive && !node.draining).then_some(())?;
             self.ledger.shares_database_with(&node_id).then_some(())?;
             let to_database = Duration::from_millis(distances.get(&node_id)?.parse::<u16>().ok()?.into());
-            let can_be_asked = node.reachable == Reachability::Direct
+            let can_be_asked = node.is_callable()
                 && avoided.get(&node_id).is_none_or(|(incarnation, _)| *incarnation != node.incarnation);
             // A round trip that is not measured is taken from the difference of the distances to the database.
             let measured = node.rtt_ms.and_then(|rtt_ms| Duration::try_from_secs_f64(rtt_ms / 1e3).ok());

@@ -11,6 +11,7 @@ mod counterparts;
 mod harness;
 mod lua;
 mod mesh;
+mod missing_links;
 mod plugins;
 mod proxy;
 mod rate_limits;

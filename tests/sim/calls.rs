@@ -1,8 +1,9 @@
 //! Calls between the simulated nodes, through the production table of handlers and the production reader of answers.
 //!
-//! Like the transport, this only carries a `Query`, its `Report` frames and the end of the stream, and applies the time
-//! limit. The law, checked for each call: it ends with the complete right answer, with `Unknown` only if the peer lacks
-//! the topic, with `Busy` only if the request had no effect, or with `Lost`. A request is handled at most once.
+//! Like the transport, this only carries a `Query`, its `Report` frames and the end of the stream, relays them along the
+//! routes, and applies the time limit. The invariant, checked for each call: it ends with the complete right answer, with
+//! `Unknown` only if the peer lacks the topic, with `Busy` only if the request had no effect, or with `Lost`. A request is
+//! handled at most once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -10,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use tidegate_cluster::core::calls::{CallTable, Handlers, read_answer};
+use tidegate_cluster::core::routes::CallHop;
 use tidegate_cluster::core::view::{QueryResponder, Reports};
 use tidegate_proto::call::{Call, CallError, Extent, topics};
 use tidegate_proto::frame::{Frame, Query, Report};
@@ -55,6 +57,16 @@ pub struct OpenCalls {
     outgoing: BTreeMap<u64, Outgoing>,
     /// The answers that are being sent, each with its connection and the caller.
     incoming: BTreeMap<u64, (u64, usize, Reports)>,
+    relayed: BTreeMap<u64, Relayed>,
+}
+
+/// A call that a process relays.
+#[derive(Clone, Copy)]
+struct Relayed {
+    /// The connection on which the request has arrived, and its sender.
+    caller: (u64, usize),
+    /// The connection on which it has left.
+    onward: u64,
 }
 
 struct Outgoing {
@@ -93,28 +105,30 @@ impl World {
     /// Begins a call from a running node.
     pub fn call(&mut self, from: usize, to: usize, call: NumberedCall) {
         let number = self.calls.results.len() as u64;
-        let link = self.link(from, &self.nodes[to].name);
+        let routes = self.routes(from);
+        let CallHop { neighbour, extensions } = routes.first_hop(&self.nodes[to].name);
+        let link = self.link(from, &neighbour);
         self.calls.results.push(link.is_none().then_some(Err(CallError::Busy)));
-        let Some((connection, _)) = link else { return };
+        let Some((connection, next)) = link else { return };
         let (reports, mut received) = unbounded_channel();
         let answer = read_answer(call, stream::poll_fn(move |context| received.poll_recv(context)).boxed()).boxed();
         let is_known = call.topic == ROWS.topic || to.is_multiple_of(2);
         self.open_calls(from).outgoing.insert(number, Outgoing { connection, is_known, reports, answer });
         let arguments = call.write_request(&number).unwrap();
-        let query = Frame::Query(Query { topic: call.topic.name.into(), arguments, extensions: Vec::new() });
-        self.send_for_call(connection, from, to, number, StreamItem::Frame(query));
+        let query = Frame::Query(Query { topic: call.topic.name.into(), arguments, extensions });
+        self.send_for_call(connection, from, next, number, StreamItem::Frame(query));
         let Extent::Finite { timeout, .. } = call.topic.extent else { panic!("the answer is endless") };
-        self.after(from, timeout.as_micros() as u64 + 2 * self.network.rtt_us(from, to), Timer::CallOverdue(number));
+        let route_rtt_us = routes.0.get(&self.nodes[to].name).map(|route| u64::from(route.rtt_ms) * 1_000);
+        let rtt_us = route_rtt_us.unwrap_or(self.network.rtt_us(from, to));
+        self.after(from, timeout.as_micros() as u64 + 2 * rtt_us, Timer::CallOverdue(number));
     }
 
     /// Handles the next item in the stream of a call.
     pub fn on_call_item(&mut self, connection: u64, from: usize, me: usize, number: u64, item: StreamItem) {
         let calls = self.open_calls(me);
         match item {
-            StreamItem::Frame(Frame::Query(query)) => {
-                calls.incoming.insert(number, (connection, from, calls.table.serve(&query.topic, query.arguments)));
-                self.continue_answer(me, number);
-            }
+            StreamItem::Frame(Frame::Query(query)) => self.on_query((connection, from), me, number, query),
+            item if calls.relayed.contains_key(&number) => self.relay_answer(me, number, item),
             StreamItem::Frame(Frame::Report(report)) => {
                 if let Some(call) = calls.outgoing.get(&number) {
                     call.reports.send(Ok(report.body)).unwrap();
@@ -123,6 +137,36 @@ impl World {
             StreamItem::Frame(other) => panic!("{other:?} in the stream of a call"),
             StreamItem::End(reset) => self.end_call(me, number, reset.map(|code| CallError::from_code(code.into()))),
         }
+    }
+
+    /// Answers a request, or sends it over the next link of its route.
+    fn on_query(&mut self, caller: (u64, usize), me: usize, number: u64, query: Query) {
+        let (connection, from) = caller;
+        let Some(CallHop { neighbour, extensions }) = self.routes(me).next_hop(&query.extensions).unwrap() else {
+            let calls = self.open_calls(me);
+            calls.incoming.insert(number, (connection, from, calls.table.serve(&query.topic, query.arguments)));
+            return self.continue_answer(me, number);
+        };
+
+        // Streams are identified by the number of their call, so a call cannot pass a node twice here.
+        let link = self.link(me, &neighbour).filter(|(_, next)| *next != from);
+        let calls = self.open_calls(me);
+        let has_passed = calls.relayed.contains_key(&number) || calls.outgoing.contains_key(&number);
+        let Some((onward, next)) = link.filter(|_| !has_passed) else {
+            return self.send_for_call(connection, me, from, number, StreamItem::End(Some(CallError::Busy.code())));
+        };
+        calls.relayed.insert(number, Relayed { caller, onward });
+        self.send_for_call(onward, me, next, number, StreamItem::Frame(Frame::Query(Query { extensions, ..query })));
+    }
+
+    /// Passes a report or the end of an answer back towards the caller.
+    fn relay_answer(&mut self, me: usize, number: u64, item: StreamItem) {
+        let relayed = &mut self.open_calls(me).relayed;
+        let Some((connection, to)) = relayed.get(&number).map(|call| call.caller) else { return };
+        if matches!(item, StreamItem::End(_)) {
+            relayed.remove(&number);
+        }
+        self.send_for_call(connection, me, to, number, item);
     }
 
     /// Sends the next report of an answer, or ends its stream.
@@ -167,6 +211,13 @@ impl World {
         let lost = calls.outgoing.iter().filter(|(_, call)| call.connection == connection);
         for number in Vec::from_iter(lost.map(|(number, _)| *number)) {
             self.end_call(me, number, Some(CallError::Lost));
+        }
+
+        let relayed = &mut self.open_calls(me).relayed;
+        relayed.retain(|_, call| call.caller.0 != connection);
+        let lost = relayed.iter().filter(|(_, call)| call.onward == connection);
+        for number in Vec::from_iter(lost.map(|(number, _)| *number)) {
+            self.relay_answer(me, number, StreamItem::End(Some(CallError::Lost.code())));
         }
     }
 

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use tidegate_cluster::core::members::MemberEvent;
 use tidegate_cluster::core::replica::ReplicaInput;
+use tidegate_cluster::core::routes::RouteTable;
 use tidegate_proto::frame::{Frame, VERSION};
 
 use crate::network::links::Transport;
@@ -89,6 +90,36 @@ impl World {
     /// Returns all connections of a node in the same form, ordered by the names of the peers.
     pub fn links(&self, index: usize) -> Vec<(u64, usize)> {
         self.nodes[index].process.iter().flat_map(|process| process.links.values().copied()).collect()
+    }
+
+    pub fn index_of(&self, name: &str) -> Option<usize> {
+        self.nodes.iter().position(|node| node.name == name)
+    }
+
+    /// Returns the routes of a node to the peers without a direct link.
+    pub fn routes(&self, index: usize) -> RouteTable {
+        self.nodes[index].process.as_ref().map(|process| process.members.routes()).unwrap_or_default()
+    }
+
+    /// Whether a call would arrive and be answered now: each link on its way works, and no node there is paused.
+    pub fn is_way_open(&self, from: usize, to: usize) -> bool {
+        let mut at = from;
+        for _ in &self.nodes {
+            let hop = self.routes(at).first_hop(&self.nodes[to].name);
+            let Some((connection, next)) = self.link(at, &hop.neighbour) else { return false };
+            let is_mutual = self.link(next, &self.nodes[at].name) == Some((connection, at));
+            if !is_mutual
+                || self.network.is_separated(at, next)
+                || self.nodes[next].stopped_until_us > self.network.now_us
+            {
+                return false;
+            }
+            if next == to {
+                return true;
+            }
+            at = next;
+        }
+        false
     }
 
     pub fn dial(&mut self, from: usize, address: String) {

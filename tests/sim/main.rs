@@ -14,6 +14,7 @@
 mod calls;
 mod connections;
 mod database;
+mod graphs;
 mod invariants;
 mod lies;
 mod limits;

@@ -6,6 +6,7 @@ use tidegate_cluster::core::hybrid_clock::HybridClock;
 use tidegate_cluster::core::members::Members;
 use tidegate_cluster::core::registers::{Presence, RegisterEntry, Registers};
 use tidegate_cluster::core::replica::Replica;
+use tidegate_cluster::core::routes::announce_routing;
 use tidegate_cluster::core::writer::{Writer, origin_of};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, EntityRecord, Hello, Span};
@@ -205,6 +206,8 @@ impl Node {
     }
 
     pub fn hello(&self) -> Hello {
+        let mut extensions = Vec::new();
+        announce_routing(&mut extensions);
         Hello {
             cluster_id: "sim".into(),
             node_id: self.name.clone(),
@@ -215,7 +218,7 @@ impl Node {
             oldest: 1,
             newest: 1,
             store: if self.disk.postgres { "postgres" } else { "embedded" }.into(),
-            extensions: Vec::new(),
+            extensions,
         }
     }
 

@@ -13,7 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use tidegate_base::clock::unix_ms;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState};
 use tidegate_counters::in_flight::{PeerSlots, SlotReport};
 use tidegate_limits::counter::Counters;
 use tidegate_proto::call::CallError;
@@ -85,10 +85,7 @@ impl SlotExchange {
     /// Waits until the node has the places that are in use at its peers, or logs that the time is up.
     pub(crate) async fn wait(self) {
         let is_complete = |known: &BTreeSet<String>| {
-            self.peers()
-                .iter()
-                .flatten()
-                .all(|peer| peer.reachable != Reachability::Direct || known.contains(&peer.node_id))
+            self.peers().iter().flatten().all(|peer| !peer.is_callable() || known.contains(&peer.node_id))
         };
         let mut known = self.known.subscribe();
         if timeout(FIRST_REPORTS_WAIT, known.wait_for(is_complete).map(drop)).await.is_err() {

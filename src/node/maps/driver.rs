@@ -7,8 +7,7 @@ use futures_util::StreamExt;
 use futures_util::future::OptionFuture;
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use tidegate_base::clock::until_next;
-use tidegate_cluster::core::view::Cluster;
-use tidegate_limits::checkpoint::persister::PeerPresence;
+use tidegate_cluster::core::view::{Cluster, Member};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -65,9 +64,9 @@ pub(in crate::node) trait SharedMap: MapStorage + Send + Sync {
     async fn hand_over(&self) {}
 }
 
-/// Returns the connected peers, each with the number of its process.
+/// Returns the peers that calls reach, each with the number of its process.
 pub(in crate::node) fn connected_peers(cluster: &dyn Cluster) -> Sources {
-    let connected = cluster.view().keeper_peers().into_iter().filter(|peer| peer.presence == PeerPresence::Connected);
+    let connected = cluster.view().nodes.into_iter().skip(1).filter(Member::is_callable);
     connected.map(|peer| (peer.node_id, peer.incarnation)).collect()
 }
 

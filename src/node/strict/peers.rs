@@ -55,7 +55,7 @@ pub(super) fn exchange(context: &StrictContext) {
 
 pub(super) async fn survey(context: &StrictContext) -> PeerShares {
     let mut peers = context.peers();
-    peers.retain(|(peer, _)| peer.reachable == Reachability::Direct);
+    peers.retain(|(peer, _)| peer.is_callable());
     let calls: Vec<_> = peers.iter().map(|(peer, _)| context.cluster.call(SHARES, &peer.node_id, &())).collect();
     let answers = join_all(calls).await;
 

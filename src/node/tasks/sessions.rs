@@ -16,11 +16,10 @@ use tidegate_base::clock::{self, unix_ms};
 use tidegate_base::durable_file;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_cluster::core::view::{Cluster, MemberState, Reachability};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use tidegate_core::plugin::tools::sessions::file::{FILE_HEADER, encode_record};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
 use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
-use tidegate_limits::checkpoint::persister::PeerPresence;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};
 use tidegate_proto::call::topics::{LOGOUTS, SESSIONS};
@@ -180,8 +179,11 @@ fn now_s() -> u64 {
 
 impl SessionPeers for MeshPeers {
     fn members(&self) -> Vec<PeerProcess> {
-        let peers = self.0.view().keeper_peers().into_iter();
-        let members = peers.filter(|peer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Expected));
+        let may_answer = |peer: &Member| {
+            let may_run = matches!(peer.state, MemberState::Alive | MemberState::Suspect);
+            may_run && (peer.is_callable() || peer.reachable != Reachability::Indirect)
+        };
+        let members = self.0.view().nodes.into_iter().skip(1).filter(may_answer);
         members.map(|peer| (peer.node_id, peer.incarnation)).collect()
     }
 
@@ -191,7 +193,7 @@ impl SessionPeers for MeshPeers {
 
     fn has_unreachable(&self) -> bool {
         self.0.attendance().view.nodes.iter().skip(1).any(|peer| match peer.state {
-            MemberState::Alive => peer.reachable != Reachability::Direct,
+            MemberState::Alive => !peer.is_callable(),
             MemberState::Suspect | MemberState::Dead => peer.since_last_heard_ms < SILENCE_MAX_MS,
             MemberState::Left => false,
         })

@@ -56,11 +56,11 @@ pub fn log_in(node: &Node, credential: (&str, &str)) -> String {
     cookie.split(';').next().unwrap().to_owned()
 }
 
-fn log_out(node: &Node, cookie: &str) {
+pub fn log_out(node: &Node, cookie: &str) {
     assert_eq!(send(node, "POST", "/app?session_logout", ("Cookie", cookie)).status, 200);
 }
 
-fn status(node: &Node, cookie: &str) -> u16 {
+pub fn status(node: &Node, cookie: &str) -> u16 {
     send(node, "GET", "/app", ("Cookie", cookie)).status
 }
 

@@ -172,6 +172,11 @@ impl LimitCluster {
         is_linked && self.is_awake(peer) && !self.world.network.is_separated(node, peer)
     }
 
+    /// Returns the index of the peer with this name if it answers a call of `node` now, directly or through relays.
+    pub fn callee(&self, node: usize, name: &str) -> Option<usize> {
+        self.world.index_of(name).filter(|peer| self.is_awake(*peer) && self.world.is_way_open(node, *peer))
+    }
+
     pub fn delay_ms(&mut self, from: usize, to: usize) -> u64 {
         self.world.network.reliable_delay_us(from, to) / 1_000
     }

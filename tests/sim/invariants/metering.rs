@@ -250,7 +250,7 @@ impl LimitCluster {
         let answer = match &errand.peer {
             None => self.is_database_up().then(|| self.counts.usage.answer(question)),
             Some(peer) => {
-                let peer = self.world.link(node, peer).map(|(_, peer)| peer).filter(|peer| self.can_call(node, *peer));
+                let peer = self.callee(node, peer);
                 peer.map(|peer| {
                     let (process, now) = self.enter(peer);
                     process.metering.persister.answer(&sender, question, now)

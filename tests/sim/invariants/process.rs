@@ -228,6 +228,7 @@ impl LimitCluster {
             Notice::Heartbeat(_, beat, sample, nodes) => {
                 sample.inspect(|sample| process.clock.on_measurement(&peer, *sample, claim, unix_ms));
                 process.notify_sync(SyncInput::Unheard { peer: peer.clone(), nodes }, now);
+                self.follow_routes(node);
                 self.follow_clock(node);
                 let Some(promise) = extension(&beat.extensions, PROMISE).and_then(Promise::from_bytes) else { return };
                 EscrowInput::Promise { peer, promise }
@@ -239,6 +240,19 @@ impl LimitCluster {
             },
         };
         self.notify_escrow(node, for_rights);
+    }
+
+    /// Passes the routes of a node to its counter sync.
+    fn follow_routes(&mut self, node: usize) {
+        let routes = self.world.routes(node);
+        let now = self.now(node);
+        let process = self.processes[node].as_mut().unwrap();
+        let sync = &mut process.sync.lock().unwrap().sync;
+        sync.set_upstreams(routes.upstreams());
+        for (peer, route) in routes.0.iter().filter(|(peer, _)| self.world.link(node, peer).is_none()) {
+            sync.on_indirect(peer, route.incarnation, now.cluster_ms);
+            process.lost.extend(self.world.index_of(peer));
+        }
     }
 
     pub fn notify_escrow(&mut self, node: usize, input: EscrowInput) {

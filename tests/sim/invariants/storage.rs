@@ -195,8 +195,7 @@ impl LimitCluster {
     pub fn perform_task(&mut self, node: usize, task: PersisterTask) {
         let (input, delay_ms) = match task {
             PersisterTask::Ask { node_id, incarnation, question } => {
-                let peer =
-                    self.world.link(node, &node_id).map(|(_, peer)| peer).filter(|peer| self.can_call(node, *peer));
+                let peer = self.callee(node, &node_id);
                 let book = peer.ok_or(CallError::Lost).map(|peer| {
                     let (process, now) = self.enter(peer);
                     process.persister.answer(&question, now)

@@ -235,11 +235,19 @@ impl RolloutCluster {
         if !self.world.is_running(from, incarnation) {
             return;
         }
-        let links: Vec<usize> = self.world.links(from).into_iter().map(|(_, peer)| peer).collect();
+        let routed: Vec<usize> =
+            self.world.routes(from).0.keys().filter_map(|name| self.world.index_of(name)).collect();
+        let mut links: Vec<usize> = self.world.links(from).into_iter().map(|(_, peer)| peer).collect();
+        links.retain(|peer| !routed.contains(peer));
+        links.extend(&routed);
         for &peer in links.iter().filter(|_| age_ms == TICK_MS) {
-            if self.is_active(peer) && !self.world.network.is_cut(from, peer) {
+            let (arrives, returns) = match routed.contains(&peer) {
+                true => (self.world.is_way_open(from, peer), true),
+                false => (!self.world.network.is_cut(from, peer), !self.world.network.is_cut(peer, from)),
+            };
+            if self.is_active(peer) && arrives {
                 let report = self.answer(peer, exchange.query.clone());
-                exchange.answers.extend((!self.world.network.is_cut(peer, from)).then_some((peer, report)));
+                exchange.answers.extend(returns.then_some((peer, report)));
             }
         }
         let is_complete = links.iter().all(|peer| exchange.answers.contains_key(peer));

@@ -18,7 +18,7 @@ use tidegate_base::version::split_build;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::peer_problems;
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
-use tidegate_cluster::core::view::{Attendance, ClusterView, Member, MemberState, SeedState};
+use tidegate_cluster::core::view::{Attendance, ClusterView, Member, MemberState, Reachability, SeedState};
 use tidegate_entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use tidegate_entity::{Doc, Kind};
 use tidegate_lua::custom::registry;
@@ -257,6 +257,7 @@ pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
 fn node(member: &Member, attendance: &Attendance, database: Option<DatabaseRelation>) -> ShownMember {
     let is_me = member.node_id == attendance.view.me;
     let (version, build) = split_build(&member.version);
+    let link_rtt_ms = member.rtt_ms.filter(|_| member.reachable != Reachability::Indirect);
     ShownMember {
         node_id: member.node_id.clone(),
         region: member.region.clone(),
@@ -266,7 +267,7 @@ fn node(member: &Member, attendance: &Attendance, database: Option<DatabaseRelat
         version: version.to_owned(),
         build: build.map(str::to_owned),
         revision: member.revision,
-        rtt_ms: if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) },
+        rtt_ms: if is_me { Some(0.0) } else { link_rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) },
         last_heard_ms: member.since_last_heard_ms,
         reachable: member.reachable.into(),
         broken_links: attendance.unlinked_peers(&member.node_id),

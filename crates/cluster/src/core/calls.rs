@@ -1,6 +1,7 @@
 //! Both ends of the typed calls between nodes: the table of a node's handlers, and the reading of answers.
 //!
 //! Nothing here uses a socket or a timer. The transport carries the frames, and applies the time limits of the topics.
+//! It relays a call to a peer without a direct link (`routes`).
 
 use std::collections::BTreeMap;
 use std::future::ready;

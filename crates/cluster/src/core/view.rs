@@ -43,7 +43,8 @@ pub struct Member {
     pub revision: Revision,
     /// Digest of the node's version vector. Nodes with equal digests have applied the same transactions.
     pub digest: u64,
-    /// Round-trip time; `None` before the first measurement, and for this node itself.
+    /// Round-trip time; `None` before the first measurement, and for this node itself. For an indirect peer, the round
+    /// trip of its route, if it has one.
     pub rtt_ms: Option<f64>,
     /// Time in ms since this node or another member last received a frame from the node, or since its discovery if
     /// there was none; 0 for this node itself.
@@ -52,6 +53,17 @@ pub struct Member {
     pub hostname: String,
     /// Whether the node is draining: it reports that it is not ready, but still serves the requests that arrive.
     pub draining: bool,
+}
+
+impl Member {
+    /// Whether calls reach the node: over a direct link, or along a route through other members.
+    pub fn is_callable(&self) -> bool {
+        match self.reachable {
+            Reachability::Direct => true,
+            Reachability::Indirect => self.rtt_ms.is_some(),
+            Reachability::None => false,
+        }
+    }
 }
 
 /// Liveness of a node.
@@ -70,7 +82,7 @@ pub enum MemberState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reachability {
     Direct,
-    /// Only other members receive frames from the node. Its configuration and its counts arrive through them.
+    /// Only other members receive frames from the node. Its configuration, counts and calls pass through them.
     Indirect,
     None,
 }
@@ -303,7 +315,7 @@ pub trait Cluster: Send + Sync {
     fn view_changes(&self) -> ClusterChanges {
         ClusterChanges::default()
     }
-    /// Sends a request for the typed methods, such as `call`. `None` if the peer is not connected.
+    /// Sends a request for the typed methods, such as `call`. `None` if there is no link or route to the peer.
     fn send_call(&self, topic: &Topic, peer: &str, arguments: Vec<u8>) -> Option<Reports> {
         Some(self.query_peer(peer, topic.name, arguments)?.map(Ok).boxed())
     }

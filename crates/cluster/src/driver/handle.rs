@@ -170,8 +170,8 @@ impl ClusterHandle {
             state.members.records_version().hash(&mut hasher);
             for node in state.members.view(now_ms).nodes {
                 let has_same_database = state.relation(&node) == Some(DatabaseRelation::Same);
-                (node.node_id, node.incarnation, node.state, node.reachable.name()).hash(&mut hasher);
-                (node.draining, has_same_database).hash(&mut hasher);
+                (&node.node_id, node.incarnation, node.state, node.reachable.name()).hash(&mut hasher);
+                (node.is_callable(), node.draining, has_same_database).hash(&mut hasher);
             }
         });
         self.mesh.refusals().iter().for_each(|refusal| (refusal.address, refusal.cause.advice()).hash(&mut hasher));

@@ -3,6 +3,7 @@
 //! `LimitSyncTask` updates the state, and the Admin API and the metrics read it. Each access takes a lock for a short
 //! time. Requests to the proxy never take these locks; they only use `Counters`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -141,10 +142,21 @@ impl LimitSync {
         self.wake.notify_one();
     }
 
-    /// Records the nodes whose counts `peer` wants from this node, because it hears nothing from them.
+    /// Records the nodes whose counts `peer` wants from this node, because it has no link to them.
     pub fn on_unheard(&self, peer: &str, nodes: Vec<String>) {
         let has_counts = self.with_sync(|sync| {
             sync.on(SyncInput::Unheard { peer: peer.to_owned(), nodes }, self.now_ms());
+            sync.is_forwarding()
+        });
+        if has_counts {
+            self.wake.notify_one();
+        }
+    }
+
+    /// See `CounterSync::set_upstreams`.
+    pub(super) fn set_upstreams(&self, upstreams: BTreeMap<String, String>) {
+        let has_counts = self.with_sync(|sync| {
+            sync.set_upstreams(upstreams);
             sync.is_forwarding()
         });
         if has_counts {

@@ -253,6 +253,7 @@ impl LimitSyncTask {
             self.rtts_updated = Instant::now();
             self.peers.iter().filter(|(_, connected)| **connected).for_each(|(peer, _)| self.report_rtt(peer));
         }
+        self.add_indirect_peers();
         self.remove_departed_peers();
     }
 
@@ -274,6 +275,16 @@ impl LimitSyncTask {
             let exact_ms = rtt.as_secs_f64() * 1000.0;
             self.step_escrow(escrow::EscrowInput::Rtt { peer: peer.to_owned(), rtt_ms: exact_ms });
             self.step_sync(SyncInput::Rtt { peer: peer.to_owned(), rtt_ms });
+        }
+    }
+
+    /// Lets the peers that only a route reaches share the limits, even if they were never connected.
+    fn add_indirect_peers(&mut self) {
+        let routes = self.mesh().routes();
+        for (peer, route) in &routes.0 {
+            if !*self.peers.entry(peer.clone()).or_default() {
+                self.limit_sync.with_sync(|sync| sync.on_indirect(peer, route.incarnation, self.limit_sync.now_ms()));
+            }
         }
     }
 

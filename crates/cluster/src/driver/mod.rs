@@ -43,6 +43,7 @@ use crate::core::databases::add_address;
 use crate::core::members::Members;
 use crate::core::replica::Replica;
 use crate::core::replica_storage::ReplicaStorage;
+use crate::core::routes::announce_routing;
 use crate::core::view::{Cluster, HOSTNAME, QueryResponder};
 use crate::driver::announced_vector::AnnouncedVector;
 use crate::driver::cluster_task::{ClusterTask, ClusterTaskInputs};
@@ -119,6 +120,7 @@ pub fn spawn(
     if let Some(own) = storage.database() {
         add_address(own.borrow().address, &mut transport.hello.extensions);
     }
+    announce_routing(&mut transport.hello.extensions);
     let (database, databases) = storage.database().map(DatabaseWatch::new).unzip();
     let (event_sender, events) = mpsc::channel(EVENTS_MAX);
     let (limit_event_sender, limit_events) = mpsc::channel(LIMIT_EVENTS_MAX);

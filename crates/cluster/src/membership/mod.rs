@@ -5,6 +5,9 @@
 //! alive. So a failure of the gossip protocol, or false information in it, affects only the discovery of new nodes, and
 //! the facts that nodes publish about themselves (`facts`).
 //!
+//! News spread by exchanges with a few random peers. Where links are missing, those could all be on one side of a
+//! bottleneck, so a node also passes news to its *bridges*: the peers whose links carry routes.
+//!
 //! The version of chitchat is 0.11.2. Later versions do not export their message codec, which is necessary to use
 //! another transport than their own.
 
@@ -13,7 +16,7 @@ pub(crate) mod facts;
 pub mod seeds;
 mod socket;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +24,7 @@ use std::time::Duration;
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState};
 use tidegate_base::supervisor::Supervisor;
 use tidegate_proto::frame::Hello;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -59,6 +62,8 @@ pub struct Membership {
     addresses: AddressBook,
     /// Addresses of peers that have just connected, for a first gossip message.
     new_peers: mpsc::Sender<SocketAddr>,
+    /// Node ids of the bridges.
+    bridges: watch::Sender<BTreeSet<String>>,
 }
 
 /// Task that runs the gossip protocol and restarts it after a failure.
@@ -69,6 +74,7 @@ struct GossipTask {
     transport: MeshTransport,
     addresses: AddressBook,
     new_peers: mpsc::Receiver<SocketAddr>,
+    bridges: watch::Receiver<BTreeSet<String>>,
     hints: mpsc::Sender<Vec<MemberEvent>>,
     facts: Arc<Facts>,
     /// Last reported gossip heartbeat of each node.
@@ -109,19 +115,21 @@ impl Membership {
         let addresses = AddressBook::default();
         let transport = MeshTransport::new(mesh, addresses.clone());
         let (sender, new_peers) = mpsc::channel(WAITING_PEERS_MAX);
+        let bridges = watch::Sender::new(BTreeSet::new());
         let task = GossipTask {
             me,
             address,
             transport: transport.clone(),
             addresses: addresses.clone(),
             new_peers,
+            bridges: bridges.subscribe(),
             hints,
             facts,
             reported: HashMap::new(),
             runs: 0,
         };
         supervisor.spawn("gossip", task, |task| Box::pin(task.run()));
-        Self { transport, addresses, new_peers: sender }
+        Self { transport, addresses, new_peers: sender, bridges }
     }
 
     /// Adds a connected peer. Exchanges gossip with each of the first peers immediately.
@@ -129,6 +137,15 @@ impl Membership {
         if self.addresses.insert(address, peer) <= FIRST_PEERS {
             let _ = self.new_peers.try_send(address);
         }
+    }
+
+    /// Sets the bridges. Exchanges gossip with them if one is new.
+    pub(crate) fn set_bridges(&self, bridges: BTreeSet<String>) {
+        self.bridges.send_if_modified(|known| {
+            let has_new = !bridges.is_subset(known);
+            *known = bridges;
+            has_new
+        });
     }
 
     /// Removes a disconnected peer.
@@ -186,6 +203,7 @@ impl GossipTask {
                 Some(address) = self.new_peers.recv() => {
                     let _ = node.0.gossip(address);
                 }
+                Ok(()) = self.bridges.changed() => self.gossip_with_bridges(&node.0),
                 Ok(()) = own_facts.changed() => {
                     let own = own_facts.borrow_and_update().clone();
                     let protocol = node.0.chitchat();
@@ -202,6 +220,9 @@ impl GossipTask {
                 }
                 () = tokio::time::sleep_until(next_report) => {
                     self.report(&node.0).await;
+                    if interval == SPREAD_INTERVAL {
+                        self.gossip_with_bridges(&node.0);
+                    }
                     let is_spreading = interval < REPORT_INTERVAL;
                     interval = (interval * 2).min(REPORT_INTERVAL);
                     next_report = Instant::now() + interval;
@@ -213,6 +234,12 @@ impl GossipTask {
                     }
                 }
             }
+        }
+    }
+
+    fn gossip_with_bridges(&self, protocol: &ChitchatHandle) {
+        for address in self.bridges.borrow().iter().filter_map(|peer| self.addresses.address(peer)) {
+            let _ = protocol.gossip(address);
         }
     }
 

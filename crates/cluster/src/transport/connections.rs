@@ -13,8 +13,10 @@ use std::sync::OnceLock;
 use quinn::{Connection, ConnectionError, VarInt};
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::Hello;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use crate::transport::endpoint::RELAYED_CALLS_MAX;
 use crate::transport::outbox::Outbox;
 
 /// Maximum number of connected peers. Further connections are closed with `CloseReason::Full`.
@@ -32,6 +34,8 @@ pub struct PeerLink {
     /// Whether this node dialled the connection.
     pub outbound: bool,
     pub outbox: Outbox,
+    /// Permits for the calls of other nodes that this node relays to the peer.
+    pub relay_permits: Arc<Semaphore>,
     /// Cancelled when another connection to the peer replaces this one. This one is still read for a short time, to
     /// receive the frames in flight.
     pub replaced: CancellationToken,
@@ -65,7 +69,8 @@ impl PeerLink {
         let replaced = CancellationToken::new();
         let close_reason = OnceLock::new();
         let addresses = [Some(connection.remote_address()), hello.address.parse().ok()];
-        Self { connection, addresses, hello, version, outbound, outbox, replaced, close_reason }
+        let relay_permits = Arc::new(Semaphore::new(RELAYED_CALLS_MAX as usize));
+        Self { connection, addresses, hello, version, outbound, outbox, relay_permits, replaced, close_reason }
     }
 
     pub fn is_open(&self) -> bool {

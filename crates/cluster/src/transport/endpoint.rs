@@ -55,8 +55,10 @@ const CONNECTION_WINDOW: u32 = 2 << 20;
 /// Maximum number of unidirectional streams that a peer may have open.
 const UNI_STREAMS_MAX: u32 = 64;
 /// Maximum number of bidirectional streams that a peer may have open: the control stream, and transfers and queries.
-/// Each forwarded write takes one for a round trip.
-const BI_STREAMS_MAX: u32 = 40;
+/// Each forwarded write takes one for a round trip. The calls that the peer relays leave 40 for its own.
+const BI_STREAMS_MAX: u32 = 40 + RELAYED_CALLS_MAX;
+/// Maximum number of calls of other nodes that this node relays over one connection at the same time.
+pub const RELAYED_CALLS_MAX: u32 = 128;
 /// Length in bytes of the send buffer and of the receive buffer for datagrams of a connection. When a buffer is full,
 /// the oldest datagrams are dropped.
 const DATAGRAM_BUFFER_LEN: usize = 64 << 10;

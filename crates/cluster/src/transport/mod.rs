@@ -39,7 +39,7 @@ use std::time::{Duration, Instant};
 
 use quinn::VarInt;
 use tidegate_base::supervisor::Supervisor;
-use tidegate_proto::call::{CallError, Extent, Topic};
+use tidegate_proto::call::{CallError, Topic};
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Chunk, Counts, Fetch, Frame, Hello, Query};
 use tokio::sync::mpsc;
@@ -47,7 +47,9 @@ use tokio::time::timeout;
 
 use crate::core::refusal::HandshakeRefusal;
 use crate::core::replica_storage::ReplicaStorage;
+use crate::core::routes::RouteTable;
 use crate::core::view::{ClusterStats, QueryResponder};
+use crate::transport::queries::CallLimits;
 use crate::transport::state::MeshState;
 
 pub use crate::transport::auth::identity::Identity;
@@ -161,17 +163,31 @@ impl Mesh {
         link.map_or_else(|| mpsc::channel(1).1, |link| transfers::fetch(&self.state, link, fetch))
     }
 
-    /// Sends a call. The receiver gets the reports, and then the error unless the answer is complete. Dropping it cancels
-    /// the call. `None` if the peer is not connected.
+    /// Returns the routes to the peers without a direct link.
+    pub(crate) fn routes(&self) -> Arc<RouteTable> {
+        self.state.routes.load_full()
+    }
+
+    pub(crate) fn set_routes(&self, routes: RouteTable) {
+        self.state.routes.store(Arc::new(routes));
+    }
+
+    /// Sends a call, through other members if the peer has a route. The receiver gets the reports, and then the error unless
+    /// the answer is complete. Dropping it cancels the call. `None` if there is no link or route to the peer.
     pub(crate) fn call(
         &self,
         peer: &str,
         topic: &Topic,
         arguments: Vec<u8>,
     ) -> Option<mpsc::Receiver<Result<Vec<u8>, CallError>>> {
-        let link = self.state.table().link(peer)?;
-        let query = Query { topic: topic.name.to_owned(), arguments, extensions: Vec::new() };
-        Some(queries::ask(&self.state, link, query, topic.extent, Some))
+        let routes = self.routes();
+        let hop = routes.first_hop(peer);
+        let link = self.state.table().link(&hop.neighbour)?;
+
+        let route_rtt = routes.0.get(peer).map(|route| Duration::from_millis(route.rtt_ms.into()));
+        let limits = CallLimits::of(topic.extent, route_rtt.unwrap_or_default().max(link.connection.rtt()));
+        let query = Query { topic: topic.name.to_owned(), arguments, extensions: hop.extensions };
+        Some(queries::ask(&self.state, link, query, limits, Some))
     }
 
     /// Sends `query_peer` to all connected peers. Returns the node id of each, with its answer.
@@ -181,11 +197,11 @@ impl Mesh {
         peers.into_iter().filter_map(|peer| self.query_peer(&peer, query.clone()).map(|parts| (peer, parts))).collect()
     }
 
-    /// Like `call`, without a time limit and without errors.
+    /// Like `call`, without a relay, a time limit or errors.
     #[doc(hidden)]
     pub fn query_peer(&self, peer: &str, query: Query) -> Option<mpsc::Receiver<Vec<u8>>> {
         let link = self.state.table().link(peer)?;
-        Some(queries::ask(&self.state, link, query, Extent::Endless { silence_max: None }, Result::ok))
+        Some(queries::ask(&self.state, link, query, CallLimits::UNTIMED, Result::ok))
     }
 
     /// Returns the round-trip time of the connection to `peer`, as measured by QUIC.

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::core::replica_storage::ReplicaStorage;
+use crate::core::routes::RouteTable;
 use crate::core::view::QueryResponder;
 use crate::transport::aliases::AddressAliases;
 use crate::transport::auth::identity::Identity;
@@ -46,6 +47,8 @@ pub struct MeshState {
     pub storage: Arc<dyn ReplicaStorage>,
     /// Answers the queries of peers.
     pub queries: Arc<dyn QueryResponder>,
+    /// Routes to the peers without a direct link.
+    pub routes: ArcSwap<RouteTable>,
     pub events: EventSenders,
     pub metrics: MeshMetrics,
     pub refusals: RecentRefusals,
@@ -94,6 +97,7 @@ impl MeshState {
             segmentation_offload,
             storage,
             queries,
+            routes: ArcSwap::default(),
             events,
             metrics: MeshMetrics::new(),
             refusals: RecentRefusals::new(),

@@ -1,8 +1,11 @@
-//! Forwards the counts of a peer to other peers that have no connection to it.
+//! Forwards the counts of a node to the peers that have no link to it.
 //!
-//! Counts normally travel directly. If the network path between two nodes is cut, both ask their nearest peers to
-//! forward what the other one sends. A slot is the number of hits that one process admitted for one counter in one
-//! window. Slots merge by maximum, so it does no harm if two peers forward the same ones.
+//! Counts normally travel directly. A node without a link to another one requests its counts from the first hop of its route
+//! to that node. That peer does the same if it has no link either, so the counts of each node flow down a tree. A node passes
+//! on only what arrives from the source or from its own first hop (reverse path forwarding), so no frame circles.
+//!
+//! A slot is the number of hits that one process admitted for one counter in one window. Slots are forwarded unchanged and
+//! merge by maximum, so a slot that arrives on two paths still counts once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +22,9 @@ const WAITING_MAX: usize = 64;
 pub struct Forwarding {
     /// By receiver: the node ids whose counts it wants.
     wanted: BTreeMap<String, BTreeSet<String>>,
-    /// Pairs of receiver and node id: the receiver needs all slots of that node.
+    /// By node id: the peer from which this node gets the counts of that node, if it has no link to it.
+    upstreams: BTreeMap<String, String>,
+    /// Pairs of node id and receiver: the receiver needs all slots of that node.
     incomplete: BTreeSet<(String, String)>,
     /// Earliest time of the next transfer of all slots of a node.
     pub complete_due_ms: u64,
@@ -32,12 +37,27 @@ impl Forwarding {
     pub fn set_wanted(&mut self, receiver: &str, nodes: Vec<String>) {
         let nodes: BTreeSet<String> = nodes.into_iter().filter(|node| node != receiver).collect();
         let before = self.wanted.remove(receiver).unwrap_or_default();
-        let new = nodes.difference(&before).map(|node| (receiver.to_owned(), node.clone()));
+        let new = nodes.difference(&before).map(|node| (node.clone(), receiver.to_owned()));
         self.incomplete.extend(new);
-        self.incomplete.retain(|(other, node)| other != receiver || nodes.contains(node));
+        self.incomplete.retain(|(node, other)| other != receiver || nodes.contains(node));
         if !nodes.is_empty() {
             self.wanted.insert(receiver.to_owned(), nodes);
         }
+    }
+
+    /// Sets the peer that forwards the counts of each node. A new one may have sent slots that were not passed on yet.
+    pub fn set_upstreams(&mut self, upstreams: BTreeMap<String, String>) {
+        let before = std::mem::replace(&mut self.upstreams, upstreams);
+        for (node, _) in self.upstreams.iter().filter(|(node, peer)| before.get(*node) != Some(*peer)) {
+            let receivers = self.wanted.iter().filter(|(_, nodes)| nodes.contains(node));
+            self.incomplete.extend(receivers.map(|(receiver, _)| (node.clone(), receiver.clone())));
+        }
+    }
+
+    /// Records that a frame to `receiver` was dropped, so that it needs all slots again.
+    pub fn on_loss(&mut self, receiver: &str) {
+        let nodes = self.wanted.get(receiver).into_iter().flatten();
+        self.incomplete.extend(nodes.map(|node| (node.clone(), receiver.to_owned())));
     }
 
     /// Removes and returns the frames to forward, each with its receivers.
@@ -45,14 +65,16 @@ impl Forwarding {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Removes and returns a pair of receiver and node id for which all slots of the node are due.
-    pub fn take_incomplete(&mut self, now_ms: u64) -> Option<(String, String)> {
+    /// Removes and returns the id of a node whose slots are all due, with their receivers.
+    pub fn take_incomplete(&mut self, now_ms: u64) -> Option<(String, Vec<String>)> {
         if now_ms < self.complete_due_ms {
             return None;
         }
-        let pair = self.incomplete.pop_first()?;
+        let (node, _) = self.incomplete.first()?.clone();
+        let receivers =
+            self.incomplete.extract_if(.., |(other, _)| *other == node).map(|(_, receiver)| receiver).collect();
         self.complete_due_ms = now_ms + COMPLETE_INTERVAL_MS;
-        Some(pair)
+        Some((node, receivers))
     }
 
     /// Returns the time at which something has to be sent; `u64::MAX` if there is nothing.
@@ -64,24 +86,40 @@ impl Forwarding {
         }
     }
 
-    /// Adds a frame with counts of the process (`node`, `incarnation`) for all peers that want them.
-    pub fn add(&mut self, node: &str, incarnation: u64, counts: &Counts) {
-        let wants = |(receiver, nodes): (&String, &BTreeSet<String>)| nodes.contains(node).then(|| receiver.clone());
-        let receivers: Vec<String> = self.wanted.iter().filter_map(wants).collect();
-        if receivers.is_empty() {
+    /// Adds the slots in a frame of the process (`peer`, `incarnation`) for all other peers that want them.
+    pub fn add(&mut self, peer: &str, incarnation: u64, counts: &Counts) {
+        if self.wanted.is_empty() {
             return;
         }
-        let own = counts.groups.iter().filter(|group| group.source.is_none());
-        let source = Some((node.to_owned(), incarnation));
-        let groups: Vec<SlotGroup> = own.map(|group| SlotGroup { source: source.clone(), ..group.clone() }).collect();
-        if groups.is_empty() {
-            return;
+
+        let mut by_node: BTreeMap<&str, Vec<&SlotGroup>> = BTreeMap::new();
+        for group in &counts.groups {
+            let node = match &group.source {
+                None => peer,
+                Some((node, _)) if self.upstreams.get(node).is_some_and(|upstream| upstream == peer) => node,
+                Some(_) => continue,
+            };
+            by_node.entry(node).or_default().push(group);
         }
-        if self.waiting.len() == WAITING_MAX {
-            return self.incomplete.extend(receivers.into_iter().map(|receiver| (receiver, node.to_owned())));
+
+        for (node, groups) in by_node {
+            let wanting = self.wanted.iter().filter(|(receiver, nodes)| *receiver != peer && nodes.contains(node));
+            let receivers: Vec<String> = wanting.map(|(receiver, _)| receiver.clone()).collect();
+            if self.waiting.len() == WAITING_MAX {
+                self.incomplete.extend(receivers.into_iter().map(|receiver| (node.to_owned(), receiver)));
+            } else if !receivers.is_empty() {
+                let groups = groups.into_iter().map(|group| with_source(group, peer, incarnation)).collect();
+                self.waiting.push((receivers, Counts { time_ms: counts.time_ms, complete_periods: 0, groups }));
+            }
         }
-        self.waiting.push((receivers, Counts { time_ms: counts.time_ms, complete_periods: 0, groups }));
     }
+}
+
+/// Returns a group that names its process, which is the sender (`peer`, `incarnation`) unless it names another one.
+fn with_source(group: &SlotGroup, peer: &str, incarnation: u64) -> SlotGroup {
+    let mut group = group.clone();
+    group.source.get_or_insert_with(|| (peer.to_owned(), incarnation));
+    group
 }
 
 #[cfg(test)]
@@ -98,5 +136,22 @@ mod tests {
             forwarding.set_wanted("a", Vec::new());
         }
         assert_eq!((transfers, forwarding.wake_ms()), (10, u64::MAX));
+    }
+
+    #[test]
+    fn only_slots_from_their_source_or_its_upstream_are_passed_on_and_never_back() {
+        let mut forwarding = Forwarding::default();
+        forwarding.set_upstreams([("far".to_owned(), "up".to_owned())].into());
+        for receiver in ["down", "up"] {
+            forwarding.set_wanted(receiver, vec!["far".to_owned()]);
+        }
+        let group =
+            SlotGroup { source: Some(("far".to_owned(), 7)), period: 1, window: 0, limit: 0, slots: Vec::new() };
+        let counts = Counts { time_ms: 0, complete_periods: 0, groups: vec![group] };
+
+        forwarding.add("other", 1, &counts);
+        assert!(forwarding.take_waiting().is_empty());
+        forwarding.add("up", 1, &counts);
+        assert_eq!(forwarding.take_waiting(), [(vec!["down".to_owned()], counts)]);
     }
 }

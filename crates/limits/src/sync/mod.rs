@@ -261,6 +261,7 @@ impl CounterSync {
             SyncInput::Counts { peer, counts } => self.receive_counts(&peer, &counts, now_ms),
             SyncInput::CountsPull { peer } => self.slot_replies.request(peer),
             SyncInput::Congested { peer } => {
+                self.forwarding.on_loss(&peer);
                 self.resync.add(peer);
                 self.resync.due_ms = self.resync.due_ms.max(now_ms + SWEEP_INTERVAL_MS);
             }

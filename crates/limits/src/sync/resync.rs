@@ -5,6 +5,8 @@
 //! restarted process, exist only at their former peers: a starting process requests them from the two nearest.
 //! They are not requested from all peers, because all of them would send the same slots.
 
+use std::collections::BTreeMap;
+
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use tidegate_proto::demand;
@@ -62,6 +64,23 @@ impl CounterSync {
         has_replies && self.sources.connected_sources().all(|(_, peer)| peer.watermarks.iter().all(|at_ms| *at_ms > 0))
     }
 
+    /// Sets the peers that forward counts to this node, by the id of the node whose counts they forward.
+    pub fn set_upstreams(&mut self, upstreams: BTreeMap<String, String>) {
+        self.forwarding.set_upstreams(upstreams);
+    }
+
+    /// Records that a process runs, and is reached only through other peers. It shares the limits until it departs.
+    pub fn on_indirect(&mut self, peer: &str, incarnation: u64, now_ms: u64) {
+        let is_member = |source: &CountSource| {
+            source.connected || source.incarnation >= incarnation && (source.gone_ms.is_none() || source.has_ended)
+        };
+        if !self.sources.peer(peer).is_some_and(|(_, source)| is_member(source)) {
+            self.sources.connect(peer, incarnation, now_ms);
+            self.sources.disconnect(peer);
+            self.update_parameters();
+        }
+    }
+
     /// Whether counts of a peer wait to be forwarded.
     pub fn is_forwarding(&self) -> bool {
         self.forwarding.wake_ms() != u64::MAX
@@ -72,10 +91,10 @@ impl CounterSync {
         for (receivers, counts) in self.forwarding.take_waiting() {
             outputs.push(SyncOutput::Send { peers: receivers, frame: Frame::Counts(counts), urgent: false });
         }
-        if let Some((receiver, node)) = self.forwarding.take_incomplete(now_ms) {
+        if let Some((node, receivers)) = self.forwarding.take_incomplete(now_ms) {
             let slots = self.slots_of(|source| source.node_id == node && node != FOLDED_NODE_ID);
             if !slots.is_empty() {
-                self.send(vec![receiver], slots.into_counts(now_ms, 0), false, outputs);
+                self.send(receivers, slots.into_counts(now_ms, 0), false, outputs);
             }
         }
     }

@@ -6,6 +6,8 @@ use std::collections::{BTreeSet, VecDeque};
 use tidegate_proto::frame::{Heartbeat, extension};
 use tidegate_proto::{Revision, VersionVector};
 
+use crate::core::members::route_offers::RouteRequests;
+
 /// Extension number in `Heartbeat::extensions`, without content. The sender has not caught up since its start.
 pub const STARTING: u16 = 11;
 
@@ -35,6 +37,14 @@ pub struct PeerConnection {
     pub first_vector: Option<VersionVector>,
     /// Node ids that the peer receives nothing from, as in its last heartbeat.
     pub unheard: Vec<String>,
+    /// Whether the peer receives nothing from this node, so that the link works in one direction only.
+    pub is_one_way: bool,
+    /// The routes that the peer requested in its last heartbeat.
+    pub route_requests: RouteRequests,
+    /// Ids of the requested nodes whose current route was not sent over this connection.
+    pub unsent_routes: BTreeSet<String>,
+    /// Whether this node has begun to request another route since the last sent heartbeat.
+    pub lacks_requests: bool,
     /// Ids of nodes that have left, to be reported in the next heartbeat.
     pub departures: Vec<String>,
     /// Ids of removed nodes whose removal was not sent over this connection.

@@ -32,7 +32,6 @@ impl Members {
             {
                 member.since_last_heard_ms = entry.age_ms(now_ms);
             }
-            member.rtt_ms = member.rtt_ms.filter(|_| member.reachable != Reachability::Indirect);
             peers.insert(member.node_id.clone(), member);
         }
         peers.extend(self.absent(now_ms).map(|entry| (entry.record.node_id.clone(), absent_member(entry, now_ms))));

@@ -4,6 +4,7 @@ use tidegate_proto::Revision;
 use tidegate_proto::frame::{Hello, extension};
 
 use crate::core::members::connection::PeerConnection;
+use crate::core::members::destination::Destination;
 use crate::core::members::reports::PeerReport;
 use crate::core::view::{HOSTNAME, Member, MemberState, Reachability};
 
@@ -51,6 +52,8 @@ pub struct KnownPeer {
     pub next_dial_ms: u64,
     /// Number of connection attempts since the last connection.
     pub failed_dials: u32,
+    /// Routes to the peer through other members.
+    pub destination: Destination,
 }
 
 impl KnownPeer {
@@ -71,13 +74,17 @@ impl KnownPeer {
             rtt_ms: None,
             next_dial_ms: 0,
             failed_dials: 0,
+            destination: Destination::default(),
         }
     }
 
     /// Records a newer incarnation. The state of the previous process does not apply to it.
     pub fn restarted(&mut self, hello: Hello, now_ms: u64) {
         let connection = self.connection.take();
-        *self = Self { connection, last_frame_ms: self.last_frame_ms, ..Self::new(hello, now_ms) };
+        let destination = self.destination.restarted();
+        // The last frame may be hours old if only other members reached the previous process.
+        let last_frame_ms = self.last_frame_ms.filter(|_| self.last_frame_ms >= self.reported_ms);
+        *self = Self { connection, destination, last_frame_ms, ..Self::new(hello, now_ms) };
     }
 
     /// Whether the peer has not left, and the connection is to its newest known incarnation.
@@ -164,6 +171,8 @@ impl KnownPeer {
 
     pub fn to_member(&self, now_ms: u64) -> Member {
         let hello = &self.hello;
+        let reachable = self.reachability(now_ms);
+        let route_rtt_ms = self.destination.route().map(|(_, route)| f64::from(route.rtt_ms));
         Member {
             node_id: hello.node_id.clone(),
             region: hello.region.clone(),
@@ -173,9 +182,9 @@ impl KnownPeer {
             version: hello.version.clone(),
             revision: self.revision,
             digest: self.digest,
-            rtt_ms: self.rtt_ms,
+            rtt_ms: if reachable == Reachability::Indirect { route_rtt_ms } else { self.rtt_ms },
             since_last_heard_ms: self.since_last_heard_ms(now_ms),
-            reachable: self.reachability(now_ms),
+            reachable,
             hostname: hostname(hello),
             draining: self.draining,
         }
@@ -207,6 +216,11 @@ impl KnownPeer {
     /// Whether frames from the peer arrive regularly.
     pub fn is_heard(&self, now_ms: u64) -> bool {
         self.is_current() && self.since_last_frame_ms(now_ms) <= UNHEARD_MS
+    }
+
+    /// Whether frames pass regularly in both directions.
+    pub fn has_link(&self, now_ms: u64) -> bool {
+        self.is_heard(now_ms) && self.connection.as_ref().is_some_and(|connection| !connection.is_one_way)
     }
 
     /// Whether this node or another member received a frame within the last `duration_ms`.

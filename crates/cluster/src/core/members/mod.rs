@@ -1,6 +1,7 @@
 //! Members of the cluster: which nodes exist, which are alive, and when heartbeats and connection attempts are due.
 //!
-//! Liveness follows from frames alone: those that this node receives, and those that other members report (`reports`).
+//! Liveness follows from frames alone: those that this node receives, and those that other members report (`reports`)
+//! or pass on along routes (`routing`).
 //! The membership protocol (gossip) only shows that a node exists, so that this node tries to connect. A process is
 //! identified by node id and incarnation; information about an older incarnation never replaces that of a newer one.
 //!
@@ -11,6 +12,7 @@
 //! phi-accrual detector would be no better.
 
 mod connection;
+mod destination;
 mod events;
 mod expected;
 mod known_peer;
@@ -21,13 +23,15 @@ mod register;
 mod removals;
 mod reports;
 mod roster;
+mod route_offers;
+mod routing;
 mod schedule;
 mod seed_list;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_limits::escrow::{PROMISE, Promise};
 use tidegate_proto::VersionVector;
@@ -59,9 +63,6 @@ const ANSWER_REQUEST: u16 = 6;
 const RELAYS: usize = 2;
 /// Number of random peers that a probe asks in addition to the relays, which may be affected by the same cut.
 const RANDOM_PROBES: usize = 3;
-/// Minimum age in ms of the connections to source and receiver before counts are forwarded. After a partition, direct
-/// connections return within this time; forwarding earlier would send each count up to three times.
-const FORWARDING_AGE_MIN_MS: u64 = 2_000;
 /// Time in ms by which the round of a peer may be late, before this node sends a heartbeat without a request.
 const LATE_ROUND_MS: u64 = 1_000;
 /// Earlier versions of tidegate do not send `ANSWER_REQUEST`. So this node also answers any heartbeat of a peer with a
@@ -88,8 +89,12 @@ pub struct Members {
     is_starting: bool,
     /// Promise of this node about strict limits; `None` before the first.
     promise: Option<Promise>,
-    /// Peers that this node hears nothing from, at the last check.
+    /// Peers that this node receives nothing from, at the last check.
     unheard: Vec<String>,
+    /// Peers to which this node requests routes, at the last check.
+    unlinked: BTreeSet<String>,
+    /// Connected peers that use the same PostgreSQL database.
+    same_database: BTreeSet<String>,
     /// Peers that sent `Leave` within `UNHEARD_MS`. Heartbeats report them without a request.
     departed: Vec<String>,
     /// The nearest peers, which are asked to forward transactions and counts.
@@ -122,6 +127,8 @@ impl Members {
             is_starting: false,
             promise: None,
             unheard: Vec::new(),
+            unlinked: BTreeSet::new(),
+            same_database: BTreeSet::new(),
             departed: Vec::new(),
             relays: Vec::new(),
             sequence: 0,
@@ -192,6 +199,7 @@ impl Members {
         self.reconcile(now_ms);
         self.check_links(now_ms);
         self.probe(now_ms);
+        self.check_routes(now_ms);
     }
 
     /// Returns the time at which `due_heartbeats` has to be called next. Any event may make it earlier.
@@ -240,20 +248,6 @@ impl Members {
         let mut reports = peer_reports(&heartbeat.extensions);
         reports.retain(|report| self.unheard.contains(&report.node_id) || is_departure(report));
         reports
-    }
-
-    /// Returns the nodes whose counts this node has to forward to `node_id`, according to a heartbeat from that peer. A
-    /// peer asks only its relays, so that it receives the counts once or twice.
-    pub fn to_forward(&self, node_id: &str, heartbeat: &Heartbeat, now_ms: u64) -> Vec<String> {
-        let is_established = |node_id: &str| {
-            let peer = self.peers.peer(node_id).filter(|peer| peer.is_heard(now_ms));
-            let connection = peer.and_then(|peer| peer.connection.as_ref());
-            connection.is_some_and(|connection| now_ms >= connection.opened_ms + FORWARDING_AGE_MIN_MS)
-        };
-        if extension(&heartbeat.extensions, RELAY_REQUEST).is_none() || !is_established(node_id) {
-            return Vec::new();
-        }
-        unheard(&heartbeat.extensions).into_iter().filter(|node_id| is_established(node_id)).collect()
     }
 
     /// Queues a heartbeat to a peer.
@@ -323,6 +317,7 @@ impl Members {
         let reports = encode_reports(&reports);
         let removals = self.peers.take_unsent_removals(node_id, REPORTS_LEN_MAX - reports.len(), now_ms);
         let records = self.take_unsent_records(node_id, REPORTS_LEN_MAX - reports.len() - removals.len(), now_ms);
+        let routes = self.take_route_extensions(node_id, now_ms);
         let peer = self.peers.peer_mut(node_id)?;
         let lacks_id = is_replaced_by(&peer.hello.cluster_id, &self.me.cluster_id);
         if lacks_id {
@@ -344,7 +339,7 @@ impl Members {
             revision: self.vector.revision(),
             digest: self.digest,
             draining: self.draining,
-            extensions: extensions.into_iter().flatten().collect(),
+            extensions: extensions.into_iter().flatten().chain(routes).collect(),
             ..peer.connection.as_mut()?.next_heartbeat(self.sequence, now_ms, unix_ms)
         })
     }
@@ -417,6 +412,7 @@ impl Members {
                 self.schedule.push(peer, HeartbeatKind::Request);
             }
         }
+        self.routes_received(node_id, heartbeat, now_ms);
         self.records_received(node_id, heartbeat, now_ms);
         if let Some(id) = extension(&heartbeat.extensions, CLUSTER_ID).and_then(|id| std::str::from_utf8(id).ok()) {
             self.adopt_cluster_id(id, now_ms);

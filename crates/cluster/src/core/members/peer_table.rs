@@ -194,11 +194,11 @@ impl PeerTable {
         self.plan_first_dial(&node_id, now_ms);
     }
 
-    /// Returns the peers that this node hears nothing from, but that may run: as many as a heartbeat can name, those with
+    /// Returns the peers that this node receives nothing from, but that may run: as many as a heartbeat can name, those with
     /// the latest sign of life.
     pub fn unheard(&self, now_ms: u64) -> Vec<String> {
         // While many connections are being opened, probes for unconnected peers would slow down the handshakes.
-        let is_connecting = now_ms <= self.connected_ms + UNHEARD_MS && self.missing_count() > FEW_MISSING_MAX;
+        let is_connecting = self.is_connecting(UNHEARD_MS, now_ms);
         let mut unheard: Vec<(u64, &str)> = Vec::new();
         for peer in self.peers.values().filter(|peer| peer.left_ms.is_none() && !peer.is_heard(now_ms)) {
             let (since_ms, last_ms) = peer.gossip_ms;
@@ -216,6 +216,11 @@ impl PeerTable {
         unheard.sort_unstable();
         let named = names_that_fit(unheard.iter().map(|(_, node_id)| *node_id));
         unheard.into_iter().take(named).map(|(_, node_id)| node_id.to_owned()).collect()
+    }
+
+    /// Whether many connections are missing, and one has opened within the last `duration_ms`.
+    pub fn is_connecting(&self, duration_ms: u64, now_ms: u64) -> bool {
+        now_ms <= self.connected_ms + duration_ms && self.missing_count() > FEW_MISSING_MAX
     }
 
     /// Returns the ids of the directly reachable peers with the shortest round trips, at most `max`. `before` is the

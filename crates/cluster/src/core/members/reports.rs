@@ -4,6 +4,8 @@
 //! peers that its sender hears nothing from. In its next heartbeat to that sender, every receiver reports when it last
 //! heard from those peers, or that they have left the cluster. While all paths work, heartbeats contain no such names.
 //!
+//! Reports cross one member. `routing` passes signs of life on over any number of members, except those of older releases.
+//!
 //! A departure is also reported without a request: to all peers for some seconds, because a path may have been cut just
 //! before it, and then to one random peer per round, for nodes that were separated from all members at that time.
 //!
@@ -20,8 +22,8 @@ pub const UNHEARD: u16 = 4;
 pub const PEER_REPORTS: u16 = 5;
 /// Maximum number of peers in both extensions.
 pub const UNHEARD_MAX: usize = 16;
-/// Maximum length of `PEER_REPORTS` in bytes. With it, and the names that it answers, a heartbeat stays below its maximum
-/// length of 1 KiB. Peers whose reports would not fit are named once others are heard again or dead.
+/// Maximum length of `PEER_REPORTS` in bytes. With it, and the names that it answers, a heartbeat stays below the 1 KiB
+/// that older releases accept. Peers whose reports would not fit are named once others are heard again or dead.
 pub const REPORTS_LEN_MAX: usize = 480;
 /// Length in bytes of a report without its node id.
 const REPORT_LEN: usize = 1 + 4 + 4 * 8;

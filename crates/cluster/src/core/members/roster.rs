@@ -26,9 +26,9 @@ impl Members {
         }
     }
 
-    /// Whether this node has peers, and a connection to each of them.
+    /// Whether this node has peers, and a working connection to each of them.
     pub fn is_complete(&self) -> bool {
-        self.peers.len() > 0 && self.peers.missing_count() == 0
+        self.peers.len() > 0 && self.peers.missing_count() == 0 && self.unlinked.is_empty()
     }
 
     /// Returns the number of known peers in any state, without this node.

@@ -1,13 +1,14 @@
 //! Decides when this node sends heartbeats to its peers.
 //!
 //! A heartbeat from every node to every other one costs the square of the cluster's size, so no event causes that at
-//! once. There are four occasions:
+//! once. There are five occasions:
 //!
 //! | occasion | time | receivers |
 //! |---|---|---|
 //! | round | every 2 to 3 s | Peers with a greater node id, which answer. One random peer if nodes have left |
 //! | announcement | when changes pause, later with more peers | Peers that were sent no heartbeat since the change |
 //! | probe | every second while a peer is silent | A few peers, which answer with reports about the silent one |
+//! | route | at once | Peers that request a route with a new sign of life. A few peers per check after a link has failed |
 //! | single heartbeat | at once | A peer that is new, waits for an answer or a confirmation, or has missed its round. All peers if this node begins to drain |
 //!
 //! A request and its answer take three packets instead of four, because the answer carries QUIC's acknowledgement.

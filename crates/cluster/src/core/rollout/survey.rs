@@ -146,7 +146,9 @@ impl RolloutSurvey {
 
     /// Returns the error about a connected node that could abort, and has not answered.
     fn absent_voter(&self) -> Option<String> {
-        let is_connected = |it: &&Member| it.state != MemberState::Dead && it.reachable != Reachability::Indirect;
+        let is_connected = |it: &&Member| {
+            it.state != MemberState::Dead && (it.reachable != Reachability::Indirect || it.is_callable())
+        };
         self.members().filter(is_connected).filter(|member| !self.is_too_old(member)).find_map(|it| self.absence(it))
     }
 

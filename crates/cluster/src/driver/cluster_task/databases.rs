@@ -122,18 +122,23 @@ impl ClusterTask {
     fn restart_replica(&mut self, vector: VersionVector) {
         self.replica = Replica::new(vector.clone());
         self.announced.reset(vector);
-        self.connected.iter().for_each(|peer| self.storage.set_shares_database(peer, false));
+        self.connected.iter().for_each(|peer| self.set_shares_database(peer, false));
         self.update_local_state();
     }
 
     fn open_replica(&mut self, peer: String) {
         self.handle.with_state(|state| state.positions.remove(&peer));
-        self.storage.set_shares_database(&peer, self.database.is_some());
+        self.set_shares_database(&peer, self.database.is_some());
         self.run_replica(ReplicaInput::Connected { peer });
     }
 
     fn close_replica(&mut self, peer: String) {
-        self.storage.set_shares_database(&peer, false);
+        self.set_shares_database(&peer, false);
         self.run_replica(ReplicaInput::Disconnected { peer });
+    }
+
+    fn set_shares_database(&self, peer: &str, shares: bool) {
+        self.storage.set_shares_database(peer, shares);
+        self.handle.with_state(|state| state.members.set_shares_database(peer, shares));
     }
 }

@@ -7,6 +7,7 @@ mod databases;
 mod dials;
 mod heartbeats;
 mod peer_claims;
+mod routes;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -252,6 +253,7 @@ impl ClusterTask {
             }
         });
         self.update_members(MemberEvent::Heartbeat { node_id: peer.clone(), heartbeat: heartbeat.clone() });
+        self.follow_routes();
         self.step_replica(ReplicaInput::Heartbeat { peer, heartbeat });
         self.handle.notify_changed();
     }
@@ -372,7 +374,6 @@ impl ClusterTask {
         let now = self.handle.now();
         self.last_tick = now;
         self.next_tick = now + IDLE_TICK_INTERVAL;
-        self.shorten_tick();
         if self.storage.vector() != *self.replica.vector() {
             self.report_position();
         }
@@ -382,6 +383,9 @@ impl ClusterTask {
         self.tick_databases();
         self.transfers.expire_partial(now);
         self.handle.with_state(|state| state.members.check_peers(as_millis(now)));
+        self.follow_routes();
+        self.route_gossip();
+        self.shorten_tick();
         self.dial_members(now);
         self.dial_seeds(now);
         self.health_exchange.repeat(&self.handle.mesh, &self.connected, now);

@@ -43,10 +43,17 @@ pub enum PeerPresence {
     Connected,
     /// It may run, and a connection may open soon.
     Expected,
-    /// It runs, but is reachable only through other peers.
+    /// It runs, and is reached only through other peers. They relay calls, unless they run an older release.
     Indirect,
     Dead,
     Left,
+}
+
+impl PeerPresence {
+    /// Whether calls are sent to the peer.
+    pub(crate) fn is_reached(self) -> bool {
+        matches!(self, Self::Connected | Self::Indirect)
+    }
 }
 
 /// How a node reaches its database.

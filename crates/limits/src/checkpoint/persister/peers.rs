@@ -80,7 +80,7 @@ impl PeerExchange {
         }
         self.rounds.hurry(ROUNDS_AFTER_CHANGE);
 
-        let has_lost_peer = self.list.iter().filter(is_connected).any(|peer| !peers.contains(peer));
+        let has_lost_peer = self.list.iter().filter(is_reached).any(|peer| !peers.contains(peer));
         self.list = peers;
         has_lost_peer
     }
@@ -111,13 +111,17 @@ impl PeerExchange {
             return;
         }
 
-        let candidates = self.list.iter().filter(is_connected).filter_map(|peer| {
+        let candidates = self.list.iter().filter(is_reached).filter_map(|peer| {
             let queries = self.queries.get(&peer.node_id)?;
             queries.can_compare(now_ms).then_some((queries.compared_ms, peer))
         });
         let peers = self.rounds.begin(candidates.collect(), now_ms);
         let is_invited = self.is_invited;
         self.is_invited &= self.rounds.is_eager();
+        if self.list.iter().any(|peer| peer.presence == PeerPresence::Indirect) {
+            // Forwarded counts are lost whenever a route changes.
+            self.rounds.hurry(1);
+        }
 
         let Some(question) = peers.first().and_then(|_| question(is_invited)) else { return };
         for &PersisterPeer { ref node_id, incarnation, .. } in peers {
@@ -139,7 +143,7 @@ impl PeerExchange {
 
     pub(super) fn wake_ms(&self) -> u64 {
         let due_ms = |peer: &PersisterPeer| self.queries.get(&peer.node_id)?.checkpoint_due_ms();
-        self.list.iter().filter(is_connected).filter_map(due_ms).fold(self.compare_due_ms(), u64::min)
+        self.list.iter().filter(is_reached).filter_map(due_ms).fold(self.compare_due_ms(), u64::min)
     }
 
     fn compare_due_ms(&self) -> u64 {
@@ -148,7 +152,7 @@ impl PeerExchange {
 
     /// Adds the questions that are due. `started_ms` is the incarnation of this process.
     pub(super) fn ask(&mut self, started_ms: u64, now_ms: u64, tasks: &mut Vec<PersisterTask>) {
-        for PersisterPeer { node_id, incarnation, .. } in self.list.iter().filter(is_connected) {
+        for PersisterPeer { node_id, incarnation, .. } in self.list.iter().filter(is_reached) {
             if self.queries.get(node_id).and_then(PeerQueries::checkpoint_due_ms).is_none_or(|due_ms| due_ms > now_ms) {
                 continue;
             }
@@ -217,8 +221,8 @@ impl PeerQueries {
     }
 
     fn on_presence(&mut self, presence: PeerPresence) {
-        self.was_away |= self.has_answered && presence != PeerPresence::Connected;
-        if self.was_away && presence == PeerPresence::Connected {
+        self.was_away |= self.has_answered && !presence.is_reached();
+        if self.was_away && presence.is_reached() {
             self.was_away = false;
             self.is_checkpoint_due = true;
             self.lane.reset();
@@ -234,8 +238,8 @@ impl PeerQueries {
     }
 }
 
-fn is_connected(peer: &&PersisterPeer) -> bool {
-    peer.presence == PeerPresence::Connected
+fn is_reached(peer: &&PersisterPeer) -> bool {
+    peer.presence.is_reached()
 }
 
 #[cfg(test)]

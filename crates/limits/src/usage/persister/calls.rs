@@ -117,7 +117,7 @@ impl CallPlanner {
     }
 
     pub(super) fn set_peers(&mut self, peers: Vec<PersisterPeer>) {
-        let connected = || peers.iter().filter(|peer| peer.presence == PeerPresence::Connected);
+        let connected = || peers.iter().filter(|peer| peer.presence.is_reached());
         self.copies.retain(|id, copy| {
             let Some(id) = id else { return true };
             connected().any(|peer| peer.node_id == *id && peer.incarnation == copy.incarnation)

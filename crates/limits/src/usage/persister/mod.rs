@@ -352,7 +352,7 @@ impl UsagePersister {
 
     fn standing(&self, refresh: &UsageRefresh, now: Now) -> UsageStanding {
         let closed_s = |peer: &PersisterPeer| {
-            let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
+            let copy = self.calls.copy_of(peer).filter(|_| peer.presence.is_reached())?;
             if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
         };
         self.evidence(closed_s, now).standing(&refresh.range, self.pending_stores(refresh))
