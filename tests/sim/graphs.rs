@@ -108,7 +108,7 @@ impl GraphRun {
         for &viewer in &running {
             for member in world.view(viewer).nodes.iter().filter(|member| member.state == MemberState::Dead) {
                 let runs = running.iter().any(|node| world.nodes[*node].name == member.node_id);
-                assert!(!runs, "{} is dead for node {viewer} at {} ms", member.node_id, world.network.now_ms());
+                assert!(!runs, "{} is dead for node {viewer}: {}", member.node_id, describe(world, &member.node_id));
             }
         }
         assert_no_loops(world, &running);
@@ -189,6 +189,18 @@ impl GraphRun {
         let running = self.run.running();
         self.until("a death", |run| running.iter().all(|it| run.world().state_of(*it, node) == Some(MemberState::Dead)))
     }
+}
+
+/// Returns the time, and how each running node reaches the node `name`.
+fn describe(world: &World, name: &str) -> String {
+    let mut text = format!("at {} ms", world.network.now_ms());
+    for viewer in (0..world.nodes.len()).filter(|node| world.nodes[*node].process.is_some()) {
+        let member = world.view(viewer).nodes.into_iter().find(|member| member.node_id == name);
+        let seen = member.map(|member| (member.reachable, member.since_last_heard_ms));
+        let via = world.routes(viewer).upstreams().remove(name);
+        text += &format!("\n  node {viewer}: {seen:?} via {via:?}");
+    }
+    text
 }
 
 fn assert_no_loops(world: &World, running: &[usize]) {

@@ -54,6 +54,9 @@ impl Destination {
     }
 
     /// Returns the route to offer to a neighbour. A route is not offered to its own first hop.
+    ///
+    /// A route that has just broken is offered too. This node rejects all offers with an older sign of life, so the
+    /// neighbour would otherwise get none for some seconds.
     pub fn offer_for(&self, neighbour: &str, now_ms: u64) -> Option<RouteOffer> {
         self.chosen.filter(|route| self.via() != Some(neighbour) && route.age_ms(now_ms) <= EXPIRED_MS)
     }

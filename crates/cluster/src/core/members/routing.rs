@@ -134,8 +134,7 @@ impl Members {
 
         let mut offers = Vec::new();
         for peer in unsent.iter().filter_map(|node_id| self.peers.peer(node_id)).take(ROUTES_MAX) {
-            let is_reached = peer.has_link(now_ms) || peer.destination.via().is_some();
-            if is_reached && let Some(offer) = peer.destination.offer_for(neighbour, now_ms) {
+            if let Some(offer) = peer.destination.offer_for(neighbour, now_ms) {
                 offer.encode(&peer.hello.node_id, now_ms, &mut offers);
             }
         }
