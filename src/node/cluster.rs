@@ -140,7 +140,7 @@ pub fn wait_for_configuration(
 /// Returns where the node looks for peers with counts, and for how long. It has `waited` for the same peers already.
 pub(super) fn count_wait(settings: &ClusterSettings, live: &LiveSnapshot, waited: Duration) -> CountWait {
     let seeds = settings.listen.map(|listen| seeds(settings, listen.port())).unwrap_or_default();
-    // Places need the peers too, and the key of the subject hash that comes with the counts.
+    // Concurrency slots need the peers too, and the key of the subject hash that comes with the counts.
     let has_limits =
         live.load().is_some_and(|snapshot| snapshot.limits.has_windows || snapshot.limits.has_shared_places);
     CountWait { seeds, listen: settings.listen, timeout: settings.join_timeout.saturating_sub(waited), has_limits }

@@ -2,7 +2,7 @@
 //!
 //! While the configuration limits the requests in progress of the cluster, a node keeps one call open to each peer.
 //! The answer begins with all reports of the peer and an empty part, and continues with the changes. The reports count
-//! exactly as long as the answer lasts, so the places of a node that dies or is cut off become free without a message.
+//! exactly as long as the answer lasts, so the slots of a node that dies or is cut off become free without a message.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,13 +38,13 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const RESUME_PAUSE: Duration = Duration::from_millis(250);
 /// Pause before a peer is asked again whose version lacks the topic.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// Maximum time for which a starting node waits for the places of its peers. Those of the first build of 0.2.0 send their first
+/// Maximum time for which a starting node waits for the slots of its peers. Those of the first build of 0.2.0 send their first
 /// empty part only after `KEEP_ALIVE`.
 const FIRST_REPORTS_WAIT: Duration = Duration::from_secs(3);
 
 type SlotAnswer = BoxStream<'static, Result<Vec<PlaceRow>, CallError>>;
 
-/// Handle to the tasks that exchange the places.
+/// Handle to the tasks that exchange the slots.
 #[derive(Clone)]
 pub(crate) struct SlotExchange {
     counters: Arc<Counters>,
@@ -75,14 +75,14 @@ impl SlotExchange {
         let exchange = Self { counters: counters.clone(), live: live.clone(), cluster: cluster.clone(), known };
         if view.has_mesh() {
             let feed = SlotFeed::new(&view.me, counters.clone());
-            supervisor.spawn("own places", feed.clone(), |feed| Box::pin(feed.run()));
+            supervisor.spawn("own slots", feed.clone(), |feed| Box::pin(feed.run()));
             handlers.on_stream(IN_PROGRESS, move |()| feed.subscribe());
-            supervisor.spawn("places of peers", exchange.clone(), |exchange| Box::pin(exchange.follow()));
+            supervisor.spawn("slots of peers", exchange.clone(), |exchange| Box::pin(exchange.follow()));
         }
         exchange
     }
 
-    /// Waits until the node has the places that are in use at its peers, or logs that the time is up.
+    /// Waits until the node has the slots that are in use at its peers, or logs that the time is up.
     pub(crate) async fn wait(self) {
         let is_complete = |known: &BTreeSet<String>| {
             self.peers().iter().flatten().all(|peer| !peer.is_callable() || known.contains(&peer.node_id))
@@ -96,7 +96,7 @@ impl SlotExchange {
         }
     }
 
-    /// Returns the peers whose reports the configuration needs; `None` if it has no shared places.
+    /// Returns the peers whose reports the configuration needs; `None` if it has no shared slots.
     fn peers(&self) -> Option<Vec<Member>> {
         self.live.load().filter(|snapshot| snapshot.limits.has_shared_places)?;
         Some(self.cluster.view().nodes.into_iter().skip(1).filter(|peer| peer.state == MemberState::Alive).collect())
@@ -119,10 +119,10 @@ impl SlotExchange {
                 peers.into_iter().flatten().map(|peer| peer.node_id).filter(|peer| followed.insert(peer.clone()))
             {
                 let parts = self.cluster.follow(IN_PROGRESS, &peer, &());
-                let places = self.counters.in_progress().peer(&peer);
+                let slots = self.counters.in_progress().peer(&peer);
                 let name = peer.clone();
                 let on_known = move || _ = self.known.send_if_modified(|known| known.insert(name.clone()));
-                answers.push(receive(parts, places, on_known).map(|()| peer));
+                answers.push(receive(parts, slots, on_known).map(|()| peer));
             }
             // Also wakes `wait` when a peer has failed.
             self.known.send_modify(|known| known.retain(|peer| followed.contains(peer)));
@@ -168,18 +168,18 @@ impl SlotFeed {
 }
 
 /// Stores the reports of a peer until its answer ends or fails. Calls `on_known` when no first report is missing.
-async fn receive(mut parts: SlotAnswer, mut places: PeerSlots, on_known: impl Fn()) {
+async fn receive(mut parts: SlotAnswer, mut slots: PeerSlots, on_known: impl Fn()) {
     let end = loop {
         match parts.next().await {
             Some(Ok(rows)) if rows.is_empty() => on_known(),
             Some(Ok(rows)) => {
                 rows.into_iter()
-                    .for_each(|(subject, held, wanted)| places.receive(subject, SlotReport { held, wanted }));
+                    .for_each(|(subject, held, wanted)| slots.receive(subject, SlotReport { held, wanted }));
             }
             end => break end,
         }
     };
-    drop((parts, places));
+    drop((parts, slots));
     let is_unknown = end == Some(Err(CallError::Unknown));
     if is_unknown {
         on_known();
@@ -212,18 +212,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_subscriber_gets_the_places_that_are_held_and_then_the_changes() {
+    async fn a_new_subscriber_gets_the_slots_that_are_held_and_then_the_changes() {
         let (here, there) = (feed("here"), feed("there"));
-        let place = there.counters.in_progress().take(7, ONE);
+        let slot = there.counters.in_progress().take(7, ONE);
         sleep(KEEP_ALIVE).await;
         tokio::spawn(receive(there.subscribe(), here.counters.in_progress().peer("there"), || {}));
         assert!(!is_free_after(KEEP_ALIVE * 9, &here).await);
-        drop(place);
+        drop(slot);
         assert!(is_free_after(REPORT_PAUSE_MIN * 2, &here).await);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_places_of_a_peer_are_freed_when_its_answer_fails() {
+    async fn the_slots_of_a_peer_are_freed_when_its_answer_fails() {
         let here = feed("here");
         let failure = stream::once(sleep(2 * KEEP_ALIVE)).map(|()| Err(CallError::Lost));
         let answer = stream::iter([Ok(vec![(7, 1, 1)])]).chain(failure).chain(stream::pending());

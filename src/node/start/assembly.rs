@@ -118,7 +118,7 @@ impl Node {
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
         let counts = LastingCounts::start(count_file, loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
         let strict = strict.with_reclaim(&counts, &live, has_moved);
-        let places = SlotExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
+        let in_flight = SlotExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             supervisor.spawn(
                 "session tickets",
@@ -220,7 +220,7 @@ impl Node {
             strict,
             counts,
             members,
-            places,
+            in_flight,
             maps,
             rollouts,
             acme,

@@ -62,7 +62,7 @@ pub(super) struct Node {
     pub counts: LastingCounts,
     /// `None` without a mesh.
     pub members: Option<Arc<LastingMembers>>,
-    pub places: SlotExchange,
+    pub in_flight: SlotExchange,
     pub maps: SharedMaps,
     pub rollouts: Arc<RolloutRunner>,
     pub acme: Arc<AcmeTask>,
@@ -126,9 +126,9 @@ impl Node {
                 _ = self.published.changed(), if counts_arrived.is_terminated() => {
                     let wait = cluster::count_wait(&self.settings.cluster, &self.live, self.gate.waited_in_vain);
                     let counts = self.counts.clone().wait(wait);
-                    let places = self.places.clone();
+                    let in_flight = self.in_flight.clone();
                     let strict = self.strict.clone();
-                    counts_arrived = counts.then(|()| places.wait()).then(|()| strict.wait()).boxed().fuse();
+                    counts_arrived = counts.then(|()| in_flight.wait()).then(|()| strict.wait()).boxed().fuse();
                 }
                 () = &mut counts_arrived => return self.open_proxy(),
             }

@@ -1,4 +1,4 @@
-//! The plugin `concurrency-limiting`: every end of an exchange frees its place, and a cluster shares the places.
+//! The plugin `concurrency-limiting`: every end of an exchange frees its slot, and a cluster shares the slots.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -71,7 +71,7 @@ fn add_limit(node: &Node, url: &str, config: Value) {
 }
 
 #[test]
-fn every_end_of_an_exchange_frees_its_place() {
+fn every_end_of_an_exchange_frees_its_slot() {
     let (backend, http1, http2) = (holding_backend(), free_address(), free_address());
     let mut node =
         Node::new([("database", "embedded".to_owned()), ("proxy_listen", format!("{http1}, {http2} http2"))]);
@@ -98,7 +98,7 @@ fn every_end_of_an_exchange_frees_its_place() {
         expect(&mut node, 0, 0);
     }
 
-    // The place outlasts the instance of the plugin, and a client that leaves the queue leaves no trace.
+    // The slot outlasts the instance of the plugin, and a client that leaves the queue leaves no trace.
     let first = begin(http1, "/head", "");
     expect(&mut node, 1, 0);
     let queue = json!({"config": {"queue_size": 2, "queue_timeout": 600_000}});
@@ -121,7 +121,7 @@ fn every_end_of_an_exchange_frees_its_place() {
 }
 
 #[test]
-fn the_places_of_a_cluster_are_shared_and_return_when_a_node_is_killed() {
+fn the_slots_of_a_cluster_are_shared_and_return_when_a_node_is_killed() {
     let (backend, mut fleet) = (holding_backend(), Fleet::start_delayed(2, 60));
     add_limit(&fleet.nodes[0], &backend.url(), json!({"limit": 2, "limit_by": "service", "policy": "cluster"}));
     let until = |fleet: &Fleet, expected: (u16, &str)| {
@@ -206,7 +206,7 @@ mod benchmark {
         measure(Duration::from_millis(1_500));
         while measure(Duration::from_millis(250)).0 < 95.0 && killed.elapsed().as_secs() <= 15 {}
         let (returned, (mean_after, _)) = (killed.elapsed(), measure(PHASE / 2));
-        println!("a node is killed: its places are back after {returned:.1?}; then mean {mean_after:.1}");
+        println!("a node is killed: its slots are back after {returned:.1?}; then mean {mean_after:.1}");
         assert!([mean, mean_after].iter().all(|mean| (95.0..=105.0).contains(mean)));
         assert!(returned <= Duration::from_secs(15));
     }

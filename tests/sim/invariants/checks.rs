@@ -8,7 +8,7 @@ use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::Customer;
 use crate::invariants::moves::{Action, Ending, Move, REGIONS};
 use crate::invariants::oracle::{Admission, CALM_MS, Holder, Invariant, REPORT_MS, Violation};
-use crate::invariants::traffic::PLACES;
+use crate::invariants::traffic::SLOTS;
 
 /// Time limit in ms in which the nodes find each other after the faults.
 const FORMING_MS: u64 = 90_000;
@@ -97,8 +97,8 @@ impl LimitCluster {
             .into_iter()
             .filter(|it| it.period().is_lasting())
             .for_each(|customer| self.check_answers(customer));
-        if self.oracle.has_places {
-            self.check_places();
+        if self.oracle.has_slots {
+            self.check_slots();
         }
         if !self.oracle.may_lack_permits {
             Customer::ALL.into_iter().for_each(|customer| self.check_credits(customer));
@@ -239,17 +239,17 @@ impl LimitCluster {
         }
     }
 
-    /// Checks that requests which come one after the other get exactly the free places.
-    fn check_places(&mut self) {
-        let held = self.processes.iter().flatten().map(|process| process.places.len()).sum::<usize>();
+    /// Checks that requests which come one after the other get exactly the free slots.
+    fn check_slots(&mut self) {
+        let held = self.processes.iter().flatten().map(|process| process.slots.len()).sum::<usize>();
         let mut take = |region: &usize| {
             self.run_ms(2_000);
             self.hold(*region)
         };
         let (taken, free) =
-            ((0..REGIONS).filter(|region| take(region)).count(), (PLACES.places as usize).saturating_sub(held));
+            ((0..REGIONS).filter(|region| take(region)).count(), (SLOTS.places as usize).saturating_sub(held));
         self.oracle
-            .require(taken == free, Invariant::AnswersAreTrue, || format!("{taken} of {free} free places were taken"));
+            .require(taken == free, Invariant::AnswersAreTrue, || format!("{taken} of {free} free slots were taken"));
     }
 
     /// Uses up a strict quota, and checks that only the leases of crashed processes are missing.

@@ -33,7 +33,7 @@ pub enum Job {
     Write(StrictWrite),
     Escrow(EscrowInput),
     Usage(UsageJob),
-    Places { from: usize, connection: u64, reports: Vec<(u64, SlotReport)> },
+    Slots { from: usize, connection: u64, reports: Vec<(u64, SlotReport)> },
 }
 
 enum Planned {
@@ -268,7 +268,7 @@ impl LimitCluster {
             Job::Write(write) => self.finish_write(node, &write),
             Job::Usage(job) => self.perform_usage(node, job),
             Job::Escrow(input) => self.notify_escrow(node, input),
-            Job::Places { from, connection, reports } => self.receive_places(node, from, connection, reports),
+            Job::Slots { from, connection, reports } => self.receive_slots(node, from, connection, reports),
         }
     }
 }

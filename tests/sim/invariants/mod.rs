@@ -1,5 +1,5 @@
 //! The invariants of limits, under random moves. The simulated cluster of `world` gets the production code of counters,
-//! counter sync, permits, persister, credits, places and metering, with disks, a database and clocks. `oracle` states
+//! counter sync, permits, persister, credits, slots and metering, with disks, a database and clocks. `oracle` states
 //! the invariants.
 //!
 //! Even seeds have a database. A failure is shrunk to the fewest moves.

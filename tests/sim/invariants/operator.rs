@@ -23,7 +23,7 @@ impl LimitCluster {
             }
             Action::Report { region } => self.report(region),
             Action::Hold { region } => {
-                self.oracle.has_places = true;
+                self.oracle.has_slots = true;
                 self.hold(region);
             }
             Action::Plan { customer, plan } => {

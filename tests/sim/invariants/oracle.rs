@@ -28,7 +28,7 @@ pub enum Invariant {
     StrictIsNeverExceeded,
     /// A strict counter loses at most a lease in a crash, and nothing in a regular stop.
     ACrashCostsLittle,
-    /// All nodes show the same counts, credits and places, and decide by them.
+    /// All nodes show the same counts, credits and slots, and decide by them.
     AnswersAreTrue,
     /// A report of a final period never gains a request, and a final statement never changes.
     FinalNeverChanges,
@@ -102,7 +102,7 @@ pub struct Oracle {
     pub reached_ms: BTreeMap<usize, u64>,
     /// Whether nodes were cut off for a week, so that they count as ended.
     pub has_outcasts: bool,
-    pub has_places: bool,
+    pub has_slots: bool,
     pub has_database_failed: bool,
     /// The customers whose plan was changed, with the greatest limit.
     pub changed: BTreeMap<Customer, u64>,

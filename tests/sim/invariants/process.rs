@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use tidegate_cluster::core::clock_sync::ClockSync;
 use tidegate_cluster::core::members::MemberEvent;
 use tidegate_cluster::core::view::MemberState;
-use tidegate_counters::in_flight::{PeerSlots, Place};
+use tidegate_counters::in_flight::{HeldSlot, PeerSlots};
 use tidegate_limits::checkpoint::persister::{
     CountPersister, LoadedCounts, PersisterInput, PersisterPeer, PolicyPeriods, StartWait,
 };
@@ -71,8 +71,8 @@ pub struct LimitProcess {
     /// The version of the configuration that the limits have.
     pub configured: Option<VersionVector>,
     pub waiting: Vec<Waiting>,
-    pub places: Vec<Place>,
-    pub peer_places: BTreeMap<usize, PeerSlots>,
+    pub slots: Vec<HeldSlot>,
+    pub peer_slots: BTreeMap<usize, PeerSlots>,
     pub stopping: Option<Stopping>,
     /// Whether a regular stop looks for a peer that takes all permits.
     pub seeks_recipient: bool,
@@ -158,8 +158,8 @@ impl LimitCluster {
             plans: None,
             configured: None,
             waiting: Vec::new(),
-            places: Vec::new(),
-            peer_places: BTreeMap::new(),
+            slots: Vec::new(),
+            peer_slots: BTreeMap::new(),
             stopping: None,
             seeks_recipient: true,
             published: None,
@@ -213,7 +213,7 @@ impl LimitCluster {
                 // What the peer has sent on the new connection arrives now at the earliest.
                 for (from, to) in [(node, from), (from, node)] {
                     let reports = self.processes[from].as_ref().map(|it| it.counters.in_progress().reported());
-                    self.send_places(from, to, reports.unwrap_or_default());
+                    self.send_slots(from, to, reports.unwrap_or_default());
                 }
                 self.notify_escrow(node, EscrowInput::Connected { peer: peer.clone(), incarnation });
                 EscrowInput::Rtt { peer, rtt_ms: rtt_ms as f64 }
@@ -221,7 +221,7 @@ impl LimitCluster {
             Notice::Closed(_) => {
                 process.lost.insert(from);
                 process.clock.on_disconnected(&peer);
-                process.peer_places.remove(&from);
+                process.peer_slots.remove(&from);
                 process.notify_sync(SyncInput::Disconnected { peer: peer.clone() }, now);
                 EscrowInput::Disconnected { peer }
             }
@@ -345,7 +345,7 @@ impl LimitCluster {
         }
         self.follow_clock(node);
         self.configure(node);
-        self.report_places(node);
+        self.report_slots(node);
         self.maintain_weights(node);
     }
 

@@ -118,7 +118,7 @@ impl LimitCluster {
         self.respond(node, u64::MAX);
         let (process, now) = self.enter(node);
         process.waiting.clear();
-        process.places.clear();
+        process.slots.clear();
         process.persister.stop(now);
         process.metering.persister.stop(now);
         process.stopping = Some(Stopping { step: Step::Notice, since_ms: now.mono_ms });

@@ -15,7 +15,7 @@ use crate::invariants::process::CAPACITY;
 /// Time in ms for which a request waits for a permit.
 const PERMIT_WAIT_MS: u64 = 1_000;
 /// The limit of requests in progress.
-pub const PLACES: SlotLimit = SlotLimit { places: 3, queue_len: 0, is_shared: true };
+pub const SLOTS: SlotLimit = SlotLimit { places: 3, queue_len: 0, is_shared: true };
 
 /// A request that is not decided yet.
 pub struct Waiting {
@@ -122,40 +122,40 @@ impl LimitCluster {
         }
     }
 
-    /// Begins a request that stays in progress. Returns whether it got a place.
+    /// Begins a request that stays in progress. Returns whether it got a slot.
     pub fn hold(&mut self, region: usize) -> bool {
         let Some(node) = self.serving(region) else { return false };
         let (process, _) = self.enter(node);
-        let SlotOutcome::Taken(place, _) = process.counters.in_progress().take(1, PLACES) else { return false };
-        process.places.push(place);
+        let SlotOutcome::Taken(slot, _) = process.counters.in_progress().take(1, SLOTS) else { return false };
+        process.slots.push(slot);
         true
     }
 
-    pub fn report_places(&mut self, node: usize) {
+    pub fn report_slots(&mut self, node: usize) {
         let process = self.process(node);
-        if self.oracle.has_places {
+        if self.oracle.has_slots {
             let reports = process.counters.in_progress().report(self.unix_ms(node));
-            self.world.links(node).into_iter().for_each(|(_, peer)| self.send_places(node, peer, reports.clone()));
+            self.world.links(node).into_iter().for_each(|(_, peer)| self.send_slots(node, peer, reports.clone()));
         }
     }
 
-    pub fn send_places(&mut self, node: usize, peer: usize, reports: Vec<(u64, SlotReport)>) {
+    pub fn send_slots(&mut self, node: usize, peer: usize, reports: Vec<(u64, SlotReport)>) {
         if let Some((connection, _)) = self.world.link(node, &self.world.nodes[peer].name)
             && self.processes[peer].is_some()
             && !reports.is_empty()
         {
             // Later than the end of the handshake, and in order.
             let delay_ms = self.world.network.rtt_us(node, peer) / 1_000 + 10;
-            self.after_at(peer, delay_ms, Job::Places { from: node, connection, reports });
+            self.after_at(peer, delay_ms, Job::Slots { from: node, connection, reports });
         }
     }
 
-    pub fn receive_places(&mut self, node: usize, from: usize, connection: u64, reports: Vec<(u64, SlotReport)>) {
+    pub fn receive_slots(&mut self, node: usize, from: usize, connection: u64, reports: Vec<(u64, SlotReport)>) {
         let name = self.world.nodes[from].name.clone();
         if self.world.link(node, &name) == Some((connection, from)) {
             let (process, _) = self.enter(node);
-            let places = process.peer_places.entry(from).or_insert_with(|| process.counters.in_progress().peer(&name));
-            reports.into_iter().for_each(|(subject, report)| places.receive(subject, report));
+            let slots = process.peer_slots.entry(from).or_insert_with(|| process.counters.in_progress().peer(&name));
+            reports.into_iter().for_each(|(subject, report)| slots.receive(subject, report));
         }
     }
 }

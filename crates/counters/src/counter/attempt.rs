@@ -51,7 +51,7 @@ pub struct ReportWait {
     kind: HitKind,
     hit: LimitHit,
     limits: SmallVec<[AnyLimit; 2]>,
-    place: WaitingSlot,
+    slot: WaitingSlot,
 }
 
 /// An admitted request that is not counted yet. Dropping the value gives its part of the limits back.
@@ -227,15 +227,15 @@ impl Counters {
         let rooms = refusing.iter().map(|it| it.outcome.room + self.displaced(hit, it, left_ms, unix_ms));
         let room = rooms.min().unwrap_or(u64::MAX);
         let may_wait = room > 0 && !hit.charge.is_shadow;
-        let place = if may_wait { WaitingSlot::take(self, hit.subject, 1, room, left_ms) } else { Err(0) };
+        let slot = if may_wait { WaitingSlot::take(self, hit.subject, 1, room, left_ms) } else { Err(0) };
 
-        match place {
-            Ok(place) => {
+        match slot {
+            Ok(slot) => {
                 // No counter has recorded a request as demand that only held units have refused.
                 let is_recorded = refusing.iter().any(|it| it.outcome.refusal != Some(RefusalReason::Held));
                 let kind = if is_recorded { HitKind::Retry(self.cluster_ms(arrival_ms)) } else { kind };
-                let pause_ms = self.late_pause_ms(limits, place.pause_ms, (arrival_ms, unix_ms)).min(left_ms);
-                Err(Box::new(ReportWait { pause_ms, arrival_ms, kind, hit: *hit, limits: limits.into(), place }))
+                let pause_ms = self.late_pause_ms(limits, slot.pause_ms, (arrival_ms, unix_ms)).min(left_ms);
+                Err(Box::new(ReportWait { pause_ms, arrival_ms, kind, hit: *hit, limits: limits.into(), slot }))
             }
             Err(waiting) => {
                 let is_provisional = self.estimated.refuse(hit, (refusing, waiting), &mut verdict, unix_ms);
@@ -272,9 +272,9 @@ fn counts_late_requests(hit: &LimitHit, limit: &AnyLimit) -> bool {
 impl ReportWait {
     /// Decides the request again. The result is final 2 s after the first try.
     pub fn retry(self, unix_ms: u64) -> HitAttempt {
-        let ReportWait { arrival_ms, kind, hit, limits, place, .. } = self;
-        let counters = Arc::clone(&place.counters);
-        drop(place);
+        let ReportWait { arrival_ms, kind, hit, limits, slot, .. } = self;
+        let counters = Arc::clone(&slot.counters);
+        drop(slot);
 
         let ruling = counters.attempt((&hit, kind), &limits, (arrival_ms, unix_ms))?;
         for limit in limits.iter().filter(|limit| ruling.verdict.admitted && counts_late_requests(&hit, limit)) {

@@ -1,13 +1,13 @@
 //! Counts the requests in progress per subject, and decides whether one more may start.
 //!
-//! A request holds a [`Place`] and frees it by dropping it, so every way in which an exchange can end frees the place
-//! exactly once. A request may wait for a place in a queue of its node.
+//! A request holds a [`HeldSlot`] and frees it by dropping it, so every way in which an exchange can end frees the slot
+//! exactly once. A request may wait for a slot in a queue of its node.
 //!
-//! For limits of the whole cluster, each node reports how many places it holds and wants ([`InProgress::report`]), and
+//! For limits of the whole cluster, each node reports how many slots it holds and wants ([`InProgress::report`]), and
 //! computes its own part from the reports of its peers (`share`). No request waits for a peer. The reports of a peer
 //! count until its [`PeerSlots`] is dropped.
 //!
-//! A subject is in the table only while a node holds or wants one of its places, so the number of own subjects is
+//! A subject is in the table only while a node holds or wants one of its slots, so the number of own subjects is
 //! bounded by the number of open requests.
 
 mod share;
@@ -30,14 +30,14 @@ use crate::in_flight::subject::SubjectSlots;
 
 #[doc(hidden)]
 pub use crate::in_flight::{
-    PeerSlots as PeerPlaces, QueuedSlot as QueuedPlace, SlotLimit as PlaceLimit, SlotOutcome as PlaceOutcome,
-    SlotReport as PlaceReport, SlotStats as PlaceStats,
+    HeldSlot as Place, PeerSlots as PeerPlaces, QueuedSlot as QueuedPlace, SlotLimit as PlaceLimit,
+    SlotOutcome as PlaceOutcome, SlotReport as PlaceReport, SlotStats as PlaceStats,
 };
 
 const SHARDS: usize = 32;
 /// Maximum number of reports of peers in a shard, about 500,000 in all. Reports about further subjects are ignored.
 const PEER_REPORTS_MAX: usize = 1 << 14;
-/// Time in ms after which the places that cannot be divided equally go to other nodes.
+/// Time in ms after which the slots that cannot be divided equally go to other nodes.
 const LOTTERY_ROUND_MS: u64 = 2_000;
 
 /// The requests in progress of all subjects, shared by the worker threads of a node.
@@ -60,31 +60,31 @@ pub struct SlotLimit {
 
 /// The decision about one request.
 pub enum SlotOutcome {
-    /// The request may start. The number is that of the places which this node may still fill.
-    Taken(Place, u32),
+    /// The request may start. The number is that of the slots which this node may still fill.
+    Taken(HeldSlot, u32),
     Queued(QueuedSlot),
     Refused,
 }
 
-/// The place of one request. Dropping it frees the place.
-pub struct Place {
+/// The slot of one request. Dropping it frees the slot.
+pub struct HeldSlot {
     table: Arc<InProgress>,
     subject: u64,
-    /// The position in the queue, if the request had to wait. It holds a place once the queue lacks the ticket.
+    /// The position in the queue, if the request had to wait. It holds a slot once the queue lacks the ticket.
     ticket: Option<u64>,
 }
 
 /// A request in the queue. Dropping it leaves the queue.
 pub struct QueuedSlot {
-    place: Place,
+    slot: HeldSlot,
     turn: oneshot::Receiver<()>,
 }
 
-/// The reports of one peer. Dropping it frees the places of the peer.
+/// The reports of one peer. Dropping it frees the slots of the peer.
 pub struct PeerSlots {
     table: Arc<InProgress>,
     peer: u64,
-    /// The subjects for which the peer wants places.
+    /// The subjects for which the peer wants slots.
     subjects: HashSet<u64>,
 }
 
@@ -111,28 +111,28 @@ struct Shard {
 }
 
 impl InProgress {
-    /// Gives a request a place, or puts it into the queue, or refuses it. `subject` is from `Counters::subject`.
+    /// Gives a request a slot, or puts it into the queue, or refuses it. `subject` is from `Counters::subject`.
     pub fn take(self: &Arc<Self>, subject: u64, limit: SlotLimit) -> SlotOutcome {
         let mut guard = self.shard(subject);
         let shard = &mut *guard;
         let is_shared = limit.is_shared && shard.lottery.is_some();
-        let places = shard.subjects.entry(subject).or_default();
-        if (places.limit, places.is_shared) != (limit.places, is_shared) || places.free() == 0 {
-            places.limit = limit.places;
-            places.is_shared = is_shared;
-            places.divide(shard.lottery.unwrap_or_default());
+        let slots = shard.subjects.entry(subject).or_default();
+        if (slots.limit, slots.is_shared) != (limit.places, is_shared) || slots.free() == 0 {
+            slots.limit = limit.places;
+            slots.is_shared = is_shared;
+            slots.divide(shard.lottery.unwrap_or_default());
         }
-        let place = |ticket| Place { table: Arc::clone(self), subject, ticket };
-        let outcome = if places.free() > 0 {
-            places.held += 1;
-            SlotOutcome::Taken(place(None), places.free())
-        } else if places.waiting.len() < limit.queue_len {
+        let slot = |ticket| HeldSlot { table: Arc::clone(self), subject, ticket };
+        let outcome = if slots.free() > 0 {
+            slots.held += 1;
+            SlotOutcome::Taken(slot(None), slots.free())
+        } else if slots.waiting.len() < limit.queue_len {
             let (sender, turn) = oneshot::channel();
             shard.next_ticket += 1;
-            places.waiting.insert(shard.next_ticket, sender);
-            SlotOutcome::Queued(QueuedSlot { place: place(Some(shard.next_ticket)), turn })
+            slots.waiting.insert(shard.next_ticket, sender);
+            SlotOutcome::Queued(QueuedSlot { slot: slot(Some(shard.next_ticket)), turn })
         } else {
-            places.record_refusal();
+            slots.record_refusal();
             shard.refused += 1;
             SlotOutcome::Refused
         };
@@ -143,7 +143,7 @@ impl InProgress {
     /// Returns the numbers of a subject's requests on this node: those in progress, and those that wait.
     pub fn read(&self, subject: u64) -> (u64, u64) {
         let shard = self.shard(subject);
-        shard.subjects.get(&subject).map_or((0, 0), |places| (places.held.into(), places.waiting.len() as u64))
+        shard.subjects.get(&subject).map_or((0, 0), |slots| (slots.held.into(), slots.waiting.len() as u64))
     }
 
     pub fn stats(&self) -> SlotStats {
@@ -151,9 +151,9 @@ impl InProgress {
         for shard in &self.shards {
             let shard = shard.locked();
             stats.refused += shard.refused;
-            for places in shard.subjects.values() {
-                stats.held += u64::from(places.held);
-                stats.waiting += places.waiting.len() as u64;
+            for slots in shard.subjects.values() {
+                stats.held += u64::from(slots.held);
+                stats.waiting += slots.waiting.len() as u64;
             }
         }
         stats
@@ -177,14 +177,14 @@ impl InProgress {
             let Shard { subjects, pending, lottery: Some(lottery), .. } = &mut *shard.locked() else { continue };
             lottery.round = now_ms / LOTTERY_ROUND_MS;
             pending.retain(|subject| {
-                let Some(places) = subjects.get_mut(subject) else { return false };
-                places.divide(*lottery);
-                let report = places.report(now_ms);
-                if std::mem::replace(&mut places.reported, report) != report {
+                let Some(slots) = subjects.get_mut(subject) else { return false };
+                slots.divide(*lottery);
+                let report = slots.report(now_ms);
+                if std::mem::replace(&mut slots.reported, report) != report {
                     changes.push((*subject, report));
                 }
-                let stays = places.changes_with_time();
-                if places.is_unused() {
+                let stays = slots.changes_with_time();
+                if slots.is_unused() {
                     subjects.remove(subject);
                 }
                 stays
@@ -196,12 +196,12 @@ impl InProgress {
         changes
     }
 
-    /// Returns the latest report about each subject for which this node wants places.
+    /// Returns the latest report about each subject for which this node wants slots.
     pub fn reported(&self) -> Vec<(u64, SlotReport)> {
         let mut reports = Vec::new();
         for shard in &self.shards {
             let shard = shard.locked();
-            let all = shard.subjects.iter().map(|(subject, places)| (*subject, places.reported));
+            let all = shard.subjects.iter().map(|(subject, slots)| (*subject, slots.reported));
             reports.extend(all.filter(|(_, report)| report.wanted > 0));
         }
         reports
@@ -216,15 +216,15 @@ impl InProgress {
     fn store(&self, peer: u64, subject: u64, report: SlotReport) -> bool {
         let mut guard = self.shard(subject);
         let shard = &mut *guard;
-        let places = shard.subjects.entry(subject).or_default();
-        shard.peer_reports -= places.peers.len();
-        places.peers.retain(|(other, _)| *other != peer);
-        let is_stored = report.wanted > 0 && shard.peer_reports + places.peers.len() < PEER_REPORTS_MAX;
-        places.peers.extend(is_stored.then_some((peer, report)));
-        shard.peer_reports += places.peers.len();
-        let held = places.held;
-        places.divide(shard.lottery.unwrap_or_default());
-        if places.held != held || places.is_unused() {
+        let slots = shard.subjects.entry(subject).or_default();
+        shard.peer_reports -= slots.peers.len();
+        slots.peers.retain(|(other, _)| *other != peer);
+        let is_stored = report.wanted > 0 && shard.peer_reports + slots.peers.len() < PEER_REPORTS_MAX;
+        slots.peers.extend(is_stored.then_some((peer, report)));
+        shard.peer_reports += slots.peers.len();
+        let held = slots.held;
+        slots.divide(shard.lottery.unwrap_or_default());
+        if slots.held != held || slots.is_unused() {
             self.after_change(shard, subject);
         }
         is_stored
@@ -232,11 +232,11 @@ impl InProgress {
 
     /// Removes a subject that is no longer used, or lists it for the next report.
     fn after_change(&self, shard: &mut Shard, subject: u64) {
-        let Some(places) = shard.subjects.get(&subject) else { return };
-        if places.is_unused() {
+        let Some(slots) = shard.subjects.get(&subject) else { return };
+        if slots.is_unused() {
             shard.subjects.remove(&subject);
             shard.pending.remove(&subject);
-        } else if (places.is_shared || places.reported.wanted > 0) && shard.pending.insert(subject) {
+        } else if (slots.is_shared || slots.reported.wanted > 0) && shard.pending.insert(subject) {
             self.changed.notify_one();
         }
     }
@@ -247,24 +247,24 @@ impl InProgress {
 }
 
 impl QueuedSlot {
-    /// Waits for a place; `None` if there is none within `timeout`.
-    pub async fn wait(self, timeout: Duration) -> Option<Place> {
-        let Self { place, turn } = self;
+    /// Waits for a slot; `None` if there is none within `timeout`.
+    pub async fn wait(self, timeout: Duration) -> Option<HeldSlot> {
+        let Self { slot, turn } = self;
         if let Ok(Ok(())) = tokio::time::timeout(timeout, turn).await {
-            return Some(place);
+            return Some(slot);
         }
-        place.table.shard(place.subject).refused += 1;
+        slot.table.shard(slot.subject).refused += 1;
         None
     }
 }
 
-impl Drop for Place {
+impl Drop for HeldSlot {
     fn drop(&mut self) {
         let mut shard = self.table.shard(self.subject);
-        let Some(places) = shard.subjects.get_mut(&self.subject) else { return };
-        if self.ticket.and_then(|ticket| places.waiting.remove(&ticket)).is_none() {
-            places.held = places.held.saturating_sub(1);
-            places.admit_waiting();
+        let Some(slots) = shard.subjects.get_mut(&self.subject) else { return };
+        if self.ticket.and_then(|ticket| slots.waiting.remove(&ticket)).is_none() {
+            slots.held = slots.held.saturating_sub(1);
+            slots.admit_waiting();
         }
         self.table.after_change(&mut shard, self.subject);
     }

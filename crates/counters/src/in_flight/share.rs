@@ -1,8 +1,8 @@
-//! Divides the places of one limit among the nodes that want them.
+//! Divides the slots of one limit among the nodes that want them.
 //!
 //! Every node computes its own part from the latest reports of its peers. The parts are max-min fair: a node that wants
 //! less than an equal part gets what it wants, and the others share the rest equally. So nodes under overload agree on
-//! parts that add up to the limit, and none of them takes a place that another one has just freed and will fill again
+//! parts that add up to the limit, and none of them takes a slot that another one has just freed and will fill again
 //! before the next report arrives.
 
 use smallvec::SmallVec;
@@ -13,16 +13,16 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub struct SlotReport {
     /// Number of requests in progress: those that started minus those that finished.
     pub held: u32,
-    /// Number of places that the node would fill; more than `held` while it refuses or queues requests.
+    /// Number of slots that the node would fill; more than `held` while it refuses or queues requests.
     pub wanted: u32,
 }
 
-/// Decides which nodes get the places that are left over when a limit is divided equally. All nodes get the same result.
+/// Decides which nodes get the slots that are left over when a limit is divided equally. All nodes get the same result.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lottery {
     /// Hash of this node's id.
     pub me: u64,
-    /// Changes regularly, so that every node gets a turn when there are fewer places than nodes.
+    /// Changes regularly, so that every node gets a turn when there are fewer slots than nodes.
     pub round: u64,
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn allowance(limit: u32, peers: &[(u64, SlotReport)], lottery: Lotter
     fair_part(limit, peers, lottery).min(limit.saturating_sub(held))
 }
 
-/// Returns the part that this node gets if it wants all places.
+/// Returns the part that this node gets if it wants all slots.
 fn fair_part(limit: u32, peers: &[(u64, SlotReport)], lottery: Lottery) -> u32 {
     let mut rivals: SmallVec<[(u32, u64); 8]> = peers.iter().map(|(peer, report)| (report.wanted, *peer)).collect();
     rivals.sort_unstable_by(|a, b| b.cmp(a));
@@ -84,7 +84,7 @@ mod tests {
         }
 
         #[test]
-        fn free_places_are_available_while_no_peer_wants_more(held in prop::collection::vec(1_u32..30, 0..8)) {
+        fn free_slots_are_available_while_no_peer_wants_more(held in prop::collection::vec(1_u32..30, 0..8)) {
             let reports: Vec<_> = held.iter().map(|held| (*held, *held)).collect();
             let free = 100_u32.saturating_sub(held.iter().sum());
             prop_assert_eq!(allowance(100, &numbered(&reports), Lottery::default()), free);

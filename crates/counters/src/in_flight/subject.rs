@@ -1,4 +1,4 @@
-//! The places of one subject on this node: those that requests hold, the queue, and the reports of peers.
+//! The slots of one subject on this node: those that requests hold, the queue, and the reports of peers.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use crate::in_flight::share::{Lottery, SlotReport, allowance};
 
-/// Refusals raise the number of wanted places for one to two times this many ms. That is longer than a round trip, so
+/// Refusals raise the number of wanted slots for one to two times this many ms. That is longer than a round trip, so
 /// a node keeps its part while all its requests end at once.
 const REFUSAL_PERIOD_MS: u64 = 500;
 
@@ -19,9 +19,9 @@ pub(crate) struct SubjectSlots {
     pub is_shared: bool,
     /// Number of requests in progress on this node.
     pub held: u32,
-    /// The waiting requests by ticket; the lowest ticket is the oldest. Empty while a place is free.
+    /// The waiting requests by ticket; the lowest ticket is the oldest. Empty while a slot is free.
     pub waiting: BTreeMap<u64, oneshot::Sender<()>>,
-    /// The latest report of each peer that wants places, with the hash of the peer's id.
+    /// The latest report of each peer that wants slots, with the hash of the peer's id.
     pub peers: SmallVec<[(u64, SlotReport); 2]>,
     /// The latest report of this node.
     pub reported: SlotReport,
@@ -41,7 +41,7 @@ struct Refusals {
 }
 
 impl SubjectSlots {
-    /// Returns the number of places that this node may still fill.
+    /// Returns the number of slots that this node may still fill.
     pub(crate) fn free(&self) -> u32 {
         self.allowance.saturating_sub(self.held)
     }
@@ -52,12 +52,12 @@ impl SubjectSlots {
         self.admit_waiting();
     }
 
-    /// Gives free places to the requests that have waited longest.
+    /// Gives free slots to the requests that have waited longest.
     pub(crate) fn admit_waiting(&mut self) {
         while self.free() > 0
             && let Some((_, turn)) = self.waiting.pop_first()
         {
-            // If the request no longer listens, its `Place` is about to be dropped, which frees the place.
+            // If the request no longer listens, its `HeldSlot` is about to be dropped, which frees the slot.
             self.held += 1;
             let _ = turn.send(());
         }
@@ -72,8 +72,8 @@ impl SubjectSlots {
 
     /// Returns the report for peers.
     ///
-    /// A node that refuses requests wants about a quarter more places than it had. It so reaches its fair part within a
-    /// few round trips, and a node with little traffic reserves few places. A single refusal reserves none.
+    /// A node that refuses requests wants about a quarter more slots than it had. It so reaches its fair part within a
+    /// few round trips, and a node with little traffic reserves few slots. A single refusal reserves none.
     pub(crate) fn report(&mut self, now_ms: u64) -> SlotReport {
         if std::mem::replace(&mut self.period, now_ms / REFUSAL_PERIOD_MS) != self.period {
             self.refusals = [Refusals::default(), self.refusals[0]];

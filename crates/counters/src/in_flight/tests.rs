@@ -9,14 +9,14 @@ use super::*;
 const ONE: SlotLimit = SlotLimit { places: 1, queue_len: 2, is_shared: true };
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn taken(outcome: SlotOutcome) -> Place {
-    let SlotOutcome::Taken(place, _) = outcome else { panic!("the request got no place") };
-    place
+fn taken(outcome: SlotOutcome) -> HeldSlot {
+    let SlotOutcome::Taken(slot, _) = outcome else { panic!("the request got no slot") };
+    slot
 }
 
 fn queued(outcome: SlotOutcome) -> QueuedSlot {
-    let SlotOutcome::Queued(place) = outcome else { panic!("the request was not queued") };
-    place
+    let SlotOutcome::Queued(slot) = outcome else { panic!("the request was not queued") };
+    slot
 }
 
 fn member(node_id: &str) -> Arc<InProgress> {
@@ -31,7 +31,7 @@ fn entries(table: &InProgress) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiting_requests_get_places_in_order_and_leave_nothing_behind() {
+async fn waiting_requests_get_slots_in_order_and_leave_nothing_behind() {
     let table = Arc::<InProgress>::default();
     let first = taken(table.take(7, ONE));
     let (second, third) = (queued(table.take(7, ONE)), queued(table.take(7, ONE)));
@@ -47,7 +47,7 @@ async fn waiting_requests_get_places_in_order_and_leave_nothing_behind() {
 }
 
 #[test]
-fn a_request_that_leaves_just_after_its_turn_passes_the_place_on() {
+fn a_request_that_leaves_just_after_its_turn_passes_the_slot_on() {
     let table = Arc::<InProgress>::default();
     let first = taken(table.take(7, ONE));
     let (second, third) = (queued(table.take(7, ONE)), queued(table.take(7, ONE)));
@@ -58,16 +58,16 @@ fn a_request_that_leaves_just_after_its_turn_passes_the_place_on() {
 }
 
 #[test]
-fn a_changed_limit_applies_to_the_places_that_are_held() {
+fn a_changed_limit_applies_to_the_slots_that_are_held() {
     let table = Arc::<InProgress>::default();
-    let limit = |places| SlotLimit { places, ..ONE };
+    let limit = |slots| SlotLimit { places: slots, ..ONE };
     let _held = (taken(table.take(7, limit(2))), taken(table.take(7, limit(2))), queued(table.take(7, limit(1))));
     let _fourth = taken(table.take(7, limit(4)));
     assert_eq!(table.read(7), (4, 0));
 }
 
 #[test]
-fn the_places_of_a_peer_count_until_it_is_dropped_and_only_for_shared_limits() {
+fn the_slots_of_a_peer_count_until_it_is_dropped_and_only_for_shared_limits() {
     let table = member("a");
     let mut peer = table.peer("b");
     (7..9).for_each(|subject| peer.receive(subject, SlotReport { held: 1, wanted: 0 }));
@@ -95,8 +95,8 @@ fn the_reports_of_peers_are_bounded() {
 
 /// Runs nodes with a round trip of 150 ms for 20 s. `offered`: the requests in progress that each node would have
 /// without a limit. Returns the mean number in progress on each node after the first 6 s.
-fn simulate(places: u32, duration_ms: u64, offered: &[f64]) -> Vec<f64> {
-    let (limit, measured_ms) = (SlotLimit { places, queue_len: 0, is_shared: true }, 6_000..20_000_u64);
+fn simulate(slots: u32, duration_ms: u64, offered: &[f64]) -> Vec<f64> {
+    let (limit, measured_ms) = (SlotLimit { places: slots, queue_len: 0, is_shared: true }, 6_000..20_000_u64);
     let tables: Vec<_> = (0..offered.len()).map(|node| member(&node.to_string())).collect();
     let receivers = |from: usize| {
         let others = tables.iter().enumerate().filter(|(node, _)| *node != from);
@@ -117,8 +117,8 @@ fn simulate(places: u32, duration_ms: u64, offered: &[f64]) -> Vec<f64> {
             draws += 1;
             let random = xxh3_64(&draws.to_le_bytes()) as f64 / u64::MAX as f64;
             for _ in 0..(offered[node] / duration_ms as f64 + random) as u32 {
-                if let SlotOutcome::Taken(place, _) = table.take(7, limit) {
-                    running.push_back((now_ms + duration_ms, place));
+                if let SlotOutcome::Taken(slot, _) = table.take(7, limit) {
+                    running.push_back((now_ms + duration_ms, slot));
                 }
             }
             if (now_ms + 7 * node as u64).is_multiple_of(20) {
@@ -141,13 +141,13 @@ fn overloaded_nodes_fill_the_limit_in_equal_parts_however_long_requests_take() {
 }
 
 #[test]
-fn one_overloaded_node_gets_the_places_that_the_others_leave() {
+fn one_overloaded_node_gets_the_slots_that_the_others_leave() {
     let means = simulate(100, 300, &[1_000.0, 2.0, 2.0, 0.0, 0.0]);
     assert!((90.0..=105.0).contains(&means.iter().sum::<f64>()) && means[1] > 1.0, "{means:?}");
 }
 
 #[test]
-fn nodes_take_turns_when_there_are_fewer_places_than_nodes() {
+fn nodes_take_turns_when_there_are_fewer_slots_than_nodes() {
     let means = simulate(2, 100, &[20.0; 3]);
     assert!((1.6..=2.1).contains(&means.iter().sum::<f64>()) && means.iter().all(|mean| *mean > 0.1), "{means:?}");
 }

@@ -1,7 +1,7 @@
 //! The plugin `connection-limiting`: limits the new and the open streams of a client, a route or a service. Kong has no
 //! such plugin, and its `rate-limiting` accepts no protocols of streams.
 //!
-//! New streams are counted as `rate-limiting` counts requests. An open stream holds a place, as a request does in
+//! New streams are counted as `rate-limiting` counts requests. An open stream holds a slot, as a request does in
 //! `concurrency-limiting`.
 
 use std::sync::Arc;
@@ -100,7 +100,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     Ok(Box::new(ConnectionLimiting(Arc::new(StreamRules {
         id: build.id,
         scope: build.scope,
-        open: config.open.map(|places| SlotLimit { places, queue_len: 0, is_shared }),
+        open: config.open.map(|slots| SlotLimit { places: slots, queue_len: 0, is_shared }),
         rates: WindowLimits { limits, strict: (CounterFamily::UNKNOWN, Duration::ZERO) },
         limit_by: match LimitBy::named(&config.limit_by, None, None)? {
             LimitBy::Service => LimitBy::ServiceOrNone,
@@ -120,11 +120,11 @@ impl Plugin for ConnectionLimiting {
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let rules = &*self.0;
-        let places = rules.open.map(|open| open.places.into());
+        let slots = rules.open.map(|open| open.places.into());
         let name = rules.limit_by.display_name(exchange, rules.ipv6_prefix);
-        let open = Meter::new(rules.subject(exchange), name, rules.consistency, places.unwrap_or(0));
+        let open = Meter::new(rules.subject(exchange), name, rules.consistency, slots.unwrap_or(0));
         let mut meters = open.for_limits(&rules.rates.limits);
-        meters.extend(places.map(|_| open));
+        meters.extend(slots.map(|_| open));
         meters
     }
 
@@ -140,16 +140,16 @@ impl Plugin for ConnectionLimiting {
 impl StreamRules {
     fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
         let subject = self.subject(exchange);
-        // The place is taken first, because it can be returned and a count cannot.
-        let place = match self.open.map(|open| exchange.counters.in_progress().take(subject, open)) {
+        // The slot is taken first, because it can be returned and a count cannot.
+        let slot = match self.open.map(|open| exchange.counters.in_progress().take(subject, open)) {
             None => None,
-            Some(SlotOutcome::Taken(place, _)) => Some(place),
+            Some(SlotOutcome::Taken(slot, _)) => Some(slot),
             Some(SlotOutcome::Refused | SlotOutcome::Queued(_)) => {
                 return refuse(StatusCode::TOO_MANY_REQUESTS, "too many open connections");
             }
         };
         let admit = move |exchange: &mut Exchange<'_>| {
-            place.into_iter().for_each(|place| exchange.extensions.insert(place));
+            slot.into_iter().for_each(|slot| exchange.extensions.insert(slot));
             Step::Continue
         };
         if self.rates.limits.is_empty() {

@@ -92,7 +92,7 @@ pub struct QuotaWait {
     /// The next try is due after this time, or when `rights` has changed.
     pub pause: Duration,
     pub rights: Option<ReservationWait>,
-    _place: Option<WaitingSlot>,
+    _slot: Option<WaitingSlot>,
 }
 
 /// The units of an admitted request that is not counted yet. Dropping the value gives them back.
@@ -330,9 +330,9 @@ impl Counters {
     ) -> QuotaOutcome {
         let QuotaRequest { units, is_shadow, waited, .. } = *request;
         let left_ms = WAIT_MAX_MS.saturating_sub(waited.unwrap_or_default().as_millis() as u64);
-        if !is_shadow && let Ok(place) = WaitingSlot::take(self, subject, units, room, left_ms) {
-            let pause = Duration::from_millis(place.pause_ms);
-            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _place: Some(place) }));
+        if !is_shadow && let Ok(slot) = WaitingSlot::take(self, subject, units, room, left_ms) {
+            let pause = Duration::from_millis(slot.pause_ms);
+            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _slot: Some(slot) }));
         }
 
         self.estimated.stats.local().increment(|shard| if is_shadow { &shard.admitted } else { &shard.refused });
@@ -356,7 +356,7 @@ impl Counters {
         let time_limit = wait.as_ref().map(|wait| wait.time_limit(request.rights_wait)).unwrap_or_default();
         let pause = time_limit.saturating_sub(request.waited.unwrap_or_default());
         if !pause.is_zero() {
-            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: wait, _place: None }));
+            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: wait, _slot: None }));
         }
 
         let limit = &request.limits[at];

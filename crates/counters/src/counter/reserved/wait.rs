@@ -11,7 +11,7 @@ use crate::counter::Counters;
 
 /// Longest wait of a request in ms: several rounds of reports between the most distant regions.
 pub(crate) const WAIT_MAX_MS: u64 = 2_000;
-/// Maximum number of requests of one owner that wait on a node. All owners together have twice as many places, and one
+/// Maximum number of requests of one owner that wait on a node. All owners together have twice as many slots, and one
 /// gets another only while it has fewer than are free. Further requests are refused provisionally.
 const WAITING_MAX: u64 = 8_192;
 /// Shortest time in ms between two tries of a request.
@@ -38,8 +38,8 @@ impl WaitingSlot {
         let of_owner = shard.waiting.get(&owner).copied().unwrap_or(0);
         let on_node = reservations.waiting.load(Relaxed);
         // An owner has at most as many requests as units, and as the node.
-        let has_place = of_owner.min(on_node) + on_node < 2 * WAITING_MAX;
-        if units > room.saturating_sub(of_owner) || left_ms == 0 || !has_place {
+        let has_slot = of_owner.min(on_node) + on_node < 2 * WAITING_MAX;
+        if units > room.saturating_sub(of_owner) || left_ms == 0 || !has_slot {
             return Err(of_owner);
         }
 
@@ -70,10 +70,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_owner_leaves_places_for_the_next() {
+    fn each_owner_leaves_slots_for_the_next() {
         let counters = Arc::<Counters>::default();
         let take = |owner| WaitingSlot::take(&counters, owner, 1, u64::MAX, WAIT_MAX_MS).ok();
-        let places = [1, 2, 3].map(|owner| Vec::from_iter(std::iter::from_fn(|| take(owner))));
-        assert_eq!(places.each_ref().map(Vec::len), [8_192, 4_096, 2_048]);
+        let slots = [1, 2, 3].map(|owner| Vec::from_iter(std::iter::from_fn(|| take(owner))));
+        assert_eq!(slots.each_ref().map(Vec::len), [8_192, 4_096, 2_048]);
     }
 }

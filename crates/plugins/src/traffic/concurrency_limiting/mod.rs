@@ -1,8 +1,8 @@
 //! The plugin `concurrency-limiting`: limits the number of requests that a subject, such as a consumer, may have in
 //! progress. Kong has no such plugin.
 //!
-//! The place of a request is stored in the extensions of its exchange, which the proxy drops when the exchange ends.
-//! The places belong to the node and not to the instance, so they remain when the configuration changes.
+//! The slot of a request is stored in the extensions of its exchange, which the proxy drops when the exchange ends.
+//! The slots belong to the node and not to the instance, so they remain when the configuration changes.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use tidegate_counters::counter::Consistency;
 use tidegate_counters::counter::consumption::Meter;
-use tidegate_counters::in_flight::{Place, SlotLimit, SlotOutcome};
+use tidegate_counters::in_flight::{HeldSlot, SlotLimit, SlotOutcome};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use uuid::Uuid;
@@ -87,7 +87,7 @@ struct Config {
 
 /// An instance of the plugin.
 struct ConcurrencyLimiting {
-    /// Id of the plugin entity. Each entity has places of its own.
+    /// Id of the plugin entity. Each entity has slots of its own.
     id: Uuid,
     limit: SlotLimit,
     limit_by: LimitBy,
@@ -154,32 +154,30 @@ impl Plugin for ConcurrencyLimiting {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         self.limit_by.forward_only_subject(exchange);
         match exchange.counters.in_progress().take(self.subject(exchange), self.limit) {
-            SlotOutcome::Taken(place, free) => self.responses.conclude(exchange, Some(place), free),
+            SlotOutcome::Taken(slot, free) => self.responses.conclude(exchange, Some(slot), free),
             SlotOutcome::Refused => self.responses.conclude(exchange, None, 0),
             SlotOutcome::Queued(queued) => {
                 let responses = self.responses.clone();
-                wait_then(queued.wait(self.queue_timeout), move |exchange, place| {
-                    responses.conclude(exchange, place, 0)
-                })
+                wait_then(queued.wait(self.queue_timeout), move |exchange, slot| responses.conclude(exchange, slot, 0))
             }
         }
     }
 }
 
 impl Responses {
-    /// Lets the request continue with its place, or refuses it if it has none. `free`: the remaining places.
-    fn conclude(&self, exchange: &mut Exchange<'_>, place: Option<Place>, free: u32) -> Step {
+    /// Lets the request continue with its slot, or refuses it if it has none. `free`: the remaining slots.
+    fn conclude(&self, exchange: &mut Exchange<'_>, slot: Option<HeldSlot>, free: u32) -> Step {
         if let Some(limit) = &self.limit {
             exchange.response_headers.push((&LIMIT, limit.clone()));
             exchange.response_headers.push((&REMAINING, short_value::number(free.into())));
         }
-        let Some(place) = place else {
+        let Some(slot) = slot else {
             let status = self.error_code;
             let message = self.error_message.clone();
             let headers = vec![(RETRY_AFTER, HeaderValue::from_static("1"))];
             return Step::Respond(PluginResponse::Error { status, message, headers });
         };
-        exchange.extensions.insert(place);
+        exchange.extensions.insert(slot);
         Step::Continue
     }
 }

@@ -21,7 +21,7 @@ fn request(counters: &Arc<Counters>, tenant: &str) -> ExchangeFixture {
 }
 
 #[test]
-fn each_subject_has_its_own_places_until_its_exchanges_end() {
+fn each_subject_has_its_own_slots_until_its_exchanges_end() {
     let (plugin, counters) = plugin(json!({"limit": 2, "limit_by": "header", "header_name": "x-tenant"}));
     let start = |tenant: &str, expected: &str, remaining: &str| {
         let mut fixture = request(&counters, tenant);
@@ -48,7 +48,7 @@ fn routes_count_separately() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queued_request_continues_when_a_place_is_free_or_is_refused_after_the_timeout() {
+async fn a_queued_request_continues_when_a_slot_is_free_or_is_refused_after_the_timeout() {
     let (plugin, counters) = plugin(json!({"limit": 1, "queue_size": 2, "error_code": 503, "error_message": "busy"}));
     let [mut first, mut second, mut third, mut fourth] = ["a"; 4].map(|tenant| request(&counters, tenant));
     assert_eq!(describe(&plugin.access(&mut first.exchange())), "continue");

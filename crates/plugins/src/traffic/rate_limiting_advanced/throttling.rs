@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tidegate_core::plugin::Exchange;
-use tidegate_counters::in_flight::{Place, SlotLimit, SlotOutcome};
+use tidegate_counters::in_flight::{HeldSlot, SlotLimit, SlotOutcome};
 use uuid::Uuid;
 
 /// The record `throttling` of the config.
@@ -25,7 +25,7 @@ pub(crate) struct Throttling {
 
 /// A request in the queue. Dropping it leaves the queue.
 pub(crate) struct Waiter {
-    _place: Place,
+    _slot: HeldSlot,
     retries_left: u32,
 }
 
@@ -41,13 +41,13 @@ impl ThrottlingConfig {
 }
 
 impl Throttling {
-    /// Returns the place in which a refused request waits for its next try; `waiter` is the one that it has. `None` if
+    /// Returns the slot in which a refused request waits for its next try; `waiter` is the one that it has. `None` if
     /// the queue is full or that was the last try.
     pub(crate) fn next_try(&self, exchange: &Exchange<'_>, subject: u64, waiter: Option<Waiter>) -> Option<Waiter> {
         let waiter = waiter.or_else(|| {
             let queue = exchange.counters.subject(Uuid::max(), Uuid::max(), &subject.to_le_bytes());
             match exchange.counters.in_progress().take(queue, self.queue) {
-                SlotOutcome::Taken(place, _) => Some(Waiter { _place: place, retries_left: self.retries }),
+                SlotOutcome::Taken(slot, _) => Some(Waiter { _slot: slot, retries_left: self.retries }),
                 SlotOutcome::Queued(_) | SlotOutcome::Refused => None,
             }
         })?;
