@@ -381,7 +381,7 @@ fn items_of_other_crates_are_reexported_by_name() {
 /// Whether a path such as `tidegate_core::router` names a library or one of its public modules.
 fn is_module_of_library(path: &[String]) -> bool {
     let Some(name) = path.first().and_then(|name| name.strip_prefix("tidegate_")) else { return false };
-    let is_of_counters = path.get(1).is_some_and(|module| ["counter", "in_flight"].contains(&module.as_str()));
+    let is_of_counters = path.get(1).is_some_and(|module| module == "counter");
     let name = if name == "limits" && is_of_counters { "counters" } else { name };
     let ending = format!("{}/src", name.replace('_', "-"));
     let folder = PRODUCT.iter().find(|folder| folder.ends_with(&ending)).unwrap();

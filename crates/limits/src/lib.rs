@@ -11,13 +11,14 @@ pub mod checkpoint;
 mod compat;
 pub mod database_poll;
 pub mod escrow;
+pub mod in_flight;
 mod node_name;
 mod pacing;
 pub mod report;
 pub mod sync;
 pub mod usage;
 
-pub use tidegate_counters::{counter, in_flight};
+pub use tidegate_counters::counter;
 
 #[doc(hidden)]
 pub use crate::checkpoint as books;

@@ -225,8 +225,19 @@ pub struct RetryFigures {
     pub budget_used: f64,
 }
 
-/// The keyed hash of a subject, its requests in progress, and the number of places that it would fill.
+/// The keyed hash of a subject, its requests in progress, and the number of slots that it would fill.
 pub type PlaceRow = (u64, u32, u32);
+
+/// One amount that the running requests of a node occupy. Its JSON is an array, whose length shows the variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum InFlightRow {
+    /// Concurrency slots: the keyed hash of a subject, the slots that it holds, and the number that it would fill.
+    Slots(u64, u32, u32),
+    /// Units whose price is open: the subject, the code of the period, the number of the window, the held units, and
+    /// the sender's own count in that window at the same moment.
+    Units(u64, u32, u32, u64, u64),
+}
 
 /// Asks for a count book.
 #[derive(Serialize, Deserialize)]

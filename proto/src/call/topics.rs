@@ -10,9 +10,9 @@ use uuid::Uuid;
 use crate::VersionVector;
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
-    AcmeQuery, AcmeValue, AcmeValues, BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse,
-    KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, OfRoutes, PlaceRow, PurgeProgress, PurgeRecord,
-    SessionAnswer, SessionQuery, ShadowRow, TrafficQuery, UpstreamFinding,
+    AcmeQuery, AcmeValue, AcmeValues, BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch,
+    InFlightRow, KeyUse, KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, OfRoutes, PlaceRow,
+    PurgeProgress, PurgeRecord, SessionAnswer, SessionQuery, ShadowRow, TrafficQuery, UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
 use crate::rollout::{RolloutQuery, RolloutReport};
@@ -74,7 +74,11 @@ pub const fn strict_holdings<Query: Message, Holdings: Message>() -> Call<Query,
     Call { topic, request: Format::BINCODE, response: Format::BINCODE }
 }
 
-/// Follows the requests in progress of the peer.
+/// Follows the amounts in flight of the peer. It is silent while it has none, so the caller applies the time limit.
+pub const IN_FLIGHT: Call<(), Vec<InFlightRow>> =
+    Call { topic: endless("in_flight", None, Priority::Urgent), request: Format::NOTHING, response: Format::SOME_ROWS };
+
+/// Follows the concurrency slots of a peer that lacks `IN_FLIGHT`.
 pub const IN_PROGRESS: Call<(), Vec<PlaceRow>> = Call {
     topic: endless("in_progress", Some(Duration::from_secs(6)), Priority::Urgent),
     request: Format::NOTHING,

@@ -1,52 +1,44 @@
-//! Exchanges the numbers of requests in progress between nodes.
+//! Carries the amounts in flight between nodes, while the configuration has a shared limit. `tidegate_limits::in_flight`
+//! has the protocol.
 //!
-//! While the configuration limits the requests in progress of the cluster, a node keeps one call open to each peer.
-//! The answer begins with all reports of the peer and an empty part, and continues with the changes. The reports count
-//! exactly as long as the answer lasts, so the slots of a node that dies or is cut off become free without a message.
+//! Nodes of earlier releases have only the call `in_progress`, which carries concurrency slots and no units.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::future::{pending, ready};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
-use futures_util::{FutureExt, StreamExt};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use tidegate_base::clock::unix_ms;
+use tidegate_base::lock::Lock;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState};
-use tidegate_counters::in_flight::{PeerSlots, SlotReport};
 use tidegate_limits::counter::Counters;
+use tidegate_limits::in_flight::{InFlightReceiver, InFlightSender, KEEP_ALIVE_MS};
 use tidegate_proto::call::CallError;
-use tidegate_proto::call::messages::PlaceRow;
-use tidegate_proto::call::topics::IN_PROGRESS;
+use tidegate_proto::call::messages::{InFlightRow, PlaceRow};
+use tidegate_proto::call::topics::{IN_FLIGHT, IN_PROGRESS};
 use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::{broadcast, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-/// Minimum pause between two reports, and the pause for each peer that receives them if that is more.
-const REPORT_PAUSE_MIN: Duration = Duration::from_millis(20);
-const REPORT_PAUSE_PER_PEER: Duration = Duration::from_millis(2);
-/// Pause for each row that a report sends to each peer. All reports together so take about 1 MB per second at most.
-const REPORT_PAUSE_PER_ROW: Duration = Duration::from_micros(27);
-/// Maximum number of subjects in one part.
-const PART_LEN: usize = 4_096;
 /// Maximum number of parts that wait for a slow peer. Beyond that its answer ends, and it asks again.
 const WAITING_PARTS_MAX: usize = 128;
-/// An empty part is sent after this time without changes.
-const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// Pause before a peer is asked again whose answer has ended.
 const RESUME_PAUSE: Duration = Duration::from_millis(250);
-/// Pause before a peer is asked again whose version lacks the topic.
+/// Pause before a peer is asked again whose version lacks both topics.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// Maximum time for which a starting node waits for the slots of its peers. Those of the first build of 0.2.0 send their first
-/// empty part only after `KEEP_ALIVE`.
+/// Maximum time for which a starting node waits for the slots of its peers. Those of the first build of 0.2.0 send their
+/// first empty part only as a keep-alive.
 const FIRST_REPORTS_WAIT: Duration = Duration::from_secs(3);
 
-type SlotAnswer = BoxStream<'static, Result<Vec<PlaceRow>, CallError>>;
+type Answer<Row> = BoxStream<'static, Result<Vec<Row>, CallError>>;
 
-/// Handle to the tasks that exchange the slots.
+/// Handle to the tasks that exchange the amounts.
 #[derive(Clone)]
-pub(crate) struct SlotExchange {
+pub(crate) struct InFlightExchange {
     counters: Arc<Counters>,
     live: Arc<LiveSnapshot>,
     cluster: Arc<dyn Cluster>,
@@ -56,13 +48,16 @@ pub(crate) struct SlotExchange {
 
 /// The reports of this node, for the peers that ask for them.
 #[derive(Clone)]
-struct SlotFeed {
+struct InFlightFeed {
     counters: Arc<Counters>,
-    parts: broadcast::Sender<Vec<PlaceRow>>,
+    sender: Arc<Mutex<InFlightSender>>,
+    /// The origin of the sender's time.
+    started: Instant,
+    parts: broadcast::Sender<Vec<InFlightRow>>,
 }
 
-impl SlotExchange {
-    /// Starts to report the requests in progress of this node, and to receive those of its peers.
+impl InFlightExchange {
+    /// Starts to report the amounts of this node, and to receive those of its peers.
     pub(crate) fn start(
         counters: &Arc<Counters>,
         live: &Arc<LiveSnapshot>,
@@ -74,16 +69,23 @@ impl SlotExchange {
         let known = watch::Sender::default();
         let exchange = Self { counters: counters.clone(), live: live.clone(), cluster: cluster.clone(), known };
         if view.has_mesh() {
-            let feed = SlotFeed::new(&view.me, counters.clone());
-            supervisor.spawn("own slots", feed.clone(), |feed| Box::pin(feed.run()));
-            handlers.on_stream(IN_PROGRESS, move |()| feed.subscribe());
-            supervisor.spawn("slots of peers", exchange.clone(), |exchange| Box::pin(exchange.follow()));
+            let feed = InFlightFeed::new(&view.me, counters.clone());
+            supervisor.spawn("own amounts in flight", feed.clone(), |feed| Box::pin(feed.run()));
+            supervisor.spawn("amounts in flight at peers", exchange.clone(), |exchange| Box::pin(exchange.follow()));
+
+            let slot_feed = feed.clone();
+            handlers.on_stream(IN_PROGRESS, move |()| slot_feed.subscribe_to_slots());
+            handlers.on_stream(IN_FLIGHT, move |()| feed.subscribe());
         }
         exchange
     }
 
-    /// Waits until the node has the slots that are in use at its peers, or logs that the time is up.
+    /// Waits until the node has the concurrency slots that are in use at its peers, or logs that the time is up.
     pub(crate) async fn wait(self) {
+        if !self.live.load().is_some_and(|snapshot| snapshot.limits.has_shared_places) {
+            return;
+        }
+
         let is_complete = |known: &BTreeSet<String>| {
             self.peers().iter().flatten().all(|peer| !peer.is_callable() || known.contains(&peer.node_id))
         };
@@ -96,9 +98,9 @@ impl SlotExchange {
         }
     }
 
-    /// Returns the peers whose reports the configuration needs; `None` if it has no shared slots.
+    /// Returns the peers whose reports the configuration needs; `None` if it has no shared limit.
     fn peers(&self) -> Option<Vec<Member>> {
-        self.live.load().filter(|snapshot| snapshot.limits.has_shared_places)?;
+        self.live.load().filter(|snapshot| snapshot.limits.is_shared)?;
         Some(self.cluster.view().nodes.into_iter().skip(1).filter(|peer| peer.state == MemberState::Alive).collect())
     }
 
@@ -115,15 +117,12 @@ impl SlotExchange {
                 followed.clear();
                 answers.clear();
             }
-            for peer in
-                peers.into_iter().flatten().map(|peer| peer.node_id).filter(|peer| followed.insert(peer.clone()))
-            {
-                let parts = self.cluster.follow(IN_PROGRESS, &peer, &());
-                let slots = self.counters.in_progress().peer(&peer);
-                let name = peer.clone();
-                let on_known = move || _ = self.known.send_if_modified(|known| known.insert(name.clone()));
-                answers.push(receive(parts, slots, on_known).map(|()| peer));
+            for Member { node_id, .. } in peers.into_iter().flatten() {
+                if followed.insert(node_id.clone()) {
+                    answers.push(self.follow_peer(node_id));
+                }
             }
+
             // Also wakes `wait` when a peer has failed.
             self.known.send_modify(|known| known.retain(|peer| followed.contains(peer)));
             tokio::select! {
@@ -133,62 +132,115 @@ impl SlotExchange {
             }
         }
     }
+
+    /// Receives the reports of a peer until its answer ends. Returns its id when it may be asked again.
+    async fn follow_peer(&self, peer: String) -> String {
+        let receiver = || InFlightReceiver::new(&peer, &self.counters);
+        let on_known = || _ = self.known.send_if_modified(|known| known.insert(peer.clone()));
+
+        let answer = self.cluster.follow(IN_FLIGHT, &peer, &());
+        let mut error = receive(answer, receiver(), &on_known).await;
+        if error == CallError::Unknown {
+            let answer = self.cluster.follow(IN_PROGRESS, &peer, &()).map_ok(from_slot_rows).boxed();
+            error = receive(answer, receiver(), &on_known).await;
+        }
+
+        if error == CallError::Unknown {
+            on_known();
+            sleep(RETRY_PAUSE).await;
+        } else {
+            sleep(RESUME_PAUSE).await;
+        }
+        peer
+    }
 }
 
-impl SlotFeed {
+impl InFlightFeed {
     fn new(node_id: &str, counters: Arc<Counters>) -> Self {
-        counters.in_progress().join(node_id);
-        Self { counters, parts: broadcast::Sender::new(WAITING_PARTS_MAX) }
+        let sender = Arc::new(Mutex::new(InFlightSender::new(node_id, counters.clone())));
+        Self { counters, sender, started: Instant::now(), parts: broadcast::Sender::new(WAITING_PARTS_MAX) }
     }
 
-    /// Sends the changed reports to all subscribers, without end.
+    /// Sends the reports to all subscribers, without end.
     async fn run(&self) {
-        let table = self.counters.in_progress();
         loop {
-            table.changed().await;
-            let peers = self.parts.receiver_count() as u32;
-            let changes = table.report(self.counters.cluster_ms(unix_ms()));
-            for part in changes.chunks(PART_LEN) {
-                let _ = self.parts.send(rows(part));
+            let now_ms = self.started.elapsed().as_millis() as u64;
+            let wake_ms = self.sender.locked().wake_ms();
+            let wait_ms = wake_ms.map(|wake_ms| wake_ms.saturating_sub(now_ms));
+            if wait_ms == Some(0) {
+                let parts = self.sender.locked().poll(now_ms, unix_ms(), self.parts.receiver_count());
+                for part in parts {
+                    let _ = self.parts.send(part);
+                }
+            } else {
+                tokio::select! {
+                    () = sleep_ms(wait_ms) => {}
+                    () = self.counters.in_progress().changed() => {}
+                }
             }
-            let pause = REPORT_PAUSE_PER_PEER.max(REPORT_PAUSE_PER_ROW * changes.len() as u32) * peers;
-            sleep(pause.max(REPORT_PAUSE_MIN)).await;
         }
     }
 
     /// Returns the answer to a peer's call.
-    fn subscribe(&self) -> SlotAnswer {
-        // The subscription begins before the reports are read, so no change is lost between the two.
+    fn subscribe(&self) -> Answer<InFlightRow> {
+        // The subscription begins before the first parts are read, so no change is lost between the two.
         let changes = stream::unfold(self.parts.subscribe(), |mut parts| async move {
-            Some((timeout(KEEP_ALIVE, parts.recv()).await.unwrap_or(Ok(Vec::new())).ok()?, parts))
+            let part = parts.recv().await.ok()?;
+            Some((part, parts))
         });
-        let all = Some(rows(&self.counters.in_progress().reported())).filter(|all| !all.is_empty());
-        stream::iter(all.into_iter().chain([Vec::new()])).chain(changes).map(Ok).boxed()
+        stream::iter(self.sender.locked().first_parts()).chain(changes).map(Ok).boxed()
+    }
+
+    /// Returns the answer for a peer of an earlier release, which needs keep-alives even if this node has no slots.
+    fn subscribe_to_slots(&self) -> Answer<PlaceRow> {
+        let parts = self.subscribe().try_filter_map(|part| ready(Ok(to_slot_rows(&part)))).boxed();
+        stream::unfold(parts, |mut parts| async move {
+            let part = timeout(Duration::from_millis(KEEP_ALIVE_MS), parts.next()).await;
+            Some((part.unwrap_or(Some(Ok(Vec::new())))?, parts))
+        })
+        .boxed()
     }
 }
 
-/// Stores the reports of a peer until its answer ends or fails. Calls `on_known` when no first report is missing.
-async fn receive(mut parts: SlotAnswer, mut slots: PeerSlots, on_known: impl Fn()) {
-    let end = loop {
-        match parts.next().await {
-            Some(Ok(rows)) if rows.is_empty() => on_known(),
-            Some(Ok(rows)) => {
-                rows.into_iter()
-                    .for_each(|(subject, held, wanted)| slots.receive(subject, SlotReport { held, wanted }));
-            }
-            end => break end,
+/// Stores the reports of a peer until its answer ends, and returns why it has. Calls `on_known` when no first report is
+/// missing.
+async fn receive(mut answer: Answer<InFlightRow>, mut receiver: InFlightReceiver, on_known: impl Fn()) -> CallError {
+    loop {
+        let part = tokio::select! {
+            biased;
+            part = answer.next() => part,
+            () = sleep_ms(receiver.silence_max_ms()) => None,
+        };
+        let was_complete = receiver.is_complete();
+        match part.unwrap_or(Err(CallError::Lost)) {
+            Ok(part) => receiver.receive(&part),
+            Err(error) => return error,
         }
-    };
-    drop((parts, slots));
-    let is_unknown = end == Some(Err(CallError::Unknown));
-    if is_unknown {
-        on_known();
+        if receiver.is_complete() && !was_complete {
+            on_known();
+        }
     }
-    sleep(if is_unknown { RETRY_PAUSE } else { RESUME_PAUSE }).await;
 }
 
-fn rows(reports: &[(u64, SlotReport)]) -> Vec<PlaceRow> {
-    reports.iter().map(|(subject, report)| (*subject, report.held, report.wanted)).collect()
+/// Sleeps for ever without a time.
+async fn sleep_ms(time_ms: Option<u64>) {
+    match time_ms {
+        Some(time_ms) => sleep(Duration::from_millis(time_ms)).await,
+        None => pending().await,
+    }
+}
+
+/// `None` for a part that has only units, because an empty part would end the first reports.
+fn to_slot_rows(part: &[InFlightRow]) -> Option<Vec<PlaceRow>> {
+    let rows = Vec::from_iter(part.iter().filter_map(|row| match *row {
+        InFlightRow::Slots(subject, held, wanted) => Some((subject, held, wanted)),
+        InFlightRow::Units(..) => None,
+    }));
+    (part.is_empty() || !rows.is_empty()).then_some(rows)
+}
+
+fn from_slot_rows(rows: Vec<PlaceRow>) -> Vec<InFlightRow> {
+    rows.into_iter().map(|(subject, held, wanted)| InFlightRow::Slots(subject, held, wanted)).collect()
 }
 
 #[cfg(test)]
@@ -198,37 +250,61 @@ mod tests {
     use super::*;
 
     const ONE: SlotLimit = SlotLimit { places: 1, queue_len: 0, is_shared: true };
+    const KEEP_ALIVE: Duration = Duration::from_millis(KEEP_ALIVE_MS);
 
-    fn feed(node_id: &str) -> SlotFeed {
-        let feed = SlotFeed::new(node_id, Arc::default());
+    fn feed(node_id: &str) -> InFlightFeed {
+        let feed = InFlightFeed::new(node_id, Arc::default());
         let running = feed.clone();
         tokio::spawn(async move { running.run().await });
         feed
     }
 
-    async fn is_free_after(wait: Duration, feed: &SlotFeed) -> bool {
+    fn follow(here: &InFlightFeed, answer: Answer<InFlightRow>) {
+        tokio::spawn(receive(answer, InFlightReceiver::new("there", &here.counters), || {}));
+    }
+
+    async fn is_free_after(wait: Duration, feed: &InFlightFeed) -> bool {
         sleep(wait).await;
         matches!(feed.counters.in_progress().take(7, ONE), SlotOutcome::Taken(..))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_subscriber_gets_the_slots_that_are_held_and_then_the_changes() {
-        let (here, there) = (feed("here"), feed("there"));
-        let slot = there.counters.in_progress().take(7, ONE);
-        sleep(KEEP_ALIVE).await;
-        tokio::spawn(receive(there.subscribe(), here.counters.in_progress().peer("there"), || {}));
-        assert!(!is_free_after(KEEP_ALIVE * 9, &here).await);
-        drop(slot);
-        assert!(is_free_after(REPORT_PAUSE_MIN * 2, &here).await);
+    async fn a_new_subscriber_of_either_topic_gets_the_slots_that_are_held_and_then_the_changes() {
+        for is_earlier_release in [false, true] {
+            let here = feed("here");
+            let there = feed("there");
+            let slot = there.counters.in_progress().take(7, ONE);
+            sleep(KEEP_ALIVE).await;
+            match is_earlier_release {
+                true => follow(&here, there.subscribe_to_slots().map_ok(from_slot_rows).boxed()),
+                false => follow(&here, there.subscribe()),
+            }
+            assert!(!is_free_after(KEEP_ALIVE * 9, &here).await);
+
+            drop(slot);
+            assert!(is_free_after(Duration::from_millis(40), &here).await);
+        }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_slots_of_a_peer_are_freed_when_its_answer_fails() {
-        let here = feed("here");
-        let failure = stream::once(sleep(2 * KEEP_ALIVE)).map(|()| Err(CallError::Lost));
-        let answer = stream::iter([Ok(vec![(7, 1, 1)])]).chain(failure).chain(stream::pending());
-        tokio::spawn(receive(answer.boxed(), here.counters.in_progress().peer("there"), || {}));
-        assert!(!is_free_after(KEEP_ALIVE, &here).await);
-        assert!(is_free_after(2 * KEEP_ALIVE, &here).await);
+    async fn an_idle_node_sends_keep_alives_only_to_earlier_releases() {
+        let idle = feed("idle");
+        let time = KEEP_ALIVE * 7 / 2;
+        assert_eq!(idle.subscribe().take_until(sleep(time)).count().await, 1);
+        assert_eq!(idle.subscribe_to_slots().take_until(sleep(time)).count().await, 4);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_slots_of_a_peer_are_freed_when_its_answer_fails_or_stalls() {
+        for fails in [true, false] {
+            let here = feed("here");
+            let failure =
+                stream::once(sleep(2 * KEEP_ALIVE)).filter_map(move |()| ready(fails.then_some(Err(CallError::Lost))));
+            let first = stream::iter([Ok(vec![InFlightRow::Slots(7, 1, 1)]), Ok(Vec::new())]);
+            follow(&here, first.chain(failure).chain(stream::pending()).boxed());
+            assert!(!is_free_after(KEEP_ALIVE, &here).await);
+            assert_eq!(is_free_after(KEEP_ALIVE * 3 / 2, &here).await, fails);
+            assert!(is_free_after(KEEP_ALIVE, &here).await);
+        }
     }
 }

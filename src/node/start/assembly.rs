@@ -30,7 +30,7 @@ use crate::node::counting_alone::CountingAlone;
 use crate::node::counts::{LastingCounts, load_counts};
 use crate::node::limits::anchors::NodeAnchors;
 use crate::node::limits::credits::CreditMap;
-use crate::node::limits::in_flight::SlotExchange;
+use crate::node::limits::in_flight::InFlightExchange;
 use crate::node::limits::outbox_file::OutboxFile;
 use crate::node::listener_resources::ListenerResources;
 use crate::node::maps::SharedMaps;
@@ -118,7 +118,7 @@ impl Node {
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
         let counts = LastingCounts::start(count_file, loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
         let strict = strict.with_reclaim(&counts, &live, has_moved);
-        let in_flight = SlotExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
+        let in_flight = InFlightExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             supervisor.spawn(
                 "session tickets",

@@ -27,7 +27,7 @@ use crate::node::acme::task::AcmeTask;
 use crate::node::catch_up::StartGate;
 use crate::node::counts::LastingCounts;
 use crate::node::handover::late_counts;
-use crate::node::limits::in_flight::SlotExchange;
+use crate::node::limits::in_flight::InFlightExchange;
 use crate::node::listener_resources::{ListenerResources, console_places, listed};
 use crate::node::maps::SharedMaps;
 use crate::node::members::LastingMembers;
@@ -62,7 +62,7 @@ pub(super) struct Node {
     pub counts: LastingCounts,
     /// `None` without a mesh.
     pub members: Option<Arc<LastingMembers>>,
-    pub in_flight: SlotExchange,
+    pub in_flight: InFlightExchange,
     pub maps: SharedMaps,
     pub rollouts: Arc<RolloutRunner>,
     pub acme: Arc<AcmeTask>,

@@ -20,6 +20,7 @@ const CHECKS: &[fn(&[u8])] = &[
     |bytes| call(topics::CREDIT, bytes),
     |bytes| call(topics::PROGRESS, bytes),
     |bytes| call(topics::FULLEST_COUNTERS, bytes),
+    |bytes| call(topics::IN_FLIGHT, bytes),
     |bytes| call(topics::IN_PROGRESS, bytes),
     |bytes| call(topics::KEY_USES, bytes),
     |bytes| call(topics::LOGOUTS, bytes),

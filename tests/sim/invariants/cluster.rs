@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use tidegate_base::random::Random;
-use tidegate_counters::in_flight::SlotReport;
 use tidegate_limits::checkpoint::persister::{PersisterInput, PersisterTask};
 use tidegate_limits::counter::{AnyWindow, Consistency, Period, Window};
 use tidegate_limits::escrow::EscrowInput;
@@ -33,7 +32,7 @@ pub enum Job {
     Write(StrictWrite),
     Escrow(EscrowInput),
     Usage(UsageJob),
-    Slots { from: usize, connection: u64, reports: Vec<(u64, SlotReport)> },
+    InFlight { from: usize },
 }
 
 enum Planned {
@@ -71,6 +70,8 @@ pub struct LimitCluster {
     pub failing_until_ms: u64,
     /// Number of frames that the limits have sent.
     pub frames_sent: u64,
+    /// Number of reports and keep-alives about amounts in flight.
+    pub in_flight_parts_sent: u64,
     /// The frames of the counter syncs, if a test checks them.
     pub frame_log: Option<FrameLog>,
     /// By virtual time in ms, and order.
@@ -124,6 +125,7 @@ impl LimitCluster {
             changed_ms: 0,
             failing_until_ms: 0,
             frames_sent: 0,
+            in_flight_parts_sent: 0,
             frame_log: None,
             planned: BTreeMap::new(),
             order: 0,
@@ -268,7 +270,7 @@ impl LimitCluster {
             Job::Write(write) => self.finish_write(node, &write),
             Job::Usage(job) => self.perform_usage(node, job),
             Job::Escrow(input) => self.notify_escrow(node, input),
-            Job::Slots { from, connection, reports } => self.receive_slots(node, from, connection, reports),
+            Job::InFlight { from } => self.receive_in_flight(node, from),
         }
     }
 }

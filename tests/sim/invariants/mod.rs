@@ -1,5 +1,5 @@
 //! The invariants of limits, under random moves. The simulated cluster of `world` gets the production code of counters,
-//! counter sync, permits, persister, credits, slots and metering, with disks, a database and clocks. `oracle` states
+//! counter sync, permits, persister, credits, amounts in flight and metering, with disks, a database and clocks. `oracle` states
 //! the invariants.
 //!
 //! Even seeds have a database. A failure is shrunk to the fewest moves.
@@ -10,6 +10,7 @@ mod credits;
 mod customers;
 mod escrow;
 pub mod exchange;
+mod in_flight;
 mod invoices;
 mod metering;
 mod moves;
@@ -22,6 +23,8 @@ pub mod process;
 mod quotas;
 #[cfg(test)]
 mod sequences;
+#[cfg(test)]
+mod slow_services;
 mod statements;
 pub mod storage;
 pub mod strict;

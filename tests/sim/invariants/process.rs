@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use tidegate_cluster::core::clock_sync::ClockSync;
 use tidegate_cluster::core::members::MemberEvent;
 use tidegate_cluster::core::view::MemberState;
-use tidegate_counters::in_flight::{HeldSlot, PeerSlots};
+use tidegate_counters::in_flight::HeldSlot;
 use tidegate_limits::checkpoint::persister::{
     CountPersister, LoadedCounts, PersisterInput, PersisterPeer, PolicyPeriods, StartWait,
 };
@@ -18,12 +18,14 @@ use tidegate_limits::escrow::{
     Escrow, EscrowIdentity, EscrowInput, EscrowOutput, EscrowState, Now, PROMISE, PersistedShares, Promise,
     StoredLeases, StrictFacts,
 };
+use tidegate_limits::in_flight::InFlightSender;
 use tidegate_limits::sync::{CounterSync, PartitionPolicy, SyncIdentity, SyncInput, SyncOptions};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Frame, extension};
 
 use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::{Customer, Plan};
+use crate::invariants::in_flight::InFlightStream;
 use crate::invariants::metering::Metering;
 use crate::invariants::storage::{Host, StrictWrite, Volume};
 use crate::invariants::strict::Stopping;
@@ -72,7 +74,9 @@ pub struct LimitProcess {
     pub configured: Option<VersionVector>,
     pub waiting: Vec<Waiting>,
     pub slots: Vec<HeldSlot>,
-    pub peer_slots: BTreeMap<usize, PeerSlots>,
+    pub in_flight: InFlightSender,
+    /// By peer.
+    pub in_flight_streams: BTreeMap<usize, InFlightStream>,
     pub stopping: Option<Stopping>,
     /// Whether a regular stop looks for a peer that takes all permits.
     pub seeks_recipient: bool,
@@ -126,7 +130,7 @@ impl LimitCluster {
         let options = CounterOptions { capacity: self.options.capacity, key: [self.secret; 16] };
         let loaded = LoadedCounts::new(Volume::books(&counts), options, now.cluster_ms);
         let (counters, me) = (loaded.counters.clone(), SyncIdentity { node_id: name.clone(), incarnation });
-        counters.in_progress().join(&name);
+        let in_flight = InFlightSender::new(&name, counters.clone());
         let is_woken = Arc::new(AtomicBool::new(false));
         let flag = is_woken.clone();
         counters.on_wakeup(Arc::new(move || flag.store(true, Ordering::Relaxed)));
@@ -159,7 +163,8 @@ impl LimitCluster {
             configured: None,
             waiting: Vec::new(),
             slots: Vec::new(),
-            peer_slots: BTreeMap::new(),
+            in_flight,
+            in_flight_streams: BTreeMap::new(),
             stopping: None,
             seeks_recipient: true,
             published: None,
@@ -210,18 +215,13 @@ impl LimitCluster {
                 process.linked_ms.insert(from, process.started_ms + now.mono_ms);
                 process.notify_sync(SyncInput::Connected { peer: peer.clone(), incarnation }, now);
                 process.notify_sync(SyncInput::Rtt { peer: peer.clone(), rtt_ms }, now);
-                // What the peer has sent on the new connection arrives now at the earliest.
-                for (from, to) in [(node, from), (from, node)] {
-                    let reports = self.processes[from].as_ref().map(|it| it.counters.in_progress().reported());
-                    self.send_slots(from, to, reports.unwrap_or_default());
-                }
                 self.notify_escrow(node, EscrowInput::Connected { peer: peer.clone(), incarnation });
                 EscrowInput::Rtt { peer, rtt_ms: rtt_ms as f64 }
             }
             Notice::Closed(_) => {
                 process.lost.insert(from);
                 process.clock.on_disconnected(&peer);
-                process.peer_slots.remove(&from);
+                process.in_flight_streams.remove(&from);
                 process.notify_sync(SyncInput::Disconnected { peer: peer.clone() }, now);
                 EscrowInput::Disconnected { peer }
             }
@@ -268,8 +268,10 @@ impl LimitCluster {
         } else {
             self.poll_sync(node);
         }
-        if let Some(process) = &self.processes[node] {
-            self.poll_at(node, process.all_due_ms.min(self.sync_due_ms(node)));
+        if self.processes[node].is_some() {
+            self.poll_in_flight(node);
+            let due_ms = self.sync_due_ms(node).min(self.in_flight_due_ms(node));
+            self.poll_at(node, self.process(node).all_due_ms.min(due_ms));
         }
     }
 
@@ -345,7 +347,7 @@ impl LimitCluster {
         }
         self.follow_clock(node);
         self.configure(node);
-        self.report_slots(node);
+        self.follow_in_flight(node);
         self.maintain_weights(node);
     }
 

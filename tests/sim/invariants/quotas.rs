@@ -1,5 +1,5 @@
 //! Quotas under the faults of the random moves: requests of several units in several limits, billing periods across their
-//! end, and messages about thresholds.
+//! end, units that stay in flight during a fault, and messages about thresholds.
 //!
 //! The requests are made between the moves, so this module has its own record of what was admitted and delivered.
 
@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use tidegate_base::random::Random;
 use tidegate_limits::counter::consumption::thresholds::{CHECK_MS, OutboxPoll, Threshold};
-use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
+use tidegate_limits::counter::quota::{
+    QuotaHold, QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait,
+};
 use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily};
 use tidegate_limits::counter::{AnyPeriod, Period, Window};
 use uuid::Uuid;
@@ -39,6 +41,15 @@ struct QuotaRun {
     /// The node and the message of each attempt, and the messages of those that have succeeded.
     attempts: Vec<(usize, String)>,
     delivered: Vec<String>,
+    open: Vec<OpenRequest>,
+}
+
+/// A request of the first payer that is at its service.
+struct OpenRequest {
+    node: usize,
+    process: usize,
+    counters: Vec<CounterId>,
+    hold: Box<QuotaHold>,
 }
 
 /// Each request has `units`. With `spent`, it is held, and then counts with that number.
@@ -79,8 +90,8 @@ impl QuotaRun {
             ConfiguredLimit { plugin: Uuid::nil(), family: FAMILY, period: from_last_day(), limit: STRICT_LIMIT };
         cluster.options.strict_limits = Some(vec![BTreeSet::from([strict]); cluster.processes.len()]);
         cluster.running().into_iter().for_each(|node| cluster.configure_escrow(node));
-        let (admitted, late, attempts, delivered) = Default::default();
-        Self { seed, cluster, admitted, late, offered: [0; 2], is_receiver_up: true, attempts, delivered }
+        let (admitted, late, attempts, delivered, open) = Default::default();
+        Self { seed, cluster, admitted, late, offered: [0; 2], is_receiver_up: true, attempts, delivered, open }
     }
 
     /// Returns the subject of a payer on a node, and its limits with their counters.
@@ -135,18 +146,70 @@ impl QuotaRun {
             QuotaOutcome::Admitted(hold) => {
                 let spent = spent.unwrap_or(units);
                 hold.into_iter().for_each(|hold| hold.settle(&limits, spent, unix_ms));
-                let reached_ms = self.cluster.oracle.reached_ms.values().copied().max().unwrap_or(0);
-                for (limit, id) in limits.iter().zip(&ids) {
-                    let is_late = neighbours(limit, *id)[1].2 * 1_000 <= reached_ms;
-                    *self.late.entry(*id).or_default() += if is_late { spent } else { 0 };
-                    *self.admitted.entry(*id).or_default() += spent;
-                }
+                self.record(&limits, &ids, spent);
                 let is_exceeded = burst.payer == 1 && self.admitted[&ids[0]] > STRICT_LIMIT;
                 assert!(!is_exceeded || self.cluster.oracle.is_proof_void, "SEED={}: strict is exceeded", self.seed);
                 self.notice(node, burst.payer, Some(spent));
             }
         }
         None
+    }
+
+    fn record(&mut self, limits: &[QuotaLimit], ids: &[CounterId], spent: u64) {
+        let reached_ms = self.cluster.oracle.reached_ms.values().copied().max().unwrap_or(0);
+        for (limit, id) in limits.iter().zip(ids) {
+            let is_late = neighbours(limit, *id)[1].2 * 1_000 <= reached_ms;
+            *self.late.entry(*id).or_default() += if is_late { spent } else { 0 };
+            *self.admitted.entry(*id).or_default() += spent;
+        }
+    }
+
+    /// Sends a request that stays at its service until `respond`. It does not wait for room.
+    fn begin_slow(&mut self, region: usize, units: u64) {
+        let Some(node) = self.cluster.serving(region) else { return };
+        let (payer, limits, counters) = self.plan(node, 0);
+        let request = QuotaRequest {
+            payer,
+            limits: &limits,
+            units,
+            is_held: true,
+            is_shadow: false,
+            waited: None,
+            rights_wait: Duration::ZERO,
+        };
+        self.offered[0] += units;
+
+        let unix_ms = self.cluster.unix_ms(node);
+        let (process, _) = self.cluster.enter(node);
+        if let QuotaOutcome::Admitted(Some(hold)) =
+            process.counters.take_quota(&request, &mut [QuotaUse::default(); 3], unix_ms)
+        {
+            self.open.push(OpenRequest { node, process: process.id, counters, hold });
+        }
+    }
+
+    /// Ends the slow requests at this price. One whose process or period has ended is free.
+    fn respond(&mut self, spent: u64) {
+        for OpenRequest { node, process, counters, mut hold } in std::mem::take(&mut self.open) {
+            if !self.serving().contains(&node) || self.cluster.process(node).id != process {
+                continue;
+            }
+            let (_, limits, ids) = self.plan(node, 0);
+            if ids == counters {
+                hold.settle_as_admitted(spent, self.cluster.unix_ms(node));
+                self.record(&limits, &ids, spent);
+                self.notice(node, 0, Some(spent));
+            }
+            self.cluster.enter(node);
+        }
+    }
+
+    /// Checks that no unit takes room any more, some time after the last request has ended.
+    fn check_nothing_in_flight(&self) {
+        for node in self.serving() {
+            let has_units = self.cluster.process(node).counters.in_progress().has_peer_units();
+            assert!(!has_units, "SEED={}: node {node} still has units of a peer", self.seed);
+        }
     }
 
     /// Returns the limits of a payer that are not strict, each with the units that a node shows.
@@ -237,6 +300,11 @@ impl QuotaRun {
 fn run(seed: u64) {
     let (mut run, mut random, mut is_lossless) = (QuotaRun::new(seed), Random(seed ^ 0x7175_6f74), true);
     for Move { action, pause_ms } in random_moves(seed, 30) {
+        match random.below(4) {
+            0 => run.begin_slow(random.below(REGIONS), random.pick(&[1, 10, 40])),
+            1 => run.respond(random.pick(&[0, 1])),
+            _ => {}
+        }
         match action {
             Action::Requests { region, count, .. } => {
                 let units = [1, 1, 3, 10][random.below(4)];
@@ -270,7 +338,9 @@ fn run(seed: u64) {
         }
         run.check_counts(false);
     }
+    run.respond(1);
     run.check_messages();
+    run.check_nothing_in_flight();
     run.check_counts(is_lossless && run.cluster.oracle.crashes == 0);
 }
 

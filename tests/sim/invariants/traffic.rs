@@ -1,12 +1,12 @@
 //! Requests of customers, and requests in progress.
 
-use tidegate_counters::in_flight::{SlotLimit, SlotOutcome, SlotReport};
+use tidegate_counters::in_flight::{SlotLimit, SlotOutcome};
 use tidegate_limits::counter::attempt::{HitAttempt, ReportWait};
 use tidegate_limits::counter::consumption::{CountQuery, Meter, NodeCounts};
 use tidegate_limits::counter::strict::PermitWait;
 use tidegate_limits::counter::{Charge, Consistency, Limit, LimitHit, Period, Verdict, Window};
 
-use crate::invariants::cluster::{Job, LimitCluster};
+use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::{Customer, Plan};
 use crate::invariants::moves::REGIONS;
 use crate::invariants::oracle::Decision;
@@ -129,33 +129,5 @@ impl LimitCluster {
         let SlotOutcome::Taken(slot, _) = process.counters.in_progress().take(1, SLOTS) else { return false };
         process.slots.push(slot);
         true
-    }
-
-    pub fn report_slots(&mut self, node: usize) {
-        let process = self.process(node);
-        if self.oracle.has_slots {
-            let reports = process.counters.in_progress().report(self.unix_ms(node));
-            self.world.links(node).into_iter().for_each(|(_, peer)| self.send_slots(node, peer, reports.clone()));
-        }
-    }
-
-    pub fn send_slots(&mut self, node: usize, peer: usize, reports: Vec<(u64, SlotReport)>) {
-        if let Some((connection, _)) = self.world.link(node, &self.world.nodes[peer].name)
-            && self.processes[peer].is_some()
-            && !reports.is_empty()
-        {
-            // Later than the end of the handshake, and in order.
-            let delay_ms = self.world.network.rtt_us(node, peer) / 1_000 + 10;
-            self.after_at(peer, delay_ms, Job::Slots { from: node, connection, reports });
-        }
-    }
-
-    pub fn receive_slots(&mut self, node: usize, from: usize, connection: u64, reports: Vec<(u64, SlotReport)>) {
-        let name = self.world.nodes[from].name.clone();
-        if self.world.link(node, &name) == Some((connection, from)) {
-            let (process, _) = self.enter(node);
-            let slots = process.peer_slots.entry(from).or_insert_with(|| process.counters.in_progress().peer(&name));
-            reports.into_iter().for_each(|(subject, report)| slots.receive(subject, report));
-        }
     }
 }

@@ -95,7 +95,7 @@ impl Counters {
                 is_provisional &= usage.saturating_sub(held.in_window(window)) < limit.max_requests();
             }
         }
-        let hold = has_permits.then(|| self.hold_request(&mut shard.held, &strict, limits, verdict.at_ms));
+        let hold = has_permits.then(|| self.hold_request(&mut shard.held, &strict, limits, &verdict));
         drop(shard);
 
         Ruling { is_provisional: is_provisional && !verdict.admitted, hold: hold.filter(|_| verdict.admitted), verdict }
@@ -136,6 +136,7 @@ impl Counters {
         refusing: &mut RefusingLimits,
     ) -> Verdict {
         if let [limit] = limits
+            && !self.in_progress.peer_units.may_have(hit.subject)
             && self.adjust(hit.subject, hit.consistency, limits, unix_ms).is_none()
             && let Some(verdict) = self.estimated.hit_unlocked((hit, kind), &limit.any(), unix_ms, refusing)
         {
@@ -156,16 +157,17 @@ impl Counters {
         self.hit_adjusted((hit, kind, &shard.held), limits, unix_ms, refusing)
     }
 
-    /// `EstimatedCounters::hit`, with the limits of `adjust`.
+    /// `EstimatedCounters::hit`, with the limits of `adjust` and the units that peers hold.
     #[inline]
     fn hit_adjusted<P: Copy + Into<AnyPeriod>>(
         &self,
-        hit: (&LimitHit, HitKind, &HeldAmounts),
+        (request, kind, held): (&LimitHit, HitKind, &HeldAmounts),
         limits: &[Limit<P>],
         unix_ms: u64,
         refusing: &mut RefusingLimits,
     ) -> Verdict {
-        let Some(adjusted) = self.adjust(hit.0.subject, hit.0.consistency, limits, unix_ms) else {
+        let hit = (request, kind, self.with_peers(held));
+        let Some(adjusted) = self.adjust(request.subject, request.consistency, limits, unix_ms) else {
             return self.estimated.hit(hit, limits, unix_ms, refusing);
         };
         let mut verdict = self.estimated.hit(hit, &adjusted.limits, unix_ms, refusing);
@@ -183,34 +185,33 @@ impl Counters {
     ) -> Ruling {
         let mut shard = self.reservations.of(hit.subject);
         let verdict = self.hit_adjusted((hit, kind, &shard.held), limits, unix_ms, refusing);
-        let hold = verdict.admitted.then(|| self.hold_request(&mut shard.held, hit, limits, verdict.at_ms));
+        let hold = verdict.admitted.then(|| self.hold_request(&mut shard.held, hit, limits, &verdict));
         Ruling { verdict, is_provisional: false, hold }
     }
 
-    /// Holds a request that all limits have admitted at this cluster time.
+    /// Holds a request that all limits have admitted.
     fn hold_request(
         self: &Arc<Self>,
         held: &mut HeldAmounts,
         hit: &LimitHit,
         limits: &[AnyLimit],
-        at_ms: u64,
+        verdict: &Verdict,
     ) -> Box<CountHold> {
         let LimitHit { subject, consistency, charge: Charge { amount: units, .. }, .. } = *hit;
-        let has_peers = self.estimated.parameters.nodes() > 1;
         let mut hold = Hold::new(self);
-        for &limit in limits {
-            let window = Window::at(limit.period, at_ms / 1_000);
+        for (at, &limit) in limits.iter().enumerate() {
+            let window = Window::at(limit.period, verdict.at_ms / 1_000);
             let term = match consistency {
                 Consistency::Strict => {
                     // The limit may cease to be strict before the request is settled.
                     self.estimated.close_gate(subject, limit.period);
                     HoldTerm::Rights(window)
                 }
-                // A count in a fixed window that has ended restrains no peer, so each node would admit the whole limit.
-                Consistency::Cluster if has_peers && !limit.period.is_sliding() => HoldTerm::UntilSettled,
                 Consistency::Cluster | Consistency::Local => HoldTerm::Window(window),
             };
-            hold.add(held, HoldClaim { owner: subject, subject, consistency, limit, units }, term);
+            let usage = verdict.usage.get(at).map_or(units, |usage| usage.saturating_add(units));
+            let spare = limit.max_requests().saturating_sub(usage);
+            hold.add(held, HoldClaim { owner: subject, subject, consistency, limit, units }, term, spare);
         }
         Box::new(CountHold { hold, units })
     }

@@ -5,7 +5,7 @@
 //!
 //! - A strict budget takes permits for the reservation, and gets the unused ones back (`strict::reservation`).
 //! - Other budgets count a request when it is settled, because a count never shrinks. Until then its reservation is
-//!   subtracted from what is left on this node, in whichever window. Peers do not see it.
+//!   subtracted from what is left in the window that admitted it. Near the limit, peers subtract it too.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -116,10 +116,12 @@ impl Counters {
             return hold.take_permits(&mut shard.held, units, family, unix_ms);
         }
 
-        if self.balance_with(&shard.held, &claim.budget, unix_ms).free < claim.needed {
+        let free = self.balance_with(&shard.held, &claim.budget, unix_ms).free;
+        if free < claim.needed {
             return Err(None);
         }
-        hold.add(&mut shard.held, units, HoldTerm::UntilSettled);
+        let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
+        hold.add(&mut shard.held, units, HoldTerm::Window(window), free.saturating_sub(claim.amount));
         Ok(self.charge(subject, consistency, &[limit], Charge::spent(0), unix_ms))
     }
 
@@ -134,8 +136,8 @@ impl Counters {
         let counts = self.estimated.counts(subject, consistency, limit.period, unix_ms);
         let raised = self.raised(subject, consistency, (limit.period, limit.max_requests()), unix_ms);
         let left = raised.saturating_sub(counts.usage());
-        let reserved = held.of(subject, limit.period).beyond(&counts);
-        BudgetBalance { left, free: left.saturating_sub(reserved), reserved }
+        let held = self.with_peers(held).of(subject, consistency, limit.period, counts.at_ms);
+        BudgetBalance { left, free: left.saturating_sub(held.beyond(&counts)), reserved: held.own().beyond(&counts) }
     }
 }
 

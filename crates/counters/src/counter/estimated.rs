@@ -9,7 +9,7 @@
 use smallvec::SmallVec;
 
 use crate::counter::admission::check::RefusalReason;
-use crate::counter::admission::held::{HeldAmounts, HeldOfCounter};
+use crate::counter::admission::held::{ClusterHolds, HeldOfCounter};
 use crate::counter::admission::hit::CounterHit;
 use crate::counter::admission::hit::Gate;
 use crate::counter::admission::hit::HitKind;
@@ -133,14 +133,14 @@ impl EstimatedCounters {
     #[inline(never)]
     pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(
         &self,
-        (request, kind, held): (&LimitHit, HitKind, &HeldAmounts),
+        (request, kind, held): (&LimitHit, HitKind, ClusterHolds<'_>),
         limits: &[Limit<P>],
         unix_ms: u64,
         refusing: &mut RefusingLimits,
     ) -> Verdict {
         let now_ms = self.parameters.cluster_ms(unix_ms);
         let hit = |limit: &Limit<P>| {
-            let held = held.of(request.subject, limit.period.into());
+            let held = held.of(request.subject, request.consistency, limit.period.into(), now_ms);
             let hit = CounterHit { held, ..self.request_hit(request, kind, &limit.any(), now_ms) };
             match (request.holds_units(), held.is_empty()) {
                 (true, _) => CounterHit { amount: 0, gate: Gate::Closes, ..hit },

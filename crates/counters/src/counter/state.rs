@@ -96,7 +96,7 @@ impl CounterState {
                 Some(RefusalReason::NodeCap)
             }
             (Consistency::Cluster, HitKind::First | HitKind::Retry(_)) => {
-                self.admission_check(hit, counts.carried(), held).refusal()
+                self.admission_check(hit, counts.carried(), hit.held.own().beyond(&counts)).refusal()
             }
             _ => None,
         };

@@ -1,36 +1,45 @@
-//! Counts the requests in progress per subject, and decides whether one more may start.
+//! The amounts in flight: what the running requests of all nodes occupy. Unlike a count, such an amount can shrink.
 //!
-//! A request holds a [`HeldSlot`] and frees it by dropping it, so every way in which an exchange can end frees the slot
-//! exactly once. A request may wait for a slot in a queue of its node.
+//! There are two kinds. Nodes report both in one stream (`tidegate_limits::in_flight`), and no request waits for it. The
+//! reports of a peer count until its [`PeerAmounts`] is dropped.
 //!
-//! For limits of the whole cluster, each node reports how many slots it holds and wants ([`InProgress::report`]), and
-//! computes its own part from the reports of its peers (`share`). No request waits for a peer. The reports of a peer
-//! count until its [`PeerSlots`] is dropped.
+//! - **Concurrency slots.** A request has a [`HeldSlot`] and frees it by dropping it, so every way in which an exchange
+//!   can end frees the slot exactly once. A request may wait for a slot in a queue of its node. For limits of the whole
+//!   cluster, each node reports how many slots it holds and wants ([`InProgress::report`]), and computes its own part from
+//!   the reports of its peers (`share`).
+//! - **Units** that a request holds in the window of a limit while its price is open. Those of this node are beside its
+//!   counters (`counter::reserved`), and those of peers are here (`units`).
 //!
-//! A subject is in the table only while a node holds or wants one of its slots, so the number of own subjects is
-//! bounded by the number of open requests.
+//! A subject is in the table only while a node holds or wants something of it, so the number of own subjects is bounded
+//! by the number of open requests.
 
 mod share;
+pub(crate) mod signal;
 mod subject;
+pub(crate) mod units;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use foldhash::fast::FixedState;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use crate::in_flight::share::SlotReport;
+#[doc(hidden)]
+pub use crate::in_flight::units::{UnitReport, UnitWindow};
 
 use tidegate_base::lock::Lock;
 
 use crate::in_flight::share::Lottery;
+use crate::in_flight::signal::ReportSignal;
 use crate::in_flight::subject::SubjectSlots;
+use crate::in_flight::units::PeerUnits;
 
 #[doc(hidden)]
 pub use crate::in_flight::{
-    HeldSlot as Place, PeerSlots as PeerPlaces, QueuedSlot as QueuedPlace, SlotLimit as PlaceLimit,
+    HeldSlot as Place, PeerAmounts as PeerPlaces, QueuedSlot as QueuedPlace, SlotLimit as PlaceLimit,
     SlotOutcome as PlaceOutcome, SlotReport as PlaceReport, SlotStats as PlaceStats,
 };
 
@@ -40,12 +49,12 @@ const PEER_REPORTS_MAX: usize = 1 << 14;
 /// Time in ms after which the slots that cannot be divided equally go to other nodes.
 const LOTTERY_ROUND_MS: u64 = 2_000;
 
-/// The requests in progress of all subjects, shared by the worker threads of a node.
+/// The amounts in flight of all subjects, shared by the worker threads of a node.
 #[derive(Default)]
 pub struct InProgress {
     shards: [Mutex<Shard>; SHARDS],
-    /// Notified when `report` has work.
-    changed: Notify,
+    pub(crate) peer_units: PeerUnits,
+    pub(crate) signal: ReportSignal,
 }
 
 /// Maximum number of requests in progress of one subject.
@@ -80,12 +89,14 @@ pub struct QueuedSlot {
     turn: oneshot::Receiver<()>,
 }
 
-/// The reports of one peer. Dropping it frees the slots of the peer.
-pub struct PeerSlots {
+/// The reports of one peer. Dropping it frees the slots and the units of the peer.
+pub struct PeerAmounts {
     table: Arc<InProgress>,
     peer: u64,
     /// The subjects for which the peer wants slots.
     subjects: HashSet<u64>,
+    /// The windows in which the peer holds units.
+    windows: HashSet<UnitWindow>,
 }
 
 /// The requests of this node.
@@ -161,17 +172,36 @@ impl InProgress {
 
     /// Makes shared limits count the requests of peers. From then on, the caller calls `report` after each `changed`.
     pub fn join(&self, node_id: &str) {
-        let lottery = Lottery { me: xxh3_64(node_id.as_bytes()), round: 0 };
+        let lottery = Lottery { me: node_hash(node_id), round: 0 };
         self.shards.iter().for_each(|shard| shard.locked().lottery = Some(lottery));
     }
 
     /// Waits until `report` has work.
     pub async fn changed(&self) {
-        self.changed.notified().await;
+        self.signal.raised().await;
+    }
+
+    /// Whether `report` has work.
+    #[doc(hidden)]
+    pub fn has_changed(&self) -> bool {
+        self.signal.is_raised()
+    }
+
+    /// Whether this node or a peer may hold units. `Counters::units_in_flight` then has to review them at intervals.
+    #[doc(hidden)]
+    pub fn needs_review(&self) -> bool {
+        self.signal.needs_review()
+    }
+
+    /// Whether a peer has reported units that still take room.
+    #[doc(hidden)]
+    pub fn has_peer_units(&self) -> bool {
+        !self.peer_units.is_empty()
     }
 
     /// Returns the reports that differ from the previous ones, by subject. `now_ms` is cluster time.
     pub fn report(&self, now_ms: u64) -> Vec<(u64, SlotReport)> {
+        self.signal.lower();
         let mut changes = Vec::new();
         for shard in &self.shards {
             let Shard { subjects, pending, lottery: Some(lottery), .. } = &mut *shard.locked() else { continue };
@@ -190,7 +220,7 @@ impl InProgress {
                 stays
             });
             if !pending.is_empty() {
-                self.changed.notify_one();
+                self.signal.raise();
             }
         }
         changes
@@ -208,8 +238,15 @@ impl InProgress {
     }
 
     /// Returns the receiver for the reports of a peer. There must be at most one for each peer at a time.
-    pub fn peer(self: &Arc<Self>, node_id: &str) -> PeerSlots {
-        PeerSlots { table: Arc::clone(self), peer: xxh3_64(node_id.as_bytes()), subjects: HashSet::new() }
+    pub fn peer(self: &Arc<Self>, node_id: &str) -> PeerAmounts {
+        let peer = node_hash(node_id);
+        PeerAmounts { table: Arc::clone(self), peer, subjects: HashSet::new(), windows: HashSet::new() }
+    }
+
+    pub(crate) fn on_count_merged(&self, node_id: &str, window: UnitWindow, count: u64) {
+        if self.peer_units.may_have(window.subject) {
+            self.peer_units.on_merged(node_hash(node_id), window, count);
+        }
     }
 
     /// Replaces the report of a peer about a subject. Returns whether a report is stored now.
@@ -237,7 +274,7 @@ impl InProgress {
             shard.subjects.remove(&subject);
             shard.pending.remove(&subject);
         } else if (slots.is_shared || slots.reported.wanted > 0) && shard.pending.insert(subject) {
-            self.changed.notify_one();
+            self.signal.raise();
         }
     }
 
@@ -270,8 +307,8 @@ impl Drop for HeldSlot {
     }
 }
 
-impl PeerSlots {
-    /// Replaces the peer's report about a subject.
+impl PeerAmounts {
+    /// Replaces the peer's report about the slots of a subject.
     pub fn receive(&mut self, subject: u64, report: SlotReport) {
         let report = SlotReport { wanted: report.wanted.max(report.held), ..report };
         if self.table.store(self.peer, subject, report) {
@@ -280,14 +317,38 @@ impl PeerSlots {
             self.subjects.remove(&subject);
         }
     }
+
+    /// Replaces the peer's report about its units in a window.
+    #[doc(hidden)]
+    pub fn receive_units(&mut self, window: UnitWindow, report: UnitReport) {
+        if self.table.peer_units.store(self.peer, window, report) {
+            // The peer is near the limit, so this node reports its own units of the subject at once.
+            self.table.signal.on_units(self.windows.insert(window));
+        } else {
+            self.windows.remove(&window);
+        }
+    }
+
+    /// Whether the peer holds and wants nothing.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.subjects.is_empty() && self.windows.is_empty()
+    }
 }
 
-impl Drop for PeerSlots {
+impl Drop for PeerAmounts {
     fn drop(&mut self) {
         for subject in &self.subjects {
             self.table.store(self.peer, *subject, SlotReport::default());
         }
+        for window in &self.windows {
+            self.table.peer_units.remove(self.peer, *window);
+        }
     }
+}
+
+fn node_hash(node_id: &str) -> u64 {
+    xxh3_64(node_id.as_bytes())
 }
 
 #[cfg(test)]

@@ -35,6 +35,7 @@ impl CounterSync {
             self.on_hit(handle, now_ms);
         }
         self.changed = changed;
+        self.expedite_counts(now_ms);
 
         let mut keys = std::mem::take(&mut self.outdated);
         keys.extend(&self.active);

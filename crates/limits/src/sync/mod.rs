@@ -44,6 +44,7 @@ mod recovery;
 mod report;
 mod resync;
 mod round;
+mod settled_units;
 mod shared_counter;
 mod sources;
 mod stored;

@@ -82,6 +82,7 @@ impl CounterSync {
         changed.dedup();
         self.outdated.extend(changed.extract_if(.., can_wait));
         self.update_counters(changed, now_ms);
+        self.announce_merged(peer, counts);
     }
 
     /// Merges one group of slots, and adds the keys of its hot counters to `changed`.

@@ -92,6 +92,8 @@ pub struct SentSlots {
     pub latest: SentSlot,
     /// Number and final count of the previous window, while no batch has contained that count.
     pub ended_window: Option<(u32, u64)>,
+    /// The count that has to be sent at once, because held units leave little room.
+    pub due_count: u64,
     /// The demand that was last sent in an earlier window.
     earlier_per_ms: f64,
 }
@@ -344,7 +346,8 @@ impl SharedCounter {
         }
         let is_large = unsent as f64 >= self.forecast.urgent_step(self.left(), self.window, self.slots.len(), delay_ms);
         let is_at_risk = !self.window.period.is_brief() && unsent >= unread_max(self.limit);
-        unsent > 0 && (is_large || is_at_risk || self.is_new_rush(nodes, delay_ms))
+        let is_due = self.sent.latest.count < self.sent.due_count;
+        unsent > 0 && (is_large || is_at_risk || is_due || self.is_new_rush(nodes, delay_ms))
     }
 
     /// Whether a peer waits, and lacks counts of this node, or keeps room for a demand that has faded.

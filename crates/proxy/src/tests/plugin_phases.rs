@@ -9,7 +9,6 @@ use http::Request;
 use serde_json::{Value, json};
 use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::{Entity, Kind};
-use tidegate_limits::in_flight::SlotStats;
 use tidegate_plugins::testing::sink::{LogServer, TcpOnly};
 use tidegate_plugins::testing::tools::{FakeTools, ToolScript};
 use uuid::Uuid;
@@ -346,7 +345,10 @@ fn with_places(backend: &TestBackend, limit: u32, next: (&str, Value)) -> Gatewa
 }
 
 fn has_places(gateway: &Gateway, held: u64, waiting: u64) -> bool {
-    until(|| gateway.counters.in_progress().stats() == SlotStats { held, waiting, refused: 0 })
+    until(|| {
+        let stats = gateway.counters.in_progress().stats();
+        (stats.held, stats.waiting, stats.refused) == (held, waiting, 0)
+    })
 }
 
 #[test]

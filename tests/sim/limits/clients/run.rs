@@ -84,7 +84,6 @@ fn start_cluster(scenario: &ClientScenario, seed: u64) -> LimitCluster {
     cluster.world.network.delays = Delays::Distant;
     cluster.options.corrects_clock = false;
     cluster.options.strict_limits = Some(vec![BTreeSet::from_iter(scenario.rule.strict_limit()); nodes]);
-    cluster.oracle.has_places = scenario.rule.response_ms() > 0;
 
     for node in 0..nodes {
         cluster.start_process(node);

@@ -7,93 +7,188 @@ use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::calendar::AnyWindow;
-use crate::counter::keys::key_of;
+use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::keys::{key_of, subject_of};
+use crate::counter::period::Consistency;
 use crate::counter::sliding::WindowCounts;
-
-/// The window in which held units will count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HoldTerm {
-    /// The window that admitted the request.
-    Window(AnyWindow),
-    /// The window in which the request is settled. Until then the units use each window.
-    UntilSettled,
-    /// The window from which the request has taken permits of a strict limit.
-    Rights(AnyWindow),
-}
+use crate::in_flight::UnitWindow;
+use crate::in_flight::units::PeerUnits;
 
 /// Maximum length of `HeldAmounts::single`.
 const SINGLE_MAX: usize = 4;
 
-type UnitsByTerm = SmallVec<[(HoldTerm, u64); 2]>;
+/// The window that admitted a request. Its units take room, and later count, in that window only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HoldTerm {
+    /// The window of a limit that is not strict.
+    Window(AnyWindow),
+    /// The window from which the request has taken permits of a strict limit.
+    Rights(AnyWindow),
+}
+
+/// The units that the requests of this node hold in one window of one counter.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HeldAmount {
+    pub term: HoldTerm,
+    pub units: u64,
+    /// The configured limit at the latest admission.
+    pub limit: u64,
+    /// The room that the latest admission left in the window, corrected by each settlement since then.
+    pub spare: u64,
+    pub visibility: Visibility,
+}
+
+/// Whether peers see an amount.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Visibility {
+    /// The limit is local or strict.
+    Private,
+    /// The limit is shared, and has so much room that peers need no report yet.
+    Withheld,
+    Reported,
+}
 
 /// The held units of several counters. They are not in the table of counters, so they outlast an eviction.
 #[derive(Default)]
 pub(crate) struct HeldAmounts {
     /// Counters with one hold, while there are few. Most holds end within microseconds, and a list is faster for them.
-    single: Vec<(u64, (HoldTerm, u64))>,
-    others: HashMap<u64, UnitsByTerm, FixedState>,
+    single: Vec<(u64, HeldAmount)>,
+    others: HashMap<u64, SmallVec<[HeldAmount; 1]>, FixedState>,
+}
+
+/// The held units of this node and of its peers.
+#[derive(Clone, Copy)]
+pub(crate) struct ClusterHolds<'a> {
+    pub here: &'a HeldAmounts,
+    pub peers: &'a PeerUnits,
 }
 
 /// The held units of one counter.
 #[derive(Clone, Copy)]
-pub(crate) struct HeldOfCounter<'a>(&'a [(HoldTerm, u64)]);
+pub(crate) struct HeldOfCounter<'a> {
+    here: &'a [HeldAmount],
+    /// The units of peers in the previous and in the current window.
+    at_peers: [u64; 2],
+}
 
 impl HeldAmounts {
+    /// Returns the units that this node holds of a counter.
     #[inline]
     pub(crate) fn of(&self, subject: u64, period: AnyPeriod) -> HeldOfCounter<'_> {
         if self.single.is_empty() && self.others.is_empty() {
             return HeldOfCounter::NONE;
         }
         let key = key(subject, period);
-        if let Some((_, hold)) = self.single.iter().find(|(other, _)| *other == key) {
-            return HeldOfCounter(std::slice::from_ref(hold));
-        }
-        self.others.get(&key).map_or(HeldOfCounter::NONE, |terms| HeldOfCounter(terms))
+        let here = match self.single.iter().find(|(other, _)| *other == key) {
+            Some((_, amount)) => std::slice::from_ref(amount),
+            None => self.others.get(&key).map_or(&[][..], |amounts| &amounts[..]),
+        };
+        HeldOfCounter { here, at_peers: [0; 2] }
     }
 
-    pub(crate) fn add(&mut self, subject: u64, period: AnyPeriod, term: HoldTerm, units: u64) {
+    /// Adds the units of one request. Returns the amount of all requests with its term.
+    #[inline]
+    pub(crate) fn add(&mut self, subject: u64, period: AnyPeriod, added: HeldAmount) -> &mut HeldAmount {
         let key = key(subject, period);
         let listed = self.single.iter().position(|(other, _)| *other == key);
-        if listed.is_none() && self.single.len() < SINGLE_MAX && !self.others.contains_key(&key) {
-            return self.single.push((key, (term, units)));
+        let single_len = self.single.len();
+        if listed.is_none() && single_len < SINGLE_MAX && !self.others.contains_key(&key) {
+            self.single.push((key, added));
+            return &mut self.single[single_len].1;
         }
 
-        let terms = self.others.entry(key).or_default();
-        terms.extend(listed.map(|at| self.single.swap_remove(at).1));
-        match terms.iter_mut().find(|(other, _)| *other == term) {
-            Some((_, held)) => *held = held.saturating_add(units),
-            None => terms.push((term, units)),
-        }
+        let amounts = self.others.entry(key).or_default();
+        amounts.extend(listed.map(|at| self.single.swap_remove(at).1));
+        let at = amounts.iter().position(|amount| amount.term == added.term).unwrap_or_else(|| {
+            amounts.push(HeldAmount { units: 0, ..added });
+            amounts.len() - 1
+        });
+        let amount = &mut amounts[at];
+        let units = amount.units.saturating_add(added.units);
+        *amount = HeldAmount { units, visibility: amount.visibility.max(added.visibility), ..added };
+        amount
     }
 
-    /// Undoes a call of `add` with the same arguments.
-    pub(crate) fn subtract(&mut self, subject: u64, period: AnyPeriod, term: HoldTerm, units: u64) {
+    /// Removes the `units` that one request has added, and for which it has `spent`. Returns the overdraft: the part of
+    /// `spent` for which the window has no room.
+    pub(crate) fn settle(
+        &mut self,
+        subject: u64,
+        period: AnyPeriod,
+        term: HoldTerm,
+        (units, spent): (u64, u64),
+    ) -> u64 {
         let key = key(subject, period);
-        if let Some(at) = self.single.iter().position(|single| *single == (key, (term, units))) {
-            self.single.swap_remove(at);
-            return;
+        let is_it = |(other, amount): &(u64, HeldAmount)| *other == key && amount.term == term && amount.units == units;
+        if let Some(at) = self.single.iter().position(is_it) {
+            return self.single.swap_remove(at).1.settle(units, spent);
         }
 
-        let Entry::Occupied(mut entry) = self.others.entry(key) else { return };
-        let terms = entry.get_mut();
-        if let Some((_, held)) = terms.iter_mut().find(|(other, _)| *other == term) {
-            *held = held.saturating_sub(units);
-        }
+        let Entry::Occupied(mut entry) = self.others.entry(key) else { return 0 };
+        let amounts = entry.get_mut();
+        let amount = amounts.iter_mut().find(|amount| amount.term == term);
+        let overdraft = amount.map_or(0, |amount| amount.settle(units, spent));
 
-        terms.retain(|(_, held)| *held > 0);
-        if terms.is_empty() {
+        amounts.retain(|amount| amount.units > 0);
+        if amounts.is_empty() {
             entry.remove();
         }
+        overdraft
+    }
+
+    /// Returns the amounts of shared limits, each with its subject and window.
+    pub(crate) fn shared_mut(&mut self) -> impl Iterator<Item = (u64, AnyWindow, &mut HeldAmount)> {
+        let single = self.single.iter_mut().map(|(key, amount)| (*key, amount));
+        let others = self.others.iter_mut().flat_map(|(&key, amounts)| amounts.iter_mut().map(move |it| (key, it)));
+        single.chain(others).filter_map(|(key, amount)| match amount.term {
+            HoldTerm::Window(window) if amount.visibility != Visibility::Private => {
+                Some((subject_of(key, window.period.unshifted()), window, amount))
+            }
+            HoldTerm::Window(_) | HoldTerm::Rights(_) => None,
+        })
+    }
+}
+
+impl HeldAmount {
+    /// Returns the overdraft.
+    fn settle(&mut self, units: u64, spent: u64) -> u64 {
+        let available = self.spare.saturating_add(units);
+        self.units = self.units.saturating_sub(units);
+        self.spare = available.saturating_sub(spent);
+        spent.saturating_sub(available)
+    }
+}
+
+impl<'a> ClusterHolds<'a> {
+    /// Returns the held units that take room in a counter at a cluster time.
+    #[inline]
+    pub(crate) fn of(
+        self,
+        subject: u64,
+        consistency: Consistency,
+        period: AnyPeriod,
+        now_ms: u64,
+    ) -> HeldOfCounter<'a> {
+        let mut held = self.here.of(subject, period);
+        if consistency == Consistency::Cluster && self.peers.may_have(subject) {
+            held.at_peers = self.peers.unmerged(unit_window(subject, Window::at(period, now_ms / 1_000)));
+        }
+        held
     }
 }
 
 impl HeldOfCounter<'_> {
-    pub(crate) const NONE: Self = Self(&[]);
+    pub(crate) const NONE: Self = Self { here: &[], at_peers: [0; 2] };
 
     #[inline]
     pub(crate) fn is_empty(self) -> bool {
-        self.0.is_empty()
+        self.here.is_empty() && self.at_peers == [0; 2]
+    }
+
+    /// Returns the units without those of peers.
+    #[inline]
+    pub(crate) fn own(self) -> Self {
+        Self { at_peers: [0; 2], ..self }
     }
 
     /// Returns by how much the usage of these counts would grow if all held units were counted.
@@ -106,27 +201,33 @@ impl HeldOfCounter<'_> {
         let mut settled = *counts;
         settled.current = settled.current.saturating_add(self.in_window(counts.window));
         if counts.window.period.is_sliding() {
-            settled.previous += self.with_term(HoldTerm::Window(counts.window.previous()));
+            let held = self.without_rights(counts.window.previous()).saturating_add(self.at_peers[0]);
+            settled.previous = settled.previous.saturating_add(held);
         }
         settled.usage() - counts.usage()
     }
 
-    /// Returns all units that use a window.
+    /// Returns all units that use the current window, which is `window`.
     #[inline]
     pub(crate) fn in_window(self, window: AnyWindow) -> u64 {
-        self.without_rights(window).saturating_add(self.with_term(HoldTerm::Rights(window)))
+        let here = self.without_rights(window).saturating_add(self.with_term(HoldTerm::Rights(window)));
+        here.saturating_add(self.at_peers[1])
     }
 
-    /// Returns the units that use a window and have taken no permits, because the limit was not strict.
+    /// Returns the units of this node that use a window and have taken no permits, because the limit was not strict.
     #[inline]
     pub(crate) fn without_rights(self, window: AnyWindow) -> u64 {
-        self.with_term(HoldTerm::Window(window)).saturating_add(self.with_term(HoldTerm::UntilSettled))
+        self.with_term(HoldTerm::Window(window))
     }
 
     #[inline]
     fn with_term(self, term: HoldTerm) -> u64 {
-        self.0.iter().find(|(other, _)| *other == term).map_or(0, |(_, units)| *units)
+        self.here.iter().find(|amount| amount.term == term).map_or(0, |amount| amount.units)
     }
+}
+
+pub(crate) fn unit_window(subject: u64, window: AnyWindow) -> UnitWindow {
+    UnitWindow { subject, period: window.period.code(), number: window.number }
 }
 
 /// Without the shift of a billing period, which may differ from one window to the next.

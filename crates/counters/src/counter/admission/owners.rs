@@ -1,6 +1,6 @@
 //! The locks under which requests are decided, with what they hold and wait for. `counter::reserved` has the rules.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard};
 
@@ -19,6 +19,8 @@ pub(crate) struct Reservations {
     pub open: AtomicU64,
     /// Number of requests that wait.
     pub waiting: AtomicU64,
+    /// The keys of the counters whose own count the counter sync has to send at once.
+    pub expedited: Mutex<BTreeSet<u64>>,
 }
 
 /// What the requests of some owners hold and wait for.
@@ -39,5 +41,10 @@ impl Reservations {
     #[inline]
     pub(crate) fn of(&self, owner: u64) -> MutexGuard<'_, OwnerShard> {
         self.shards[(owner >> 40) as usize % SHARDS].0.locked()
+    }
+
+    /// Takes the locks of all owners, one after the other.
+    pub(crate) fn each(&self) -> impl Iterator<Item = MutexGuard<'_, OwnerShard>> {
+        self.shards.iter().map(|shard| shard.0.locked())
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::counter::Counters;
 use crate::counter::admission::held::HoldTerm;
-use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::calendar::Window;
 use crate::counter::quota::{QuotaHold, QuotaLimit};
 use crate::counter::reserved::hold::{Hold, HoldClaim};
 
@@ -12,8 +12,7 @@ impl QuotaHold {
         Box::new(Self { hold, marks: Default::default(), admitted_ms })
     }
 
-    /// Counts `spent` in all limits, even if that exceeds them. A strict limit, and one of a day or longer, counts in the
-    /// window that has admitted the request; if that has ended, no counter changes.
+    /// Counts `spent` in the windows that admitted the request, even if that exceeds their limits.
     pub fn settle_as_admitted(&mut self, spent: u64, unix_ms: u64) {
         let Hold { counters, parts } = &mut self.hold;
         let Some((first, _)) = parts.first() else { return };
@@ -23,13 +22,7 @@ impl QuotaHold {
         for (at, (claim, term)) in parts.iter().enumerate() {
             let mark = self.marks.get(at).copied().flatten().filter(|_| is_simple);
             if mark.is_some_and(|mark| counters.estimated.count_marked(mark, claim.limit.period)) {
-                shard.held.subtract(claim.subject, claim.limit.period, *term, claim.units);
-            } else if let HoldTerm::Window(window) = *term {
-                shard.held.subtract(claim.subject, claim.limit.period, *term, claim.units);
-                // Not `count_in`, which counts nothing while the clock is behind the counter.
-                if spent > 0 && !counters.has_ended(window, unix_ms) {
-                    counters.estimated.count(&counters.spending_hit(&HoldClaim { units: spent, ..*claim }, unix_ms));
-                }
+                shard.held.settle(claim.subject, claim.limit.period, *term, (claim.units, spent));
             } else {
                 counters.settle_claim(&mut shard.held, claim, *term, spent, unix_ms);
             }
@@ -37,12 +30,13 @@ impl QuotaHold {
         parts.clear();
     }
 
-    /// Counts `spent` in the present windows of all limits, even if that exceeds them. `current` has the limits of the
-    /// request with the periods of the present time.
+    /// Like `settle_as_admitted`, for a request that the usage report moves to the present time. The limits that the report
+    /// shows, those of an hour and longer, count in their present windows. `current` has the limits with those periods.
     pub fn settle(mut self, current: &[QuotaLimit], spent: u64, unix_ms: u64) {
         let Hold { counters, parts } = &self.hold;
         for (claim, term) in parts {
             if let HoldTerm::Window(window) | HoldTerm::Rights(window) = *term
+                && window.period.is_lasting()
                 && counters.has_ended(window, unix_ms)
                 && let Some(limit) = current.iter().find(|limit| limit.subject == claim.subject)
             {
@@ -71,9 +65,5 @@ impl Counters {
                 HoldClaim { owner: payer, subject, consistency: limit.consistency(), limit: limit.any(), units };
             self.estimated.count(&self.spending_hit(&claim, unix_ms));
         }
-    }
-
-    fn has_ended(&self, window: AnyWindow, unix_ms: u64) -> bool {
-        window.end_s() <= self.cluster_ms(unix_ms) / 1_000
     }
 }

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::counter::Counters;
-use crate::counter::admission::held::{HeldAmounts, HoldTerm};
+use crate::counter::admission::held::{HeldAmounts, HeldOfCounter, HoldTerm};
 use crate::counter::admission::hit::{CounterHit, Gate, HitKind};
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::calendar::Window;
 use crate::counter::limit::{AnyLimit, Limit};
-use crate::counter::period::{Consistency, Period};
+use crate::counter::period::Consistency;
 use crate::counter::reserved::hold::{Hold, HoldClaim};
 use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
@@ -131,13 +131,6 @@ impl QuotaLimit {
         }
     }
 
-    /// Returns when units count that `window` has admitted. Periods of a day and longer are invoiced, so they keep
-    /// their requests. A shorter one would often have ended, and then limit nothing.
-    #[inline]
-    fn term(&self, window: AnyWindow) -> HoldTerm {
-        if self.period.length_s() >= Period::Day.length_s() { HoldTerm::Window(window) } else { HoldTerm::UntilSettled }
-    }
-
     /// Returns the state with this count, where credits make the limit `raised`.
     #[inline]
     fn state(&self, raised: u64, counted: u64, held: u64) -> QuotaUse {
@@ -181,7 +174,7 @@ impl Counters {
         for ((limit, state), mark) in limits.iter().zip(uses).zip(&mut taken.marks) {
             let raised = self.raised_quota(limit, unix_ms);
             let hit = self.quota_hit(limit, raised, now_ms);
-            let is_simple = !limit.is_strict() && shard.held.of(limit.subject, limit.period).is_empty();
+            let is_simple = !limit.is_strict() && self.held_of_quota(&shard.held, limit, now_ms).is_empty();
             let ready = is_simple.then(|| self.estimated.ready(&hit)).flatten();
             let Some(ready) = ready.filter(|it| it.usage < raised) else {
                 taken.hold.settle_locked(&mut shard.held, 0, unix_ms);
@@ -189,7 +182,7 @@ impl Counters {
             };
             *state = limit.state(raised, ready.usage, 1);
             *mark = Some((hit.key, ready.word));
-            taken.hold.add(&mut shard.held, limit.claim(request), limit.term(hit.window));
+            taken.hold.add(&mut shard.held, limit.claim(request), HoldTerm::Window(hit.window), state.remaining);
         }
         drop(shard);
         self.estimated.stats.local().increment(|shard| &shard.admitted);
@@ -225,7 +218,7 @@ impl Counters {
             state.remaining = state.remaining.saturating_sub(units);
             if is_held {
                 let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
-                hold.add(held, limit.claim(request), limit.term(window));
+                hold.add(held, limit.claim(request), HoldTerm::Window(window), state.remaining);
             } else {
                 let raised = self.raised_quota(limit, unix_ms);
                 let hit = self.quota_hit(limit, raised, self.cluster_ms(unix_ms));
@@ -269,7 +262,7 @@ impl Counters {
             let hit = CounterHit {
                 amount: 0,
                 kind: if is_soft { HitKind::Spent } else { kind },
-                held: held.of(limit.subject, limit.period),
+                held: self.held_of_quota(held, limit, now_ms),
                 gate: Gate::Closes,
                 ..self.quota_hit(limit, raised, now_ms)
             };
@@ -295,7 +288,7 @@ impl Counters {
         }
 
         let counts = self.estimated.counts(limit.subject, Consistency::Cluster, limit.period, unix_ms);
-        let held = shard.held.of(limit.subject, limit.period).beyond(&counts);
+        let held = self.held_of_quota(&shard.held, limit, counts.at_ms).beyond(&counts);
         limit.state(self.raised_quota(limit, unix_ms), counts.current, held)
     }
 
@@ -306,6 +299,12 @@ impl Counters {
         let strict = self.strict.carryover.strict_count(limit.subject, Consistency::Cluster, limit.period, unix_ms);
         // A short strict window has only its permits.
         ((counts.current + strict).max(self.quota_use(payer, limit, unix_ms).used), credit)
+    }
+
+    /// Returns the units that all nodes hold of a limit that is not strict.
+    #[inline]
+    fn held_of_quota<'a>(&'a self, held: &'a HeldAmounts, limit: &QuotaLimit, now_ms: u64) -> HeldOfCounter<'a> {
+        self.with_peers(held).of(limit.subject, Consistency::Cluster, limit.period, now_ms)
     }
 
     #[inline]

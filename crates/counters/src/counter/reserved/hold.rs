@@ -5,10 +5,10 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::counter::Counters;
-use crate::counter::admission::held::{HeldAmounts, HoldTerm};
+use crate::counter::admission::held::{HeldAmount, HeldAmounts, HoldTerm, Visibility, unit_window};
 use crate::counter::admission::hit::{CounterHit, HitKind};
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::calendar::Window;
+use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::limit::{AnyLimit, Limit};
 use crate::counter::period::Consistency;
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
@@ -35,9 +35,16 @@ impl Hold {
         Self { counters: Arc::clone(counters), parts: SmallVec::new() }
     }
 
-    /// Holds units that the caller has found free. `held` is that of the claim's owner.
-    pub(crate) fn add(&mut self, held: &mut HeldAmounts, claim: HoldClaim, term: HoldTerm) {
-        held.add(claim.subject, claim.limit.period, term, claim.units);
+    /// Holds units that the caller has found free, and that leave `spare` of the limit. `held` is that of the claim's owner.
+    #[inline]
+    pub(crate) fn add(&mut self, held: &mut HeldAmounts, claim: HoldClaim, term: HoldTerm, spare: u64) {
+        let is_shared = claim.consistency == Consistency::Cluster;
+        let visibility = if is_shared { Visibility::Withheld } else { Visibility::Private };
+        let added = HeldAmount { term, units: claim.units, limit: claim.limit.limit as u64, spare, visibility };
+        let amount = held.add(claim.subject, claim.limit.period, added);
+        if is_shared {
+            self.counters.on_shared_hold(amount);
+        }
         self.parts.push((claim, term));
     }
 
@@ -60,7 +67,7 @@ impl Hold {
         }
 
         let (window, needs_name) = counters.strict.reserve(subject, claim.limit, claim.units, unix_ms)?;
-        self.add(held, claim, HoldTerm::Rights(window));
+        self.add(held, claim, HoldTerm::Rights(window), 0);
         Ok(needs_name)
     }
 
@@ -138,6 +145,11 @@ impl Counters {
         CounterHit { amount: units, kind: HitKind::Spent, ..hit }
     }
 
+    /// Ends the hold of a claim, and counts `spent` in the window that admitted it.
+    ///
+    /// If that window has ended, its counts restrain nothing any more. Prices that are higher than the held units would
+    /// then never be limited where requests last longer than windows. So the part of `spent` that exceeds the limit of the
+    /// ended window counts in the present one. Not in windows of an hour and longer, which agree with the usage report.
     pub(crate) fn settle_claim(
         &self,
         held: &mut HeldAmounts,
@@ -146,16 +158,36 @@ impl Counters {
         spent: u64,
         unix_ms: u64,
     ) {
-        held.subtract(claim.subject, claim.limit.period, term, claim.units);
+        let overdraft = held.settle(claim.subject, claim.limit.period, term, (claim.units, spent));
 
-        let hit = || self.spending_hit(&HoldClaim { units: spent, ..*claim }, unix_ms);
+        let hit = |units| self.spending_hit(&HoldClaim { units, ..*claim }, unix_ms);
         match term {
             HoldTerm::Rights(window) => {
                 self.strict.release(claim.subject, (claim.limit, window), (claim.units, spent), unix_ms);
             }
-            HoldTerm::Window(_) | HoldTerm::UntilSettled if spent == 0 => {}
-            HoldTerm::Window(window) => self.estimated.count_in(window, &hit()),
-            HoldTerm::UntilSettled => _ = self.estimated.count(&hit()),
+            HoldTerm::Window(_) if spent == 0 => {}
+            HoldTerm::Window(window) if window.period.is_sliding() && !self.has_ended(window.next(), unix_ms) => {
+                self.estimated.count_in(window, &hit(spent));
+            }
+            // Not `count_in`, which counts nothing while the clock is behind the counter.
+            HoldTerm::Window(window) if !self.has_ended(window, unix_ms) => {
+                self.estimated.count(&hit(spent));
+            }
+            HoldTerm::Window(window) if overdraft > 0 && !window.period.is_lasting() => {
+                self.estimated.count(&hit(overdraft));
+            }
+            HoldTerm::Window(_) => {}
         }
+
+        if let HoldTerm::Window(window) = term
+            && spent > 0
+            && self.in_progress.peer_units.has(claim.subject)
+        {
+            self.expedite(unit_window(claim.subject, window));
+        }
+    }
+
+    pub(crate) fn has_ended(&self, window: AnyWindow, unix_ms: u64) -> bool {
+        window.end_s() <= self.cluster_ms(unix_ms) / 1_000
     }
 }

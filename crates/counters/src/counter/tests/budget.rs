@@ -65,6 +65,20 @@ fn more_than_the_reservation_counts_in_full() {
 }
 
 #[test]
+fn a_call_that_outlasts_its_window_costs_the_next_only_what_exceeded_the_budget() {
+    let (counters, claims) = (counters(), [claim(1, Consistency::Cluster, 10)]);
+    let calls = [(); 3].map(|()| counters.reserve(&claims, NOW_MS).unwrap());
+    let later_ms = NOW_MS + 60_000;
+    assert_eq!(balance(&counters, &claims[0], later_ms), [100, 100, 0]);
+
+    let left = calls.map(|call| {
+        call.settle(|_| 45, later_ms);
+        balance(&counters, &claims[0], later_ms)[0]
+    });
+    assert_eq!(left, [100, 100, 65]);
+}
+
+#[test]
 fn rights_return_only_to_their_own_window() {
     for minutes in [1, 2, 3] {
         let (counters, claims) = (counters(), [claim(1, Consistency::Strict, 100)]);

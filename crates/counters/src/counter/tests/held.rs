@@ -1,5 +1,6 @@
 //! Requests that hold their units beside requests that count at once.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use proptest::prelude::*;
 use crate::counter::attempt::{CountHold, Ruling};
 use crate::counter::budget::{Budget, BudgetClaim};
 use crate::counter::period::Consistency::{self, Cluster, Local, Strict};
-use crate::counter::quota::{QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse};
+use crate::counter::quota::{QuotaHold, QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse};
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{CounterFamily, ShareSchedule, StrictSubject};
 use crate::counter::{AnyLimit, AnyPeriod, Charge, CounterOptions, Counters, Limit, LimitHit, Window, WindowCounts};
@@ -257,13 +258,62 @@ fn a_strict_limit_whose_rights_are_only_held_does_not_look_used_up() {
 }
 
 #[test]
-fn a_request_that_outlasts_a_shared_fixed_window_counts_where_peers_see_it() {
+fn a_request_that_outlasts_its_window_takes_no_room_in_the_next() {
     let mut sender = Sender::new(Cluster, &[fixed(60, 10)]);
     sender.counters.set_peers(2, 0, 0);
     let hold = sender.hold(1).remove(0);
     sender.now_ms += 60_000;
-    assert_eq!(sender.served(20, false), 9);
+    assert_eq!(sender.served(5, false), 5);
 
     hold.settle(sender.now_ms);
-    assert_eq!(sender.counted(0), 10);
+    assert_eq!(sender.served(20, false), 5);
+}
+
+#[test]
+fn a_client_below_a_short_quota_is_served_however_slow_its_service_is() {
+    for (service_ms, price) in [(25_000, 1), (200_000, 1), (25_000, 9)] {
+        let counters = Sender::new(Cluster, &[]).counters;
+        let period = fixed(60, 0).period;
+        let limits = &[QuotaLimit { subject: 2, family: FAMILY, period, limit: 60 * price, mode: QuotaMode::Hard }];
+        let request = QuotaRequest {
+            payer: 3,
+            limits,
+            units: 1,
+            is_held: true,
+            is_shadow: false,
+            waited: None,
+            rights_wait: Duration::ZERO,
+        };
+
+        let mut open = VecDeque::<(u64, Box<QuotaHold>)>::new();
+        for now_ms in (0..600).map(|second| NOW_MS + second * 1_000) {
+            if open.front().is_some_and(|(due_ms, _)| *due_ms <= now_ms) {
+                open.pop_front().unwrap().1.settle_as_admitted(price, now_ms);
+            }
+            match counters.take_quota(&request, &mut [QuotaUse::default()], now_ms) {
+                QuotaOutcome::Admitted(hold) => open.push_back((now_ms + service_ms, hold.unwrap())),
+                outcome => panic!("{outcome:?} after {} ms", now_ms - NOW_MS),
+            }
+        }
+    }
+}
+
+#[test]
+fn peers_get_reports_only_near_the_limit() {
+    let sender = Sender::new(Cluster, &[fixed(60, 100)]);
+    sender.counters.set_peers(3, 0, 0);
+    let reports = |is_review| {
+        let reports = sender.counters.units_in_flight(is_review, NOW_MS);
+        Vec::from_iter(reports.into_iter().map(|(_, report)| (report.held, report.counted)))
+    };
+    let mut holds = sender.hold(2);
+    assert!(reports(true).is_empty());
+
+    assert_eq!(sender.served(80, false), 80);
+    assert_eq!([reports(false), reports(true)], [vec![], vec![(2, 80)]]);
+    holds.remove(0).settle(NOW_MS);
+    assert_eq!(reports(false), [(1, 81)]);
+
+    drop(holds);
+    assert!(reports(true).is_empty() && !sender.counters.in_progress().needs_review());
 }

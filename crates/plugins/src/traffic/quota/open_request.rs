@@ -106,7 +106,7 @@ impl OpenRequest {
     fn spend(&self, counters: &Counters, units: u64, is_late: bool, now_ms: u64) {
         let limits = self.limits_at(counters, now_ms);
         for (at, (limit, (admitted, present))) in limits.iter().zip(self.periods(counters, now_ms)).enumerate() {
-            let is_due = is_late || admitted == present || !LimitPeriod::has_statements(limit.period);
+            let is_due = is_late || admitted == present || !limit.period.is_lasting();
             if is_due && !self.shared.contains(at) {
                 counters.spend_quota(self.payer, limit, units, now_ms);
             }

@@ -1,0 +1,17 @@
+//! The protocol by which nodes share their amounts in flight: concurrency slots, and the units of requests whose price
+//! is still open. `tidegate_counters::in_flight` holds the amounts, and decides requests by them.
+//!
+//! A node keeps one call open to each peer. The answer is a stream of *parts*, each a list of rows with absolute values:
+//!
+//! 1. all amounts of the peer, and then an empty part;
+//! 2. the rows that have changed, with a short pause after each report;
+//! 3. while the peer has amounts that do not change, an empty part as a keep-alive.
+//!
+//! Amounts count exactly as long as their stream lasts, so those of a node that has crashed or is cut off lapse without
+//! a message. A node without amounts has nothing that could lapse, and sends nothing.
+
+mod receiver;
+mod sender;
+
+pub use crate::in_flight::receiver::InFlightReceiver;
+pub use crate::in_flight::sender::{InFlightSender, KEEP_ALIVE_MS};

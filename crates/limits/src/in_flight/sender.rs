@@ -1,0 +1,122 @@
+//! Decides what a node reports about its amounts in flight, and when.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidegate_counters::in_flight::{SlotReport, UnitReport, UnitWindow};
+use tidegate_proto::call::messages::InFlightRow;
+
+use crate::counter::Counters;
+
+/// Time in ms without a change after which a node that has amounts sends an empty part.
+pub const KEEP_ALIVE_MS: u64 = 2_000;
+/// Minimum pause in ms between two reports, and the pause for each peer that receives them if that is more.
+const PAUSE_MIN_MS: u64 = 20;
+const PAUSE_PER_PEER_MS: u64 = 2;
+/// Number of rows to one peer that prolong the pause by a ms. All reports together so take about 1 MB per second at most.
+const ROWS_PER_MS: u64 = 30;
+/// Interval in ms at which withheld units are compared with the room that peers have left.
+const REVIEW_MS: u64 = 250;
+/// Maximum number of rows in one part.
+const PART_LEN: usize = 4_096;
+
+/// The reports of this node. All peers receive the same ones. Times are monotonic unless they are called Unix time.
+pub struct InFlightSender {
+    counters: Arc<Counters>,
+    /// The latest report about each window in which this node holds units that peers see.
+    units: BTreeMap<UnitWindow, UnitReport>,
+    paused_until_ms: u64,
+    review_ms: Option<u64>,
+    keep_alive_ms: Option<u64>,
+}
+
+impl InFlightSender {
+    pub fn new(node_id: &str, counters: Arc<Counters>) -> Self {
+        counters.in_progress().join(node_id);
+        Self { counters, units: BTreeMap::new(), paused_until_ms: 0, review_ms: None, keep_alive_ms: None }
+    }
+
+    /// Returns the parts with which the stream to a peer begins.
+    pub fn first_parts(&self) -> Vec<Vec<InFlightRow>> {
+        let slots = self.counters.in_progress().reported().into_iter().map(slot_row);
+        let units = self.units.iter().map(|(window, report)| unit_row(*window, *report));
+        let mut parts = split(&Vec::from_iter(slots.chain(units)));
+        parts.push(Vec::new());
+        parts
+    }
+
+    /// Returns the time at which `poll` is due. `InProgress::changed` returns when that may have become earlier.
+    pub fn wake_ms(&self) -> Option<u64> {
+        // A count grows without a signal, so reported units are read again after each pause.
+        if self.counters.in_progress().has_changed() || !self.units.is_empty() {
+            return Some(self.paused_until_ms);
+        }
+        let timer_ms = [self.review_ms, self.keep_alive_ms].into_iter().flatten().min()?;
+        Some(timer_ms.max(self.paused_until_ms))
+    }
+
+    /// Returns the next parts for all streams, of which there are `peers`.
+    pub fn poll(&mut self, now_ms: u64, unix_ms: u64, peers: usize) -> Vec<Vec<InFlightRow>> {
+        let slots = self.counters.in_progress().report(self.counters.cluster_ms(unix_ms));
+        let mut rows = Vec::from_iter(slots.into_iter().map(slot_row));
+        rows.extend(self.changed_units(now_ms, unix_ms));
+
+        let pause_ms = (PAUSE_PER_PEER_MS * peers as u64).max((rows.len() * peers) as u64 / ROWS_PER_MS);
+        self.paused_until_ms = now_ms + pause_ms.max(PAUSE_MIN_MS);
+
+        let mut parts = split(&rows);
+        let is_keep_alive_due = self.keep_alive_ms.take_if(|due_ms| *due_ms <= now_ms).is_some();
+        if parts.is_empty() && is_keep_alive_due && self.has_amounts() {
+            parts.push(Vec::new());
+        }
+        if !parts.is_empty() {
+            self.keep_alive_ms = Some(now_ms + KEEP_ALIVE_MS);
+        }
+        parts
+    }
+
+    fn changed_units(&mut self, now_ms: u64, unix_ms: u64) -> Vec<InFlightRow> {
+        let is_review = self.review_ms.take_if(|due_ms| *due_ms <= now_ms).is_some();
+        let current = BTreeMap::from_iter(self.counters.units_in_flight(is_review, unix_ms));
+        if self.counters.in_progress().needs_review() {
+            self.review_ms.get_or_insert(now_ms + REVIEW_MS);
+        }
+
+        let before = std::mem::replace(&mut self.units, current);
+
+        // The last report about a window has the count that its settled units have become.
+        let ended = before.iter().filter(|(window, _)| !self.units.contains_key(window)).map(|(window, last)| {
+            let counted = self.counters.own_count_in(*window, unix_ms).unwrap_or(last.counted);
+            (*window, UnitReport { held: 0, counted })
+        });
+        let open = self.units.iter().map(|(window, report)| (*window, *report));
+
+        let mut rows = Vec::new();
+        for (window, report) in open.chain(ended) {
+            let last = before.get(&window);
+            if last != Some(&report) {
+                rows.push(unit_row(window, report));
+            }
+            if report.counted > last.map_or(0, |last| last.counted) {
+                self.counters.expedite(window);
+            }
+        }
+        rows
+    }
+
+    fn has_amounts(&self) -> bool {
+        !self.units.is_empty() || !self.counters.in_progress().reported().is_empty()
+    }
+}
+
+fn slot_row((subject, report): (u64, SlotReport)) -> InFlightRow {
+    InFlightRow::Slots(subject, report.held, report.wanted)
+}
+
+fn unit_row(window: UnitWindow, report: UnitReport) -> InFlightRow {
+    InFlightRow::Units(window.subject, window.period, window.number, report.held, report.counted)
+}
+
+fn split(rows: &[InFlightRow]) -> Vec<Vec<InFlightRow>> {
+    rows.chunks(PART_LEN).map(<[_]>::to_vec).collect()
+}
