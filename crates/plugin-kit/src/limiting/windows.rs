@@ -35,15 +35,26 @@ impl WindowLimits {
         hit: &LimitHit,
         then: impl FnOnce(&Arc<R>, &mut Exchange<'_>, &Ruling) -> Step + 'static,
     ) -> Step {
-        let counters = exchange.counters;
-        let now_ms = exchange.now_ms;
-        let (family, timeout) = self.strict;
-        let conclude = |rules: &Arc<R>, exchange: &mut Exchange<'_>, ruling: &mut Ruling| {
+        self.decide_holding(rules, exchange, hit, |rules, exchange, ruling| {
             if let Some(hold) = ruling.hold.take() {
                 HeldCounts::add(exchange, hold);
             }
             then(rules, exchange, ruling)
-        };
+        })
+    }
+
+    /// Like `decide`, for a caller that takes the hold of the ruling and settles it itself.
+    #[inline]
+    pub fn decide_holding<R: 'static>(
+        &self,
+        rules: &Arc<R>,
+        exchange: &mut Exchange<'_>,
+        hit: &LimitHit,
+        conclude: impl FnOnce(&Arc<R>, &mut Exchange<'_>, &mut Ruling) -> Step + 'static,
+    ) -> Step {
+        let counters = exchange.counters;
+        let now_ms = exchange.now_ms;
+        let (family, timeout) = self.strict;
         if hit.consistency != Consistency::Strict {
             return match counters.try_hit(hit, &self.limits, now_ms) {
                 Ok(mut ruling) => conclude(rules, exchange, &mut ruling),

@@ -3,3 +3,4 @@
 mod outcomes;
 mod plans;
 mod shop;
+mod slow;

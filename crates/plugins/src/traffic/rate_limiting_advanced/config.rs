@@ -37,6 +37,7 @@ pub(crate) struct AdvancedConfig {
     pub throttling: Option<ThrottlingConfig>,
     pub shadow: Option<bool>,
     pub count_statuses: Option<Box<[u16]>>,
+    pub hold_until_response: Option<bool>,
     pub ietf_headers: Option<bool>,
 }
 

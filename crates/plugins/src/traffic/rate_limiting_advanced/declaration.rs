@@ -68,6 +68,7 @@ pub(crate) static ADVANCED: PluginDeclaration = PluginDeclaration {
             flag("enforce_consumer_groups", false),
             Field::array("consumer_groups", &TEXT),
             Field::record("throttling", &THROTTLING),
+            Field::boolean("hold_until_response").tidegate_only(),
         ]
     ),
     rules: &[
@@ -128,7 +129,14 @@ fn inconsistencies(plugin: &Doc) -> Vec<Violation> {
     let Some(config) = plugin.get("config") else { return Vec::new() };
     let has_group = plugin.get("consumer_group").is_some_and(|group| !group.is_null());
     let strict = invalid_strict_limit(config).map(|text| Violation::Field("config.guarantee", text));
-    [invalid_windows(config), invalid_identifier(config, has_group), strict].into_iter().flatten().collect()
+    let violations = [invalid_windows(config), invalid_identifier(config, has_group), invalid_hold(config), strict];
+    violations.into_iter().flatten().collect()
+}
+
+fn invalid_hold(config: &Value) -> Option<Violation> {
+    let text = "needs count_statuses: without it, a request counts before it is sent to the service";
+    let is_invalid = config["hold_until_response"] == true && config["count_statuses"].is_null();
+    is_invalid.then(|| Violation::Field("config.hold_until_response", text.to_owned()))
 }
 
 fn numbers(list: &Value) -> impl Iterator<Item = f64> {

@@ -4,8 +4,9 @@
 //! so that requests which a client's own limit refuses do not use up that of the service.
 //!
 //! A request is counted once: when it is admitted, when it is finally refused if the penalty applies, or with
-//! `count_statuses` when its response has one of these statuses or its client leaves before. With `shadow`, a request
-//! that would be refused is recorded and passes, and clients see nothing of the limit.
+//! `count_statuses` when its response has one of these statuses or its client leaves before. Until then it takes no room,
+//! unless `hold_until_response` is set. With `shadow`, a request that would be refused is recorded and passes, and clients
+//! see nothing of the limit.
 //!
 //! Departures from Kong: the strategies `cluster` and `redis` both use the counts that nodes exchange, whatever
 //! `sync_rate` says except -1.
@@ -25,10 +26,11 @@ use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Scope, Step};
-use tidegate_counters::counter::attempt::Ruling;
+use tidegate_counters::counter::attempt::{CountHold, Ruling};
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
 use tidegate_counters::counter::{AnyLimit, Charge, Consistency, CounterName, Counters, LimitHit, Verdict, Window};
@@ -76,6 +78,8 @@ struct LimitRules {
     has_penalty: bool,
     /// The statuses of the responses that count; `None`: requests count when they are admitted.
     count_statuses: Option<Box<[u16]>>,
+    /// Whether an admitted request takes room until its response shows whether it counts.
+    holds_until_response: bool,
     throttling: Option<Throttling>,
     has_client_headers: bool,
     /// The value of `RateLimit-Policy`; `None` without the IETF fields.
@@ -103,6 +107,8 @@ struct OpenCount {
     subject: u64,
     /// The time of the admission, as Unix ms and on the monotonic clock.
     admitted: (u64, Instant),
+    /// The unit of the request, with `hold_until_response`.
+    hold: Option<Box<CountHold>>,
     is_settled: bool,
 }
 
@@ -115,7 +121,8 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
     let has_penalty = config.has_penalty();
     let is_shared = config.consistency() != Consistency::Local;
     let throttling = config.throttling.as_ref().filter(|_| !is_shadow).and_then(|config| config.enabled(is_shared));
-    let amount = u64::from(config.count_statuses.is_none());
+    let holds_until_response = config.hold_until_response == Some(true) && config.count_statuses.is_some();
+    let amount = u64::from(config.count_statuses.is_none() || holds_until_response);
     let identifier = config.identifier(build.id)?;
     Ok(Box::new(AdvancedLimit(Arc::new(LimitRules {
         id: build.id,
@@ -136,6 +143,7 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
         error_code: StatusCode::from_u16(config.error_code.unwrap_or(429)).map_err(|error| error.to_string())?,
         error_message: config.error_message.map_or(Cow::Borrowed("API rate limit exceeded"), Cow::Owned),
         count_statuses: config.count_statuses,
+        holds_until_response,
         headers,
     }))))
 }
@@ -210,9 +218,16 @@ impl OpenCount {
     fn settle(&mut self, counts: bool) -> bool {
         let rules = &self.rules;
         let now_ms = self.admitted.0 + self.admitted.1.elapsed().as_millis() as u64;
-        !std::mem::replace(&mut self.is_settled, true)
-            && counts
-            && self.counters.charge(self.subject, rules.consistency, &rules.windows.limits, Charge::spent(1), now_ms)
+        let hold = self.hold.take();
+        if std::mem::replace(&mut self.is_settled, true) || !counts {
+            return false;
+        }
+
+        if let Some(hold) = hold {
+            hold.settle(now_ms);
+            return false;
+        }
+        self.counters.charge(self.subject, rules.consistency, &rules.windows.limits, Charge::spent(1), now_ms)
     }
 }
 
@@ -226,13 +241,15 @@ impl LimitRules {
     fn access(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
         self.identifier.forward_only_subject(exchange);
         let subject = self.identifier.subject(exchange);
+        let is_held = is_held || self.holds_until_response;
         self.decide(exchange, LimitHit { subject, consistency: self.consistency, charge: self.charge, is_held }, None)
     }
 
-    /// Decides one try of a request. `waiter`: its place in the queue, after the first try.
+    /// Decides one try of a request. `waiter`: its slot in the queue, after the first try.
     fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, hit: LimitHit, waiter: Option<Waiter>) -> Step {
-        self.windows
-            .decide(self, exchange, &hit, move |rules, exchange, ruling| rules.conclude(exchange, hit, waiter, ruling))
+        self.windows.decide_holding(self, exchange, &hit, move |rules, exchange, ruling| {
+            rules.conclude(exchange, hit, waiter, ruling)
+        })
     }
 
     /// Lets a request pass, wait or fail, as the ruling says.
@@ -241,8 +258,9 @@ impl LimitRules {
         exchange: &mut Exchange<'_>,
         hit: LimitHit,
         waiter: Option<Waiter>,
-        ruling: &Ruling,
+        ruling: &mut Ruling,
     ) -> Step {
+        let hold = ruling.hold.take();
         let subject = hit.subject;
         let verdict = &ruling.verdict;
         let counters = exchange.counters;
@@ -254,8 +272,10 @@ impl LimitRules {
                 let rules = Arc::clone(self);
                 let counters = Arc::clone(counters);
                 let admitted = (exchange.now_ms, Instant::now());
-                let count = OpenCount { rules, counters, subject, admitted, is_settled: false };
+                let count = OpenCount { rules, counters, subject, admitted, hold, is_settled: false };
                 self.defer(exchange, ResponseTask::Count(Box::new(count)));
+            } else if let Some(hold) = hold {
+                HeldCounts::add(exchange, hold);
             }
             self.report(exchange, subject, ruling);
             return Step::Continue;
@@ -285,7 +305,7 @@ impl LimitRules {
         if !self.has_client_headers && self.ietf_policy.is_none() {
             return;
         }
-        let counted = if verdict.admitted { self.charge.amount } else { 0 };
+        let counted = u64::from(verdict.admitted && self.count_statuses.is_none());
         let remaining = |at: usize| {
             let usage = verdict.usage.get(at).copied().unwrap_or(0);
             (limits[at].limit as u64).saturating_sub(usage.saturating_add(counted))

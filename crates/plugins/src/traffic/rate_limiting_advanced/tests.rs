@@ -234,6 +234,21 @@ fn only_responses_with_a_listed_status_count() {
     assert_eq!(passed(&counters, &*plugin, at(80_000), 10), 10, "refusals have not counted");
 }
 
+#[test]
+fn open_requests_take_room_only_with_hold_until_response() {
+    for (holds, expected) in [(false, 9), (true, 3)] {
+        let config = json!({"limit": [3], "window_size": [60], "count_statuses": [401], "hold_until_response": holds});
+        let (counters, plugin) = (counters(), advanced(config));
+        assert_eq!(passed(&counters, &*plugin, at(0), 9), 9, "successes give their unit back");
+
+        let mut fixture = ExchangeFixture::get("/");
+        let mut exchange = fixture.exchange();
+        let open = (0..9).filter(|_| matches!(plugin.access(&mut exchange), Step::Continue)).count();
+        assert_eq!(open, expected);
+        assert_eq!(passed(&counters, &*plugin, Request { status: 401, ..at(0) }, 9), 3);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn throttled_requests_wait_in_a_bounded_queue_and_count_once() {
     let throttling = json!({"enabled": true, "interval": 2, "queue_limit": 2, "retry_times": 2});
@@ -310,6 +325,7 @@ fn invalid_configs_are_rejected_with_the_reason() {
         (json!({"identifier": "consumer-group"}), "scoped to a consumer_group"),
         (json!({"identifier": "ip", "counter_key": "consumer.id"}), "with the identifier consumer"),
         (json!({"enforce_consumer_groups": true}), "required field missing"),
+        (json!({"hold_until_response": true}), "needs count_statuses"),
         (json!({"count_statuses": []}), "length must be at least 1"),
         (strict("strategy", json!("local")), "strict needs the strategy cluster"),
         (strict("sync_rate", json!(-1)), "strict cannot have sync_rate -1"),
