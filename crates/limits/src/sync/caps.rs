@@ -32,12 +32,14 @@ pub struct BurstCap {
 ///
 /// Hits that nobody has used, as the reports of the peers show, are divided among the nodes in rounds, in proportion to
 /// their demand.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Quota {
     /// Start of the current round; 0 before the first one.
     round_ms: u64,
     /// Own count up to which the node may admit in the current round.
     admitted_max: u64,
+    /// Own demand at the start of the current round, in hits per ms.
+    demand_per_ms: f64,
 }
 
 impl BurstCap {
@@ -87,15 +89,17 @@ impl Quota {
         conditions: &Conditions,
     ) -> u64 {
         let now_ms = conditions.now_ms;
+        let next = Self { round_ms: now_ms, admitted_max: own.admitted, demand_per_ms: own.rate.per_ms() };
         if self.round_ms == 0 {
             // The first round admits nothing: reports that are under way have to arrive first.
-            *self = Self { round_ms: now_ms, admitted_max: own.admitted };
+            *self = next;
         }
         if now_ms < self.round_ms + conditions.round_interval_ms() {
             return self.admitted_max;
         }
-        *self = Self { round_ms: now_ms, admitted_max: own.admitted };
-        let own_demand = own.rate.per_ms().max(DEMAND_MIN_PER_MS);
+        // A surge within this round may have hit the peers too. Against their earlier demand, each would take nearly all.
+        let own_demand = next.demand_per_ms.min(self.demand_per_ms).max(DEMAND_MIN_PER_MS);
+        *self = next;
         // The forecast of an idle peer never quite reaches 0, and must not hold back the last hit.
         if left.round() >= 1.0 {
             // Each node may round its part up, so all nodes together could admit more than is left. While there is time
