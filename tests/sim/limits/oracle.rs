@@ -124,6 +124,15 @@ impl LimitsOracle {
         }
     }
 
+    /// Records the decision about a request that has waited beyond the end of its window. No slot counts it.
+    pub fn decided_overdue(&mut self, counter_window: CounterWindow, admitted: bool) {
+        self.decisions += 1;
+        let totals = self.totals_by_window.entry(counter_window).or_default();
+        totals.offered += 1;
+        totals.admitted += u64::from(admitted);
+        totals.refused += u64::from(!admitted);
+    }
+
     /// Returns the number of requests that `actor` has admitted in a window.
     pub fn slot(&self, actor: Actor, counter_window: CounterWindow) -> u64 {
         self.totals_by_window.get(&counter_window).map_or(0, |totals| totals.truth.inc(actor).counter - 1)

@@ -119,7 +119,7 @@ impl TrafficRun {
                 Request::Retry { key, actor, wait } => {
                     let node = usize::from(actor.node);
                     if self.is_open(node) && self.actor(node) == actor {
-                        self.on_attempt(node, key, wait.retry(self.cluster.unix_ms(node)));
+                        self.retry(node, key, *wait);
                     }
                 }
             }
@@ -203,6 +203,16 @@ impl TrafficRun {
         let charge = Charge { has_penalty, ..Charge::ONE };
         let hit = LimitHit { subject: key.subject, consistency: Consistency::Cluster, charge, is_held: false };
         self.on_attempt(node, key_index, self.cluster.process(node).counters.try_hit(&hit, &[limit], unix_ms))
+    }
+
+    fn retry(&mut self, node: usize, key_index: usize, wait: ReportWait) {
+        let unix_ms = self.cluster.unix_ms(node);
+        match (wait.ended_window(unix_ms), wait.retry(unix_ms)) {
+            (Some(window), Ok(ruling)) => {
+                self.oracle.decided_overdue((key_index as u16, window.number), ruling.verdict.admitted);
+            }
+            (_, attempt) => _ = self.on_attempt(node, key_index, attempt),
+        }
     }
 
     fn on_attempt(&mut self, node: usize, key_index: usize, attempt: HitAttempt) -> bool {

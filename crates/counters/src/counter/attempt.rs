@@ -2,7 +2,8 @@
 //!
 //! **Waiting.** If only the forecast or a cap refuses a request, the counts may well have room for it. The counter
 //! records it like a refused one, so the node tells its peers, receives their counts, and takes its part of the rest
-//! (`sync::caps`). Meanwhile the request waits (`reserved::wait`), as it does if other requests hold the rest.
+//! (`sync::caps`). Meanwhile the request waits (`reserved::wait`), as it does if other requests hold the rest. If its
+//! window ends first, it is still decided in that window (`reserved::overdue`).
 //!
 //! **Holding.** A request that may still be refused holds its unit, or its permit of a strict limit (`reserved::hold`).
 
@@ -11,22 +12,18 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::counter::Counters;
-use crate::counter::admission::check::RefusalReason;
+use crate::counter::admission::check::{CONNECTING_MS, RefusalReason};
 use crate::counter::admission::held::{HeldAmounts, HoldTerm};
 use crate::counter::admission::hit::HitKind;
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::calendar::Window;
-use crate::counter::estimated::{RefusingLimit, RefusingLimits};
+use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::estimated::RefusingLimits;
+use crate::counter::keys::key_of;
 use crate::counter::limit::{AnyLimit, Charge, Limit, LimitHit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::reserved::hold::{Hold, HoldClaim};
+use crate::counter::reserved::overdue::overdue_owner;
 use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot};
-
-/// Time in ms at the start of a fixed window in which requests of the previous one are not tried. A flood fills the window
-/// meanwhile, and they are refused without making the node divide it by quotas.
-const LATE_PAUSE_MS: u64 = 300;
-/// Exclusive or of a subject and that of a local counter of its requests that have waited into the next window.
-const LATE: u64 = 0x1b87_d3e9_46fa_2c51;
 
 /// The decision about a request, or its wait.
 pub type HitAttempt = Result<Ruling, Box<ReportWait>>;
@@ -51,6 +48,8 @@ pub struct ReportWait {
     kind: HitKind,
     hit: LimitHit,
     limits: SmallVec<[AnyLimit; 2]>,
+    /// The position of the limit whose reports the request awaits, and its window, if the request can become overdue.
+    awaited: Option<(usize, AnyWindow)>,
     slot: WaitingSlot,
 }
 
@@ -225,8 +224,7 @@ impl Counters {
         (arrival_ms, unix_ms): (u64, u64),
     ) -> HitAttempt {
         let left_ms = WAIT_MAX_MS.saturating_sub(unix_ms.abs_diff(arrival_ms));
-        let rooms = refusing.iter().map(|it| it.outcome.room + self.displaced(hit, it, left_ms, unix_ms));
-        let room = rooms.min().unwrap_or(u64::MAX);
+        let room = refusing.iter().map(|it| it.outcome.room).min().unwrap_or(u64::MAX);
         let may_wait = room > 0 && !hit.charge.is_shadow;
         let slot = if may_wait { WaitingSlot::take(self, hit.subject, 1, room, left_ms) } else { Err(0) };
 
@@ -235,8 +233,17 @@ impl Counters {
                 // No counter has recorded a request as demand that only held units have refused.
                 let is_recorded = refusing.iter().any(|it| it.outcome.refusal != Some(RefusalReason::Held));
                 let kind = if is_recorded { HitKind::Retry(self.cluster_ms(arrival_ms)) } else { kind };
-                let pause_ms = self.late_pause_ms(limits, slot.pause_ms, (arrival_ms, unix_ms)).min(left_ms);
-                Err(Box::new(ReportWait { pause_ms, arrival_ms, kind, hit: *hit, limits: limits.into(), slot }))
+                let pause_ms = slot.pause_ms;
+                let awaited = self.awaited_window(refusing, verdict.at_ms);
+                Err(Box::new(ReportWait {
+                    pause_ms,
+                    arrival_ms,
+                    kind,
+                    hit: *hit,
+                    limits: limits.into(),
+                    awaited,
+                    slot,
+                }))
             }
             Err(waiting) => {
                 let is_provisional = self.estimated.refuse(hit, (refusing, waiting), &mut verdict, unix_ms);
@@ -245,49 +252,81 @@ impl Counters {
         }
     }
 
-    /// Prolongs a pause that would end in the first `LATE_PAUSE_MS` of a later fixed window than that of the arrival.
-    fn late_pause_ms(&self, limits: &[AnyLimit], pause_ms: u64, (arrival_ms, unix_ms): (u64, u64)) -> u64 {
-        let now_ms = self.cluster_ms(unix_ms);
-        let fixed = limits.iter().filter(|limit| !limit.period.is_sliding());
-        let starts_ms = fixed.map(|limit| Window::at(limit.period, (now_ms + pause_ms) / 1_000).start_s() * 1_000);
-        let late_ms = starts_ms.filter(|start_ms| *start_ms > self.cluster_ms(arrival_ms)).max();
-        late_ms.map_or(0, |ms| (ms + LATE_PAUSE_MS).saturating_sub(now_ms)).max(pause_ms)
-    }
-
-    /// Returns how many requests may wait for the next window, because requests of the previous one have waited and
-    /// taken their room. None after a refusal, which shows that the client is above its limit.
-    fn displaced(&self, hit: &LimitHit, it: &RefusingLimit, left_ms: u64, unix_ms: u64) -> u64 {
-        if it.outcome.is_shown_full || !counts_late_requests(hit, &it.limit) {
-            return 0;
+    /// Returns the first limit whose forecast or cap refuses a request that can become overdue, and its window.
+    fn awaited_window(&self, refusing: &RefusingLimits, at_ms: u64) -> Option<(usize, AnyWindow)> {
+        let parameters = &self.estimated.parameters;
+        // A process that has just started may never receive the counts of this window.
+        if at_ms < parameters.guard_until_ms().max(parameters.boot_ms() + CONNECTING_MS) {
+            return None;
         }
-        let late = self.estimated.counts(hit.subject ^ LATE, Consistency::Local, it.limit.period, unix_ms);
-        if late.window.end_s() * 1_000 <= late.at_ms + left_ms { late.current } else { 0 }
+        let mut estimated = refusing.iter().filter(|it| it.outcome.refusal != Some(RefusalReason::Held));
+        let awaited = estimated.find(|it| it.limit.period.has_overdue_requests())?;
+        Some((awaited.position, Window::at(awaited.limit.period, at_ms / 1_000)))
     }
-}
-
-/// Whether requests that wait into the next window of this limit are counted apart. In longer windows they are too rare.
-fn counts_late_requests(hit: &LimitHit, limit: &AnyLimit) -> bool {
-    hit.consistency == Consistency::Cluster && !limit.period.is_sliding() && limit.period.length_s() <= 60
 }
 
 impl ReportWait {
     /// Decides the request again. The result is final 2 s after the first try.
     pub fn retry(self, unix_ms: u64) -> HitAttempt {
-        let ReportWait { arrival_ms, kind, hit, limits, slot, .. } = self;
-        let counters = Arc::clone(&slot.counters);
-        drop(slot);
+        let counters = Arc::clone(&self.slot.counters);
+        if let Some(awaited) = self.awaited.filter(|_| self.ended_window(unix_ms).is_some()) {
+            return self.retry_overdue(&counters, awaited, unix_ms);
+        }
 
-        let ruling = counters.attempt((&hit, kind), &limits, (arrival_ms, unix_ms))?;
-        for limit in limits.iter().filter(|limit| ruling.verdict.admitted && counts_late_requests(&hit, limit)) {
-            let [first, last] =
-                [arrival_ms, unix_ms].map(|ms| Window::at(limit.period, counters.cluster_ms(ms) / 1_000));
-            if first != last {
-                let late = hit.subject ^ LATE;
-                let amount = hit.charge.amount;
-                counters.estimated.add_auxiliary(late, Consistency::Local, limit.period, amount, unix_ms);
+        let ReportWait { arrival_ms, kind, hit, limits, slot, .. } = self;
+        drop(slot);
+        counters.attempt((&hit, kind), &limits, (arrival_ms, unix_ms))
+    }
+
+    /// Returns the window in which an overdue request is decided. Its verdict has the usage of the current window.
+    #[doc(hidden)]
+    pub fn ended_window(&self, unix_ms: u64) -> Option<AnyWindow> {
+        let (_, window) = self.awaited?;
+        (window.end_s() * 1_000 <= self.slot.counters.cluster_ms(unix_ms)).then_some(window)
+    }
+
+    fn retry_overdue(
+        mut self,
+        counters: &Arc<Counters>,
+        (position, window): (usize, AnyWindow),
+        unix_ms: u64,
+    ) -> HitAttempt {
+        let key = key_of(self.hit.subject, window.period);
+        let owner = overdue_owner(key, window);
+        let left_ms = WAIT_MAX_MS.saturating_sub(unix_ms.abs_diff(self.arrival_ms));
+
+        match counters.take_grant(key, window) {
+            Some(true) => return self.admit_overdue(counters, position, unix_ms),
+            Some(false) => {}
+            None => {
+                if let Ok(slot) = WaitingSlot::take(counters, owner, 1, u64::MAX, left_ms) {
+                    self.pause_ms = slot.pause_ms;
+                    self.slot = slot;
+                    return Err(Box::new(self));
+                }
             }
         }
+
+        counters.estimated.stats.local().increment(|shard| &shard.refused);
+        let mut usage = SmallVec::from_iter(self.limits.iter().map(|limit| self.usage(limit.period, unix_ms)));
+        usage[position] = self.limits[position].max_requests();
+        let verdict = Verdict { admitted: false, usage, at_ms: counters.cluster_ms(unix_ms), needs_name: false };
+        Ok(Ruling { verdict, is_provisional: true, hold: None })
+    }
+
+    /// Lets the other limits of an overdue request decide, without a further wait.
+    fn admit_overdue(mut self, counters: &Arc<Counters>, position: usize, unix_ms: u64) -> HitAttempt {
+        let granted = self.limits.remove(position);
+        let expired_ms = unix_ms.saturating_sub(WAIT_MAX_MS);
+        let mut ruling = counters.attempt((&self.hit, HitKind::ByCounts), &self.limits, (expired_ms, unix_ms))?;
+
+        let usage = self.usage(granted.period, unix_ms).min(granted.max_requests().saturating_sub(1));
+        ruling.verdict.usage.insert(position, usage);
         Ok(ruling)
+    }
+
+    fn usage(&self, period: AnyPeriod, unix_ms: u64) -> u64 {
+        self.slot.counters.window_counts(self.hit.subject, self.hit.consistency, period, unix_ms).usage()
     }
 }
 

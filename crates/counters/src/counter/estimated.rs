@@ -46,7 +46,7 @@ pub(crate) type RefusingLimits = SmallVec<[RefusingLimit; 2]>;
 
 pub(crate) struct RefusingLimit {
     /// Position among the limits of the request.
-    position: usize,
+    pub position: usize,
     pub limit: AnyLimit,
     pub outcome: HitOutcome,
 }

@@ -92,9 +92,6 @@ impl CounterState {
             // Strict limits are decided by `StrictCounters`. If one gets here after all, the request is refused.
             (consistency, _) if room == 0 || consistency == Consistency::Strict => Some(RefusalReason::LimitReached),
             _ if held >= room => Some(RefusalReason::Held),
-            (Consistency::Cluster, HitKind::Retry(since_ms)) if self.lacks_quota_for(since_ms) => {
-                Some(RefusalReason::NodeCap)
-            }
             (Consistency::Cluster, HitKind::First | HitKind::Retry(_)) => {
                 self.admission_check(hit, counts.carried(), hit.held.own().beyond(&counts)).refusal()
             }
@@ -118,14 +115,6 @@ impl CounterState {
             divisor: hit.parameters.allowance_divisor(),
         };
         hit.consistency == Consistency::Cluster && (outcome.refusal.is_some() || check.is_due())
-    }
-
-    /// Whether a request has waited since an earlier fixed window, and this node has no quota yet. No forecast contains
-    /// such requests, and all nodes may have some.
-    fn lacks_quota_for(&self, since_ms: u64) -> bool {
-        !self.window.period.is_sliding()
-            && since_ms < self.window.start_s().saturating_mul(1000)
-            && !matches!(mode_in(self.mode, self.tag), AdmissionMode::Quota(_))
     }
 
     /// `carried` is the part of the limit that the previous window still uses.

@@ -107,7 +107,7 @@ impl Quota {
             let portion =
                 if peer_demand > 0.0 && conditions.rounds_left(window) >= ROUNDS_FOR_HALVES { 0.5 } else { 1.0 };
             let part = portion * left * own_demand / (own_demand + peer_demand);
-            self.admitted_max += part as u64 + u64::from(part.fract() > conditions.random);
+            self.admitted_max += conditions.round_by_chance(part);
         }
         self.admitted_max
     }

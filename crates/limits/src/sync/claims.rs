@@ -7,6 +7,8 @@
 //! the earlier one.
 //!
 //! If the claims do not fit, the client has exceeded its limit, and `caps::Quota` divides the rest.
+//!
+//! Requests that still wait when their window ends share its last room in proportion to the claims (`overdue_part`).
 
 use crate::counter::AnyWindow;
 use crate::sync::conditions::Conditions;
@@ -45,5 +47,11 @@ impl Claims {
 /// Returns the units that wait at the peers. `None` if a peer refuses requests without a claim, as earlier releases do.
 pub fn waiting_at_peers(slots: &[PeerSlot], window: AnyWindow, conditions: &Conditions) -> Option<u64> {
     let is_refusing = |slot: &&PeerSlot| slot.stopped && slot.window == window.number && slot.is_recent(conditions);
-    slots.iter().filter(is_refusing).map(|slot| Some(slot.claim?.saturating_sub(slot.count))).sum()
+    slots.iter().filter(is_refusing).map(|slot| slot.claim.map(|_| slot.waiting_in(window.number))).sum()
+}
+
+/// Returns how many of the `waiting` requests of this node are admitted in a window that has ended with this `room`.
+pub fn overdue_part(waiting: u64, at_peers: u64, room: u64, conditions: &Conditions) -> u64 {
+    let part = room as f64 * waiting as f64 / (waiting + at_peers) as f64;
+    if waiting + at_peers <= room { waiting } else { conditions.round_by_chance(part) }
 }

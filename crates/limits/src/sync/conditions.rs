@@ -23,6 +23,11 @@ impl Conditions {
         round_interval_ms(self.delay_ms)
     }
 
+    /// Rounds a part of the limit up or down, so that the parts of many nodes add up to their sum on average.
+    pub fn round_by_chance(&self, part: f64) -> u64 {
+        part as u64 + u64::from(part.fract() > self.random)
+    }
+
     /// Number of quota rounds that fit into the rest of `window`.
     pub fn rounds_left(&self, window: AnyWindow) -> u64 {
         (window.end_s() * 1_000).saturating_sub(self.now_ms) / self.round_interval_ms()

@@ -169,6 +169,9 @@ impl CounterSync {
         counter.update_forecast(&self.sources, &conditions);
         counter.update_claims(|| self.counters.waiting_units(key, current.period), &conditions);
         counter.update_home(&conditions);
+        if let Some(ended) = counter.settled_window(&conditions) {
+            self.counters.grant_overdue(key, ended, |waiting| counter.overdue_grant(ended, waiting, &conditions));
+        }
         counter.updated_ms = now_ms;
         let usage = counter.peer_counts(&conditions);
         self.counters.publish_with_hints(counter.handle, (&usage, counter.hints(&conditions)), now_ms);

@@ -17,8 +17,10 @@ pub struct PeerSlot {
     pub demand_per_ms: f64,
     /// Whether the process refused a hit in `window`.
     pub stopped: bool,
-    /// The count plus the waiting requests, if the latest report had that (`claims`).
+    /// The count plus the waiting requests in `window`, as last reported (`claims`).
     pub claim: Option<u64>,
+    /// The last claim in the window of `previous`; 0 if there was none.
+    previous_claim: u64,
     /// Cluster time at which the process read these values, Unix ms.
     pub at_ms: u64,
     /// Number of the last window in which this node relayed the slot to the other peers that count the key.
@@ -62,6 +64,7 @@ impl PeerSlot {
             demand_per_ms,
             stopped,
             claim: None,
+            previous_claim: 0,
             at_ms,
             relayed_window: None,
             direct_window: None,
@@ -77,11 +80,13 @@ impl PeerSlot {
                 *count = (*count).max(report.count);
             } else if self.previous.is_none_or(|(number, _)| number < window) {
                 self.previous = Some((window, report.count));
+                self.previous_claim = 0;
             }
             return SlotChange::EarlierWindow;
         }
         if window > self.window {
             self.previous = Some((self.window, self.count));
+            self.previous_claim = self.claim.take().unwrap_or(0);
             self.window = window;
             self.count = 0;
             self.stopped = false;
@@ -93,7 +98,6 @@ impl PeerSlot {
         if newer {
             self.demand_per_ms = report.demand_per_ms;
             self.stopped = report.stopped;
-            self.claim = None;
             self.at_ms = report.at_ms;
         }
         if changed { SlotChange::Updated } else { SlotChange::Unchanged }
@@ -104,6 +108,13 @@ impl PeerSlot {
         if self.window == window && self.at_ms <= at_ms {
             self.claim = Some(claim);
         }
+    }
+
+    /// Returns the requests that waited at the process in the window with this number, as last reported.
+    pub fn waiting_in(&self, window: u32) -> u64 {
+        let is_previous = self.previous.is_some_and(|(number, _)| number == window);
+        let claim = if self.window == window { self.claim } else { is_previous.then_some(self.previous_claim) };
+        claim.unwrap_or(0).saturating_sub(self.count_in(window))
     }
 
     /// Whether the latest report is so new that a process with waiting requests need not have repeated it yet.

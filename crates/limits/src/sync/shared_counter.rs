@@ -7,7 +7,7 @@ use crate::counter::{
 };
 use crate::sync::batch::batch_interval_ms;
 use crate::sync::caps::{BurstCap, Quota, even_part};
-use crate::sync::claims::{Claims, waiting_at_peers};
+use crate::sync::claims::{Claims, overdue_part, waiting_at_peers};
 use crate::sync::conditions::Conditions;
 use crate::sync::forecast::Forecast;
 use crate::sync::home::{Counting, Home, Role};
@@ -271,6 +271,19 @@ impl SharedCounter {
         self.forecast.unreported += kept as f64;
     }
 
+    /// Returns the previous window if it can have overdue requests, and its last reports have arrived.
+    pub fn settled_window(&self, conditions: &Conditions) -> Option<AnyWindow> {
+        let is_settled = conditions.now_ms >= self.window.start_s() * 1_000 + conditions.round_interval_ms();
+        (is_settled && self.window.period.has_overdue_requests()).then(|| self.window.previous())
+    }
+
+    /// Returns how many of the requests that have waited beyond the end of `window` are admitted.
+    pub fn overdue_grant(&self, window: AnyWindow, waiting: u64, conditions: &Conditions) -> u64 {
+        let at_peers = self.slots.iter().map(|slot| slot.waiting_in(window.number)).sum();
+        let room = if self.forecast.is_reserving { 0 } else { self.limit.saturating_sub(self.total(window.number)) };
+        overdue_part(waiting, at_peers, room, conditions)
+    }
+
     /// Updates the home of the client. Longer windows need none, because they have no burst cap.
     pub fn update_home(&mut self, conditions: &Conditions) {
         if !self.window.period.is_brief() {
@@ -391,6 +404,7 @@ impl SharedCounter {
             && (self.own.rate.per_ms() - sent.demand_per_ms).abs() > DEMAND_CHANGE * sent.demand_per_ms;
         self.own.admitted > sent.count
             || self.own.admitted > 0 && (self.own.stopped != sent.stopped || demand_changed || self.has_faded())
+            || self.claim() > sent.claim
             || self.sent.ended_window.is_some()
             || self.window.period.is_sliding() && self.own.refused_ms > sent.refused_ms
     }

@@ -45,8 +45,9 @@ pub fn at_home() -> Vec<ClientScenario> {
     rows
 }
 
-/// Clients that send exactly their limit, or most of a limit per second, and change the node with each request.
+/// Clients that send exactly their limit, or most of a strict limit per second, and change the node with each request.
 pub fn roaming() -> Vec<ClientScenario> {
+    let whole_seconds = [(5, Period::Second, 50, 5, AtRandom), (100, Period::Second, 600, 100, AtRandom)];
     let mut rows = Vec::new();
     for (nodes, plugin) in CLUSTERS {
         for (limit, period, count, per_s, route) in [
@@ -58,7 +59,10 @@ pub fn roaming() -> Vec<ClientScenario> {
             (1_000, Period::Day, 1_000, 300, InTurn),
             (1_000, Period::Day, 1_000, 300, AtRandom),
             (100, Period::Second, 320, 80, AtRandom),
-        ] {
+        ]
+        .into_iter()
+        .chain(whole_seconds.into_iter().filter(|_| plugin == Shared))
+        {
             let sending = format!("{}-{per_s}/s", route_name(route));
             let script = vec![Series::paced(0, count, per_s, route)];
             rows.push(scripted("roaming", nodes, rule(plugin, limit, period), &sending, script));

@@ -29,6 +29,8 @@ pub(crate) struct OwnerShard {
     pub held: HeldAmounts,
     /// The units of waiting requests, by their owner.
     pub waiting: HashMap<u64, u64, FixedState>,
+    /// The number of overdue requests that may still pass, by their owner in `waiting` (`reserved::overdue`).
+    pub granted: HashMap<u64, u64, FixedState>,
 }
 
 /// Shares no cache line with another lock.

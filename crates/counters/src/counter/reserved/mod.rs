@@ -9,5 +9,6 @@
 //! taken after this one.
 
 pub(crate) mod hold;
+pub(crate) mod overdue;
 mod sharing;
 pub(crate) mod wait;

@@ -60,6 +60,7 @@ impl Drop for WaitingSlot {
             *entry.get_mut() -= self.units;
             if *entry.get() == 0 {
                 entry.remove();
+                shard.granted.remove(&self.owner);
             }
         }
     }
