@@ -89,8 +89,7 @@ fn limits_count_what_is_served() {
         read_head(&mut BufReader::new(stream.try_clone().unwrap()));
         sender.send(stream).unwrap();
     });
-    // Five requests an hour have new free refusals every fifth of an hour.
-    shop.0.clock.reserve(HOUR / 12, HOUR / 5);
+    shop.0.clock.reserve(HOUR / 12, HOUR);
     shop.post("/consumers", json!({"username": "ann"}));
     shop.post("/consumers/ann/key-auth", json!({"key": "ann"}));
     what_a_later_plugin_refuses_does_not_count(&shop, &backend);

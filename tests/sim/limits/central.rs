@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-/// Number of refusals without a penalty on each node, in the time in which the limit gains room for one request.
-const FREE_REFUSALS: u64 = 64;
+use tidegate_limits::counter::{AnyPeriod, Window, WindowCounts};
+
+/// Number of turns that refused requests can get on each node, before they have the penalty.
+const TURNS: u64 = 64;
 
 /// The central counter of one key, and what the cluster decided beside it.
 #[derive(Debug)]
@@ -12,8 +14,8 @@ pub struct CentralCounter {
     length_ms: u64,
     /// By the number of the window.
     pub windows: BTreeMap<u64, CentralWindow>,
-    /// By the node and the number of the interval.
-    refusals: BTreeMap<(usize, u64), u64>,
+    /// The time in µs of the last turn, by the node.
+    last_turns_us: BTreeMap<usize, u64>,
 }
 
 /// The requests of one window, by the true clock.
@@ -27,7 +29,7 @@ pub struct CentralWindow {
 
 impl CentralCounter {
     pub fn new(length_s: u64, has_penalty: bool) -> Self {
-        Self { has_penalty, length_ms: length_s * 1_000, windows: BTreeMap::new(), refusals: BTreeMap::new() }
+        Self { has_penalty, length_ms: length_s * 1_000, windows: BTreeMap::new(), last_turns_us: BTreeMap::new() }
     }
 
     /// Decides a request that a node of the cluster has decided too.
@@ -36,10 +38,24 @@ impl CentralCounter {
         let previous = self.windows.get(&(number - 1)).map_or(0, |window| window.count);
         let window = self.windows.entry(number).or_default();
         let is_admitted = (window.count + 1) * self.length_ms + previous * left_ms <= limit * self.length_ms;
-        let interval_s = (self.length_ms / 1_000 / limit.max(1)).max(1);
-        let refusals = self.refusals.entry((node, unix_ms / 1_000 / interval_s)).or_default();
-        *refusals += u64::from(!is_admitted);
-        window.count += u64::from(is_admitted || self.has_penalty && *refusals > FREE_REFUSALS);
+
+        let period = AnyPeriod::sliding(self.length_ms / 1_000).unwrap();
+        let counts = WindowCounts {
+            window: Window::at(period, unix_ms / 1_000),
+            current: window.count,
+            previous,
+            at_ms: unix_ms,
+        };
+        let room_us = (unix_ms + counts.wait_ms(limit)) * 1_000;
+        let pace_us = self.length_ms * 1_000 / limit.max(TURNS / 2);
+        let last_turn_us = self.last_turns_us.entry(node).or_default();
+        let turn_us = room_us.max(*last_turn_us + pace_us);
+        let gets_turn = !is_admitted && turn_us < room_us + TURNS * pace_us;
+        if gets_turn {
+            *last_turn_us = turn_us;
+        }
+
+        window.count += u64::from(is_admitted || self.has_penalty && !gets_turn);
         window.admitted += u64::from(is_admitted);
         window.admitted_by_cluster += u64::from(is_admitted_by_cluster);
     }

@@ -91,8 +91,9 @@ fn errors_in(world: &TrafficRun) -> Vec<f64> {
 #[test]
 fn a_few_regions_admit_what_a_central_counter_admits() {
     SMALL.check(1, 0.02);
-    // Each node refuses more requests than are free.
-    Run { has_penalty: true, limit: 1_000.0, windows: 2, ..SMALL }.check(2, 0.04);
+    Run { has_penalty: true, windows: 2, ..SMALL }.check(2, 0.04);
+    // Each node refuses requests much faster than it has turns for them.
+    Run { has_penalty: true, factor: 20.0, windows: 2, ..SMALL }.check(2, 0.04);
 }
 
 #[test]
@@ -170,10 +171,9 @@ mod large {
     #[test]
     #[ignore = "a large simulation"]
     fn thirty_five_regions_are_within_one_percent_with_the_penalty() {
-        // Each node refuses more requests than are free.
-        let run = Run { has_penalty: true, limit: 4_000.0, windows: 2, ..REGIONS };
-        run.check(4, 0.01);
-        Run { distribution: Distribution::Zipf, ..run }.check(4, 0.01);
+        let run = Run { has_penalty: true, windows: 2, ..REGIONS };
+        run.check(8, 0.01);
+        Run { distribution: Distribution::Zipf, ..run }.check(8, 0.01);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::counter::admission::hit::CounterHit;
 use crate::counter::admission::hit::Gate;
 use crate::counter::admission::hit::HitKind;
 use crate::counter::admission::hit::HitOutcome;
+use crate::counter::admission::retry_queues::RetryQueues;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
@@ -68,6 +69,7 @@ pub(crate) struct EstimatedCounters {
     pub parameters: ClusterParameters,
     pub dirty: DirtyQueue,
     pub stats: HitStats,
+    pub retry_queues: RetryQueues,
     sketch: CountMinSketch,
 }
 
@@ -79,6 +81,7 @@ impl EstimatedCounters {
             parameters: ClusterParameters::default(),
             dirty: DirtyQueue::new(capacity.min(DIRTY_QUEUE_LEN_MAX)),
             stats: HitStats::default(),
+            retry_queues: RetryQueues::default(),
             sketch: CountMinSketch::default(),
         }
     }

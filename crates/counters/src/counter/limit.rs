@@ -25,8 +25,8 @@ pub type AnyLimit = Limit<AnyPeriod>;
 pub struct Charge {
     /// Number that is counted in each limit. With 0, the request is only decided.
     pub amount: u64,
-    /// Whether refused requests are counted too, in the limits that they exceed. The first few refusals are free, so that
-    /// a client that obeys `Retry-After` has no penalty.
+    /// Whether refused requests are counted too, in the limits that they exceed. A client that obeys `Retry-After` is
+    /// spared (`Counters::turn_wait_ms`).
     pub has_penalty: bool,
     /// Whether the caller lets a refused request pass, so that the statistics count it as admitted.
     pub is_shadow: bool,

@@ -186,7 +186,8 @@ impl PluginCall<'_> {
             return self.window_left_s(ruling.verdict.at_ms);
         }
         let counts = self.counters.window_counts(self.subject, self.rule.consistency(), period, self.unix_ms);
-        counts.wait_ms(limit).div_ceil(1_000).max(1)
+        let turn_ms = self.counters.turn_wait_ms(self.subject, &Limit { period, limit: limit as f64 }, self.unix_ms);
+        counts.wait_ms(limit).max(turn_ms).div_ceil(1_000).max(1)
     }
 
     fn window_left_s(&self, at_ms: u64) -> u64 {

@@ -5,3 +5,4 @@ pub(crate) mod check;
 pub(crate) mod held;
 pub(crate) mod hit;
 pub(crate) mod owners;
+pub(crate) mod retry_queues;

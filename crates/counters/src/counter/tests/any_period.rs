@@ -5,7 +5,8 @@ use super::*;
 /// A time at which the windows of all lengths in these tests begin.
 const START_MS: u64 = 1_795_500_000_000;
 const PENALTY: Charge = Charge { has_penalty: true, ..Charge::ONE };
-const FREE_REFUSALS: usize = 64;
+/// Number of refusals at one time that get a turn instead of the penalty.
+const TURNS: usize = 64;
 
 fn sliding(length_s: u64, limit: f64) -> AnyLimit {
     Limit { period: AnyPeriod::sliding(length_s).expect("a period"), limit }
@@ -35,7 +36,7 @@ fn a_sliding_window_gives_no_second_limit_across_its_edge() {
 #[test]
 fn the_penalty_counts_a_refused_request_only_in_the_limit_that_it_exceeds() {
     let (counters, limits) = (small(9), [sliding(10, 5.0), sliding(60, 100.0)]);
-    assert_eq!(admits(&counters, &limits, PENALTY, 0, 20 + FREE_REFUSALS), 5);
+    assert_eq!(admits(&counters, &limits, PENALTY, 0, 20 + TURNS), 5);
     let count = |limit: AnyLimit| counters.window_counts(1, Consistency::Cluster, limit.period, START_MS).current;
     assert_eq!(limits.map(count), [20, 5]);
     let penalties =
@@ -62,7 +63,8 @@ fn served_percent(
             served += u64::from(measured.contains(now_ms));
         } else {
             let counts = counters.window_counts(1, Consistency::Local, limit.period, *now_ms);
-            *now_ms += pause_ms(counts.wait_ms(limit.max_requests()).div_ceil(1_000).max(1));
+            let wait_ms = counts.wait_ms(limit.max_requests()).max(counters.turn_wait_ms(1, &limit, *now_ms));
+            *now_ms += pause_ms(wait_ms.div_ceil(1_000).max(1));
         }
         *now_ms += 7;
     }
@@ -74,8 +76,9 @@ fn a_client_that_ignores_retry_after_is_locked_out() {
     for limit in [sliding(5, 10.0), sliding(10, 100.0)] {
         assert_eq!(served_percent((limit, PENALTY), 1, START_MS, |_| 0), 0, "{limit:?}");
     }
-    // Five requests a second are too many for a limit that gains room once a minute.
-    assert_eq!(served_percent((sliding(300, 5.0), PENALTY), 1, START_MS, |_| 200), 0);
+    for (limit, pause_ms) in [(sliding(60, 60.0), 200), (sliding(5, 10.0), 50), (sliding(300, 5.0), 1_000)] {
+        assert_eq!(served_percent((limit, PENALTY), 1, START_MS, |_| pause_ms), 0, "{limit:?}");
+    }
 }
 
 #[test]
@@ -126,17 +129,14 @@ proptest! {
     #![proptest_config(proptest::test_runner::Config::with_cases(24))]
 
     #[test]
-    fn threads_that_obey_retry_after_have_no_penalty(
+    fn threads_that_obey_retry_after_get_most_of_the_limit(
         (length_s, limit) in prop::sample::select(vec![(5_u64, 10.0), (60, 60.0), (60, 600.0), (3_600, 20.0)]),
         threads in 1_usize..=32, after_ms in 0_u64..3_600_000, has_jitter in any::<bool>(),
     ) {
         let jitter_max_s = if has_jitter { (length_s / 10).min(5) } else { 0 };
-        let [with_penalty, without] = [PENALTY, Charge::ONE].map(|charge| {
-            let mut jitters_s = (0..=jitter_max_s).cycle();
-            let pause_ms = |wait_s: u64| (wait_s + jitters_s.next().unwrap_or(0)) * 1_000;
-            served_percent((sliding(length_s, limit), charge), threads, START_MS + after_ms, pause_ms)
-        });
-        prop_assert_eq!(with_penalty, without);
+        let mut jitters_s = (0..=jitter_max_s).cycle();
+        let pause_ms = |wait_s: u64| (wait_s + jitters_s.next().unwrap_or(0)) * 1_000;
+        let with_penalty = served_percent((sliding(length_s, limit), PENALTY), threads, START_MS + after_ms, pause_ms);
         // A busy sliding window admits at most 9 of 10, and `Retry-After` in whole seconds can miss the ninth.
         prop_assert!(with_penalty >= if length_s == 5 { 78 } else { 85 }, "{} %", with_penalty);
     }
@@ -150,18 +150,15 @@ proptest! {
     ) {
         let (counters, limits) = (small(9), [sliding(length_s, limit as f64)]);
         let (length_ms, mut now_ms, mut counts) = (length_s * 1000, START_MS, HashMap::<u64, u64>::new());
-        let mut refusals = HashMap::<u64, usize>::new();
         for gap_ms in bursts.into_iter().flat_map(|(gap_ms, len)| (0..len).map(move |at| if at == 0 { gap_ms } else { 0 })) {
             now_ms += gap_ms;
             let (number, left_ms) = (now_ms / length_ms, length_ms - now_ms % length_ms);
             let previous = counts.get(&(number - 1)).copied().unwrap_or(0);
             let current = counts.entry(number).or_default();
             let expected = (*current + 1) * length_ms + previous * left_ms <= limit * length_ms;
-            let refused = refusals.entry(now_ms / 1_000 / (length_s / limit).max(1)).or_default();
-            *refused += usize::from(!expected);
-            *current += u64::from(expected || has_penalty && *refused > FREE_REFUSALS);
             let verdict = counters.hit_any(1, Consistency::Local, &limits, Charge { has_penalty, ..Charge::ONE }, now_ms);
             prop_assert_eq!(verdict.admitted, expected);
+            *current += u64::from(expected || has_penalty && counters.turn_wait_ms(1, &limits[0], now_ms) == 0);
         }
     }
 }

@@ -328,7 +328,11 @@ impl LimitRules {
             }
             if !verdict.admitted {
                 let jitter_s = RandomState::new().hash_one(subject) % self.jitter_max_s.saturating_add(1);
-                exchange.response_headers.push((&RETRY_AFTER, short_value::number(reset_s.saturating_add(jitter_s))));
+                let has_turn = |at: &usize| self.has_penalty && !ruling.is_provisional && remaining(*at) == 0;
+                let turn_ms = |at: usize| exchange.counters.turn_wait_ms(subject, &limits[at], exchange.now_ms);
+                let turn_s = (0..limits.len()).filter(has_turn).map(turn_ms).max().unwrap_or(0).div_ceil(1_000);
+                let retry_after_s = reset_s.max(turn_s).saturating_add(jitter_s);
+                exchange.response_headers.push((&RETRY_AFTER, short_value::number(retry_after_s)));
             }
         }
         if self.ietf_policy.is_some()
