@@ -248,14 +248,6 @@ fn all_that_nodes_share_converges_over_random_connected_graphs() {
 }
 
 #[test]
-#[ignore = "simulates 35 nodes on four graphs"]
-fn all_that_35_nodes_share_converges_over_sparse_graphs() {
-    for shape in [Shape::Star, Shape::Tree, Shape::Web, Shape::Dumbbell] {
-        check_graph(shape, 35, 1);
-    }
-}
-
-#[test]
 fn nodes_that_never_had_a_link_find_each_other_and_see_departures_and_restarts() {
     for seed in Seeds::fixed(3) {
         let mut world = World::new(5, seed, false);
@@ -308,5 +300,17 @@ fn a_relayed_call_ends_with_an_error_if_its_relay_fails() {
         world.crash(1);
         world.run_until_ms(5_000, "the end of the call", |world| world.calls.results[0].is_some());
         assert_eq!(world.calls.results, [Some(Err(CallError::Lost))]);
+    }
+}
+
+mod large {
+    use super::*;
+
+    #[test]
+    #[ignore = "simulates 35 nodes on four graphs"]
+    fn all_that_35_nodes_share_converges_over_sparse_graphs() {
+        for shape in [Shape::Star, Shape::Tree, Shape::Web, Shape::Dumbbell] {
+            check_graph(shape, 35, 1);
+        }
     }
 }
