@@ -41,7 +41,7 @@ async fn follow_changes(context: &StrictContext, sender: &watch::Sender<StrictCo
             let in_use = !limits.is_empty();
             let weights = context.stored_weights();
             // Before `sender`, because unknown strict limits may have any family and period.
-            context.rights.change(|rights, now| rights.set_limits(limits, now));
+            context.escrow.change(|escrow, now| escrow.set_limits(limits, now));
             sender.send_replace(Some((weights.in_force, in_use)));
             context.is_needed.send_replace(in_use || weights.automatic.is_some());
         }
@@ -64,7 +64,7 @@ async fn confirm(context: &StrictContext) {
     context.may_join.store(true, Ordering::Relaxed);
     context.is_needed.send_modify(|_| {});
 
-    while context.rights.read(|rights, _| rights.needs_confirmation()) && !read_weights(context).await {
+    while context.escrow.read(|escrow, _| escrow.needs_confirmation()) && !read_weights(context).await {
         tokio::time::sleep(CONFIRM_RETRY_PAUSE).await;
     }
 }
@@ -74,7 +74,7 @@ pub(super) async fn read_weights(context: &StrictContext) -> bool {
     let has_answered = context.ledger.catch_up().await.is_ok();
     if has_answered {
         context.apply_weights();
-        context.rights.change(|rights, _| rights.confirm_assignment());
+        context.escrow.change(|escrow, _| escrow.confirm_assignment());
     }
     has_answered
 }

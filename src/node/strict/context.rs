@@ -33,7 +33,7 @@ pub(super) struct StrictContext {
     pub ledger: Arc<Ledger>,
     pub counters: Arc<Counters>,
     pub cluster: Arc<dyn Cluster>,
-    pub rights: EscrowHandle,
+    pub escrow: EscrowHandle,
     pub has_mesh: bool,
     pub has_seeds: bool,
     /// Whether the configuration has strict limits or automatic weights. Notified after each change of either.
@@ -69,7 +69,7 @@ impl StrictContext {
 
     /// Returns what this node knows for a decision about the weights.
     pub fn roster(&self) -> Roster {
-        let mut roster = self.rights.read(|rights, now| rights.roster(now));
+        let mut roster = self.escrow.read(|escrow, now| escrow.roster(now));
         let databases = self.cluster.database_relations();
         for (peer, facts) in self.peers() {
             let is_elsewhere = databases.get(&peer.node_id) == Some(&DatabaseRelation::Other);
@@ -89,7 +89,7 @@ impl StrictContext {
 
     /// Returns the time that the node still has to find its peers, or `None` if it is over.
     pub fn remaining_discovery(&self) -> Option<Duration> {
-        let uptime_ms = self.rights.read(|_, now| now.mono_ms);
+        let uptime_ms = self.escrow.read(|_, now| now.mono_ms);
         (uptime_ms < DISCOVERY_MS).then(|| Duration::from_millis(DISCOVERY_MS - uptime_ms))
     }
 
@@ -117,14 +117,14 @@ impl StrictContext {
     /// Passes the stored weights to `Escrow`, without waiting for the task that follows the configuration.
     pub fn apply_weights(&self) {
         let assignment = self.stored_weights().in_force;
-        self.rights.change(|rights, now| rights.on(EscrowInput::Assignment(assignment), now));
+        self.escrow.change(|escrow, now| escrow.on(EscrowInput::Assignment(assignment), now));
     }
 
     /// Waits until `take` returns a value, which usually needs a write to the disk. `None` after the time `limit`.
     pub async fn until<T>(&self, limit: Duration, mut take: impl FnMut(&mut Escrow, Now) -> Option<T>) -> Option<T> {
         let deadline = Instant::now() + limit;
         loop {
-            let value = self.rights.change(&mut take);
+            let value = self.escrow.change(&mut take);
             if value.is_some() || Instant::now() >= deadline {
                 return value;
             }

@@ -89,7 +89,7 @@ impl Claimant {
                 due = Instant::now() + SEARCH_PAUSES.pause(0);
             }
 
-            let is_whole = self.unanswered.is_none() && context.rights.read(|rights, now| rights.has_all_shares(now));
+            let is_whole = self.unanswered.is_none() && context.escrow.read(|escrow, now| escrow.has_all_shares(now));
             if due <= Instant::now() && (!is_whole || is_first_node && searches < SEARCHES_MIN) {
                 let is_complete = self.search(table).await.is_some();
                 self.progress.has_ended.cancel();
@@ -111,8 +111,8 @@ impl Claimant {
             }
             after = id;
             let Some(mut parcel) = Parcel::from_bytes(&packed) else { continue };
-            let prepared = self.context.until(FIRST_WRITES, |rights, now| {
-                (rights.drop_if_held(&mut parcel, now) && rights.prepare_claim(&mut parcel)).then_some(())
+            let prepared = self.context.until(FIRST_WRITES, |escrow, now| {
+                (escrow.drop_if_held(&mut parcel, now) && escrow.prepare_claim(&mut parcel)).then_some(())
             });
             if prepared.await.is_some() {
                 self.unanswered = Some((id, parcel));
@@ -126,7 +126,7 @@ impl Claimant {
     async fn claim(&mut self, table: &dyn DepositTable) -> Option<()> {
         let Some((id, parcel)) = &self.unanswered else { return Some(()) };
         let _permit = self.context.transit.acquire().await.ok()?;
-        if table.claim(*id, self.id).await.ok()? && self.context.rights.change(|rights, _| rights.accept(parcel)) {
+        if table.claim(*id, self.id).await.ok()? && self.context.escrow.change(|escrow, _| escrow.accept(parcel)) {
             tracing::info!("claimed the permits of strict limits that a node has left in the database");
         }
         self.unanswered = None;

@@ -87,7 +87,7 @@ impl HandoffReceiver {
         let context = self.context.clone();
         let accept = move || {
             let parcel = Parcel::from_bytes(&packed)?;
-            context.rights.change(|rights, _| rights.accept(&parcel)).then(|| parcel.is_gift())
+            context.escrow.change(|escrow, _| escrow.accept(&parcel)).then(|| parcel.is_gift())
         };
         // After a panic the permits may have been added.
         let Some(is_gift) = tokio::task::spawn_blocking(accept).await.map_err(|_| CallError::Lost)? else {
@@ -95,7 +95,7 @@ impl HandoffReceiver {
         };
         if is_gift {
             self.context
-                .until(SEND_TIMEOUT, |rights, _| rights.is_durable().then_some(()))
+                .until(SEND_TIMEOUT, |escrow, _| escrow.is_durable().then_some(()))
                 .await
                 .ok_or(CallError::Lost)?;
             tracing::info!("received a share of strict limits in the current windows");

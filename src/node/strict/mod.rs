@@ -60,7 +60,7 @@ impl StrictLimits {
         ledger: &Arc<Ledger>,
         counters: &Arc<Counters>,
         cluster: &Arc<dyn Cluster>,
-        rights: NodeEscrow,
+        escrow: NodeEscrow,
         supervisor: &Supervisor,
     ) -> Self {
         let context = Arc::new(StrictContext {
@@ -69,7 +69,7 @@ impl StrictLimits {
             ledger: ledger.clone(),
             counters: counters.clone(),
             cluster: cluster.clone(),
-            rights: rights.handle,
+            escrow: escrow.handle,
             is_needed: watch::Sender::new(false),
             write_error: Mutex::default(),
             may_join: AtomicBool::new(ledger.store().deposit_table().is_none()),
@@ -78,17 +78,17 @@ impl StrictLimits {
             silent_since_s: Mutex::default(),
         });
         if context.has_database() {
-            context.rights.change(|rights, _| rights.use_database());
+            context.escrow.change(|escrow, _| escrow.use_database());
         } else if context.stored_weights().automatic.is_none() {
             // The configuration is on the same disk as the permits, and shows no earlier use of strict limits.
-            context.rights.change(|rights, _| rights.confirm_first_disk());
+            context.escrow.change(|escrow, _| escrow.confirm_first_disk());
         }
-        let state = (context.clone(), rights.config);
+        let state = (context.clone(), escrow.config);
         supervisor.spawn("strict config", state, |(context, sender)| Box::pin(config::follow(context, sender)));
         supervisor.spawn("strict weights", context.clone(), |context| Box::pin(weights::maintain(context)));
         let state = (context.clone(), settings.node.prefix.clone());
         supervisor.spawn("strict problems", state, |(context, prefix)| Box::pin(problems::report(context, prefix)));
-        supervisor.spawn("strict gifts", context.clone(), |context| Box::pin(rebalance::give(context)));
+        supervisor.spawn("strict rebalance", context.clone(), |context| Box::pin(rebalance::give(context)));
         let first_search = FirstSearch::default();
         let claimant = Claimant::new(context.clone(), first_search.clone());
         supervisor.spawn("strict deposits", claimant, |claimant| Box::pin(claimant.run()));
@@ -114,7 +114,7 @@ impl StrictLimits {
         let has_answered = context.has_database() && context.ledger.store().round_trip().is_some();
         if has_answered && context.stored_weights().in_force.is_some() {
             peers::exchange(context);
-            let whole = context.until(CLAIM_WAIT, |rights, now| rights.has_all_shares(now).then_some(()));
+            let whole = context.until(CLAIM_WAIT, |escrow, now| escrow.has_all_shares(now).then_some(()));
             self.first_search.has_ended.run_until_cancelled(whole).await;
             self.reclaim_after_move().await;
         }
@@ -124,7 +124,7 @@ impl StrictLimits {
     async fn reclaim_after_move(&self) {
         let context = &self.context;
         let is_alone = context.cluster.attendance().view.nodes.len() == 1;
-        let is_short = !context.rights.read(|rights, now| rights.has_all_shares(now));
+        let is_short = !context.escrow.read(|escrow, now| escrow.has_all_shares(now));
         if let Some(reclaimer) =
             self.reclaimer.as_ref().filter(|_| self.has_moved && context.has_mesh && is_alone && is_short)
             && let Err(error) = reclaimer.run().await
@@ -137,7 +137,7 @@ impl StrictLimits {
         let recipient = Arc::new(HandoffReceiver { context: self.context.clone(), incomplete: Mutex::default() });
         handlers.on(STRICT_BEQUEST, &recipient, HandoffReceiver::take);
         handlers.on_read(peers::SHARES, &self.context, |context, ()| {
-            context.rights.read(|rights, now| rights.held_shares(now))
+            context.escrow.read(|escrow, now| escrow.held_shares(now))
         });
         handlers.on(reclaim::HOLDINGS, &self.context, reclaim::holdings);
     }

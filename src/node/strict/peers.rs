@@ -41,9 +41,9 @@ pub(super) fn exchange(context: &StrictContext) {
     };
     let peers: Vec<EscrowPeer> = context.peers().into_iter().map(described).collect();
 
-    let (mut facts, standing) = context.rights.change(|rights, now| {
-        rights.set_peers(peers, now);
-        (rights.facts(now), rights.standing())
+    let (mut facts, standing) = context.escrow.change(|escrow, now| {
+        escrow.set_peers(peers, now);
+        (escrow.facts(now), escrow.standing())
     });
     if !context.ledger.store().writable() || !context.may_join.load(Ordering::Relaxed) {
         facts.term = None;

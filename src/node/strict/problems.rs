@@ -43,14 +43,14 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path) {
         let keeps_reporting = *is_needed.borrow_and_update() || full.is_recent() || timed_out.is_recent();
         peers::exchange(context);
         let (condition, without_account, now) =
-            context.rights.read(|rights, now| (rights.condition(now), rights.stats().accounts_refused, now));
+            context.escrow.read(|escrow, now| (escrow.condition(now), escrow.stats().accounts_refused, now));
         let has_limits = !condition.periods.is_empty();
         if std::mem::replace(&mut had_limits, has_limits) && !has_limits {
             dismiss_failed_writes(prefix);
         }
 
         let me = context.cluster.view().me;
-        let peers = context.rights.read(|rights, _| rights.donors());
+        let peers = context.escrow.read(|escrow, _| escrow.donors());
         let without_weights = why_no_weights(context);
         let around = Surroundings { me: &me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
         // The problem of the disk is reported with those of all other files.

@@ -14,20 +14,20 @@ pub(super) async fn give(context: &StrictContext) {
     let mut is_needed = context.is_needed.subscribe();
     while context.has_mesh && is_needed.wait_for(|is_needed| *is_needed).await.is_ok() {
         tokio::time::sleep(INTERVAL).await;
-        let has_surplus = context.rights.read(|rights, now| rights.has_surplus(now));
+        let has_surplus = context.escrow.read(|escrow, now| escrow.has_surplus(now));
         let survey = if has_surplus { Some(peers::survey(context).await) } else { None };
 
         let Ok(_permit) = context.transit.acquire().await else { return };
         if let Some(survey) = survey {
-            context.rights.change(|rights, now| rights.prepare_gift(&survey.shares, now));
-            context.until(INTERVAL, |rights, _| rights.is_durable().then_some(())).await;
+            context.escrow.change(|escrow, now| escrow.prepare_gift(&survey.shares, now));
+            context.until(INTERVAL, |escrow, _| escrow.is_durable().then_some(())).await;
         }
-        if let Some(delivery) = context.rights.change(|rights, _| rights.next_delivery()) {
+        if let Some(delivery) = context.escrow.change(|escrow, _| escrow.next_delivery()) {
             let receipt = match delivery.parcel.to_bytes() {
                 Some(packed) => handoff::send(context, &packed, std::slice::from_ref(&delivery.peer)).await,
                 None => Receipt::Refused,
             };
-            context.rights.change(|rights, now| rights.delivered(delivery, receipt, now));
+            context.escrow.change(|escrow, now| escrow.delivered(delivery, receipt, now));
         }
     }
 }

@@ -39,7 +39,7 @@ impl Reclaimer for NodeReclaimer {
 
 /// Answers `HOLDINGS`. The question may arrive before the weights.
 pub(super) async fn holdings(context: Arc<StrictContext>, query: HoldingsQuery) -> Result<Option<Holdings>, CallError> {
-    let applied = context.until(DISK_TIMEOUT, |rights, _| rights.has_applied(&query).then(|| rights.holdings(&query)));
+    let applied = context.until(DISK_TIMEOUT, |escrow, _| escrow.has_applied(&query).then(|| escrow.holdings(&query)));
     Ok(applied.await.flatten())
 }
 
@@ -77,8 +77,8 @@ impl NodeReclaimer {
         let has_all = query.nodes.keys().all(|node| roster.members.contains_key(node));
         let counts = timeout(DISK_TIMEOUT, self.counts.checkpoint()).await.ok().flatten();
         let counts = counts.filter(|_| has_all).ok_or(ReclaimError::Interrupted)?;
-        let mut reclaimed = context.rights.change(|rights, now| rights.reclaim(&query, holdings, &counts, now))?;
-        context.until(DISK_TIMEOUT, |rights, _| rights.is_durable().then_some(())).await;
+        let mut reclaimed = context.escrow.change(|escrow, now| escrow.reclaim(&query, holdings, &counts, now))?;
+        context.until(DISK_TIMEOUT, |escrow, _| escrow.is_durable().then_some(())).await;
 
         let silent_since_s = std::mem::take(&mut *context.silent_since_s.locked());
         let reported =
@@ -96,7 +96,7 @@ impl NodeReclaimer {
         let stored = context.stored_weights();
         let is_automatic = stored.in_force.is_some() && !stored.is_manual();
         let before = stored.automatic.filter(|_| is_automatic).ok_or(ReclaimError::NoWeights)?;
-        let (change, query) = context.rights.change(|rights, _| rights.begin_reclaim(&roster, &before))?;
+        let (change, query) = context.escrow.change(|escrow, _| escrow.begin_reclaim(&roster, &before))?;
 
         if weights::write(context, |stored| (stored.automatic.as_ref() == Some(&before)).then(|| change.clone())).await
         {

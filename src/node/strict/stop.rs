@@ -41,8 +41,8 @@ pub(super) async fn leave_on_disk(context: &StrictContext) {
 }
 
 async fn save(context: &StrictContext) {
-    context.rights.change(Escrow::save);
-    if context.until(WRITE_TIMEOUT, |rights, _| rights.is_saved().then_some(())).await.is_none() {
+    context.escrow.change(Escrow::save);
+    if context.until(WRITE_TIMEOUT, |escrow, _| escrow.is_saved().then_some(())).await.is_none() {
         tracing::error!("cannot save the permits of strict limits: they may be lost in the current windows");
     }
 }
@@ -60,17 +60,17 @@ async fn depart(context: &StrictContext) {
 
     let (is_reachable, roster) = tokio::join!(is_store_reachable(context), peers::answering_roster(context));
     let Some(stored) = context.stored_weights().automatic else { return };
-    let has_trustee = !heirs(context).is_empty() || context.has_database() && is_reachable;
-    let can_write = is_reachable && context.rights.read(|rights, _| rights.writer(roster.clone())).can_depart(&stored);
+    let has_trustee = !recipients(context).is_empty() || context.has_database() && is_reachable;
+    let can_write = is_reachable && context.escrow.read(|escrow, _| escrow.writer(roster.clone())).can_depart(&stored);
     let departs =
-        |rights: &mut Escrow, _| (can_write || has_trustee && rights.are_peers_current()) && rights.depart(false);
-    if !context.rights.change(departs) {
+        |escrow: &mut Escrow, _| (can_write || has_trustee && escrow.are_peers_current()) && escrow.depart(false);
+    if !context.escrow.change(departs) {
         return;
     }
 
-    let departure_s = context.until(WRITE_TIMEOUT, |rights, _| rights.departure_s()).await;
+    let departure_s = context.until(WRITE_TIMEOUT, |escrow, _| escrow.departure_s()).await;
     if let Some(departure_s) = departure_s.filter(|_| can_write) {
-        let writer = context.rights.change(|rights, _| rights.begin_write(roster));
+        let writer = context.escrow.change(|escrow, _| escrow.begin_write(roster));
         let written = weights::write(context, |stored| writer.without_me(stored.automatic.as_ref()?, departure_s));
         let _ = timeout(STORE_TIMEOUT, written).await;
         // With the embedded store, nobody else has the write.
@@ -90,13 +90,13 @@ async fn give_away(context: &StrictContext, last_offer: Instant) {
         return leave_copy(context).await;
     }
 
-    let heirs = heirs(context);
-    let has_sound_disk = context.rights.read(|rights, now| rights.held_shares(now).is_some());
-    let table = if has_sound_disk && heirs.is_empty() { deposits::open(context).await } else { None };
-    let has_receiver = !heirs.is_empty() || table.is_some();
-    if !(has_sound_disk && has_receiver && context.rights.change(|rights, _| rights.give_up())) {
+    let recipients = recipients(context);
+    let has_sound_disk = context.escrow.read(|escrow, now| escrow.held_shares(now).is_some());
+    let table = if has_sound_disk && recipients.is_empty() { deposits::open(context).await } else { None };
+    let has_receiver = !recipients.is_empty() || table.is_some();
+    if !(has_sound_disk && has_receiver && context.escrow.change(|escrow, _| escrow.give_up())) {
         let stopping = context.cluster.view().stopping_or_gone();
-        return context.rights.change(|rights, now| rights.hand_over(&stopping, now));
+        return context.escrow.change(|escrow, now| escrow.hand_over(&stopping, now));
     }
 
     let Some(parcel) = context.until(WRITE_TIMEOUT, Escrow::last_parcel).await else { return };
@@ -106,14 +106,14 @@ async fn give_away(context: &StrictContext, last_offer: Instant) {
         return;
     }
     tracing::warn!("no peer has taken the permits of strict limits: they stay on this node's disk");
-    context.rights.change(|rights, _| rights.keep_parcel(parcel));
+    context.escrow.change(|escrow, _| escrow.keep_parcel(parcel));
 }
 
 /// A node without a cluster keeps its permits on its disk, which works with any database and release. The database gets
 /// a copy, in case the next process has another disk.
 async fn leave_copy(context: &StrictContext) {
     let Some(table) = deposits::open(context).await else { return };
-    if let Some(packed) = context.rights.change(Escrow::copy_for_new_disk).and_then(|parcel| parcel.to_bytes()) {
+    if let Some(packed) = context.escrow.change(Escrow::copy_for_new_disk).and_then(|parcel| parcel.to_bytes()) {
         deposits::leave(table, &packed).await;
     }
 }
@@ -122,7 +122,7 @@ async fn leave_copy(context: &StrictContext) {
 /// `deposits::open`.
 async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn DepositTable>, last_offer: Instant) -> bool {
     for offers in 1.. {
-        if handoff::send(context, packed, &heirs(context)).await != Receipt::Refused {
+        if handoff::send(context, packed, &recipients(context)).await != Receipt::Refused {
             return true;
         }
         let table = if table.is_some() { table } else { deposits::open(context).await };
@@ -130,7 +130,7 @@ async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn Deposi
             deposits::leave(table, packed).await;
             return true;
         }
-        if offers == OFFERS_MAX || last_offer <= Instant::now() || heirs(context).is_empty() {
+        if offers == OFFERS_MAX || last_offer <= Instant::now() || recipients(context).is_empty() {
             break;
         }
         tracing::info!("no peer has taken the permits of strict limits yet: offering them again");
@@ -141,7 +141,7 @@ async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn Deposi
 /// Returns the peers that can take over this node's permits, in the order in which they are asked. Peers that use another
 /// database come last. They are still preferred to leaving the permits in this node's database, because the cluster may
 /// be moving away from that database, and nobody would then claim them.
-fn heirs(context: &StrictContext) -> Vec<String> {
+fn recipients(context: &StrictContext) -> Vec<String> {
     let me = context.cluster.view().me;
     let databases = context.cluster.database_relations();
     let (stopping, staying): (Vec<_>, Vec<_>) = context.peers().into_iter().partition(|(peer, _)| peer.draining);

@@ -31,7 +31,7 @@ pub(super) async fn maintain(context: &StrictContext) {
         peers::exchange(context);
         let roster = context.roster();
         let stored = context.stored_weights();
-        let writer = context.rights.read(|rights, _| rights.writer(roster.clone()));
+        let writer = context.escrow.read(|escrow, _| escrow.writer(roster.clone()));
         let is_due = next_weights(context, &writer, &stored).is_some();
         due_since = is_due.then(|| due_since.unwrap_or_else(Instant::now));
         let is_asked = stored.automatic.is_some_and(|weights| weights.listed.number == 0);
@@ -71,7 +71,7 @@ pub(super) async fn write(
         Err(WriteError::Store(error)) => (None, Some(error.to_string())),
     };
     if let Some(next) = &next {
-        context.rights.change(|rights, _| rights.weights_written(next));
+        context.escrow.change(|escrow, _| escrow.weights_written(next));
         let nodes: Vec<&String> = next.weights.listed.nodes.keys().collect();
         tracing::info!(number = next.weights.listed.number, ?nodes, "wrote the weights of strict limits");
     }
@@ -91,10 +91,10 @@ async fn write_next(context: &StrictContext) -> bool {
     }
     let roster = if is_first { context.roster() } else { peers::answering_roster(context).await };
     let stored = context.stored_weights();
-    let writer = context.rights.change(|rights, now| {
-        let can_promise = is_first || rights.held_shares(now).is_some();
-        let is_due = next_weights(context, &rights.writer(roster.clone()), &stored).is_some();
-        (can_promise && is_due).then(|| rights.begin_write(roster))
+    let writer = context.escrow.change(|escrow, now| {
+        let can_promise = is_first || escrow.held_shares(now).is_some();
+        let is_due = next_weights(context, &escrow.writer(roster.clone()), &stored).is_some();
+        (can_promise && is_due).then(|| escrow.begin_write(roster))
     });
     let Some(writer) = writer else { return false };
     write(context, |stored| next_weights(context, &writer, stored)).await

@@ -258,8 +258,8 @@ mod tests {
             &[("a", 0.5), ("b", 0.5000000001)],
         ] {
             let assignment = assignment(1, weights, &[]);
-            let rights: u64 = weights.iter().map(|(name, _)| assignment.share(name).rights(300)).sum();
-            assert_eq!(rights, 300, "{weights:?}");
+            let permits: u64 = weights.iter().map(|(name, _)| assignment.share(name).rights(300)).sum();
+            assert_eq!(permits, 300, "{weights:?}");
         }
         let quarters = assignment(1, &[("a", 0.25), ("b", 0.25)], &[]);
         assert_eq!(quarters.share("b"), Share::new(SHARE_PLACES / 4, SHARE_PLACES / 2));

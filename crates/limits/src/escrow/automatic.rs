@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::escrow::assignment::{AssignmentVersion, NUMBER_MAX, Promise, ShareAssignment};
-use crate::escrow::handoff::Seat;
+use crate::escrow::handoff::FreedShare;
 use crate::escrow::weights::{AutomaticWeights, ClusterWeights, NODES_MAX};
 
 /// A change of automatic weights applies to windows that start this many seconds after it was written. That is longer
@@ -48,7 +48,7 @@ pub struct WeightsWriter {
     /// For the members that report it, the version of the weights to which their shares have grown.
     pub(super) grown: BTreeMap<String, Option<AssignmentVersion>>,
     /// The seats of the nodes that have left.
-    pub(super) seats: Vec<Seat>,
+    pub(super) freed_shares: Vec<FreedShare>,
     pub(super) reclaimed_s: u64,
 }
 
@@ -57,7 +57,7 @@ pub struct WeightsWriter {
 pub struct WeightsChange {
     pub weights: ClusterWeights,
     /// The seats of the nodes that the change retires.
-    pub(super) seats: Vec<Seat>,
+    pub(super) freed_shares: Vec<FreedShare>,
 }
 
 impl Roster {
@@ -148,7 +148,7 @@ impl WeightsWriter {
 
         let mut next = current.cloned().unwrap_or_default();
         roster.list_required(&mut next.listed);
-        let seats = self.retire_departed(&mut next.listed);
+        let freed_shares = self.retire_departed(&mut next.listed);
         let has_removed = roster.retire_removed(&mut next.listed);
         let is_vacant = next.listed.nodes.is_empty();
         roster.list_members(&mut next.listed);
@@ -165,11 +165,11 @@ impl WeightsWriter {
         }
         // Weights that were deleted or lost may have had nodes that are gone. Up to the floor, the writer inherits the
         // shares of the seats, because those of the remaining nodes do not move earlier.
-        if has_removed || is_outdated || !seats.is_empty() && !is_vacant {
+        if has_removed || is_outdated || !freed_shares.is_empty() && !is_vacant {
             listed.floor_s = listed.floor_s.max(listed.from_s);
         }
         next.listed = roster.numbered(next.listed, current.map(|current| &current.listed));
-        Some(WeightsChange { weights: next, seats })
+        Some(WeightsChange { weights: next, freed_shares })
     }
 
     /// Returns the weights without this node, which has no share in windows that start at `departure_s` or later.
@@ -178,7 +178,7 @@ impl WeightsWriter {
         let listed = self.roster.without_me(&stored.listed, departure_s).filter(|_| !self.is_outdated(Some(stored)))?;
         let mut next = ClusterWeights { listed, ..stored.clone() };
         self.freeze_absent(&mut next, Some(stored))?;
-        Some(WeightsChange { weights: next, seats: Vec::new() })
+        Some(WeightsChange { weights: next, freed_shares: Vec::new() })
     }
 
     /// Whether `without_me` has weights.
@@ -202,17 +202,17 @@ impl WeightsWriter {
 
     /// Retires the nodes whose seats this node has, and returns the seats of the listed ones. The others become gone too,
     /// because a peer may be about to list them.
-    fn retire_departed(&self, next: &mut AutomaticWeights) -> Vec<Seat> {
+    fn retire_departed(&self, next: &mut AutomaticWeights) -> Vec<FreedShare> {
         let mut used = Vec::new();
-        for seat in &self.seats {
-            if !seat.is_open_in(next) {
+        for freed in &self.freed_shares {
+            if !freed.is_open_in(next) {
                 continue;
             }
-            if next.nodes.contains_key(&seat.node_id) {
-                next.floor_s = next.floor_s.max(seat.departure_s);
-                used.push(seat.clone());
+            if next.nodes.contains_key(&freed.node_id) {
+                next.floor_s = next.floor_s.max(freed.departure_s);
+                used.push(freed.clone());
             }
-            retire(next, &seat.node_id, seat.term);
+            retire(next, &freed.node_id, freed.term);
         }
         used
     }

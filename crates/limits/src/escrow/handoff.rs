@@ -25,11 +25,12 @@ pub struct Handoff {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Parcel {
     pub(super) key_id: u64,
-    pub(super) rights: SavedPermits,
+    #[serde(rename = "rights")]
+    pub(super) permits: SavedPermits,
     /// The latest reclaim that the sender has applied.
     pub(super) reclaimed_s: Option<u64>,
-    #[serde(default)]
-    pub(super) seats: Vec<Seat>,
+    #[serde(rename = "seats", default)]
+    pub(super) freed_shares: Vec<FreedShare>,
     #[serde(default)]
     pub(super) found: Vec<FoundPermits>,
     /// Set if the parcel may arrive more than once.
@@ -44,7 +45,7 @@ pub struct Parcel {
 /// The place in the weights of a node that has ended its term. Only the one process that has the seat may either retire
 /// the node, or give the seat back to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Seat {
+pub(super) struct FreedShare {
     pub node_id: String,
     pub term: u64,
     /// The version of the node's last promise.
@@ -61,7 +62,8 @@ pub(super) struct Seat {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FoundPermits {
     pub node_id: String,
-    pub estate: Handoff,
+    #[serde(rename = "estate")]
+    pub handoff: Handoff,
 }
 
 /// Names a gift, and the only file `leases` that may record it.
@@ -78,10 +80,11 @@ pub(super) struct RebalanceLabel {
 pub(super) struct Custody {
     pub found: Vec<FoundPermits>,
     /// The gift that its receiver has not confirmed.
-    pub gift: Option<Parcel>,
+    #[serde(rename = "gift")]
+    pub rebalance: Option<Parcel>,
     /// Whether `gift` has certainly not arrived, so that it can be taken back.
     #[serde(skip)]
-    pub is_gift_unsent: bool,
+    pub is_rebalance_unsent: bool,
     /// The ids of the latest gifts that were added, the oldest first.
     pub received: VecDeque<String>,
 }
@@ -95,7 +98,7 @@ pub enum Receipt {
     Unknown,
 }
 
-impl Seat {
+impl FreedShare {
     /// Whether weights have neither retired the node, nor listed a later term of it.
     pub(super) fn is_open_in(&self, weights: &AutomaticWeights) -> bool {
         match weights.nodes.get(&self.node_id) {

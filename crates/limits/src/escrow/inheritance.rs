@@ -18,8 +18,8 @@ const RECEIVED_MAX: usize = 256;
 
 impl Escrow {
     /// Adds the handoff of a peer to this node's permits. Returns `false`, and adds nothing, if it cannot use them.
-    pub fn inherit(&mut self, estate: &Handoff) -> bool {
-        self.can_add(estate.key_id, &estate.rights) && self.add(&estate.rights)
+    pub fn inherit(&mut self, handoff: &Handoff) -> bool {
+        self.can_add(handoff.key_id, &handoff.rights) && self.add(&handoff.rights)
     }
 
     /// Like `inherit`. A gift is added once, however often it arrives.
@@ -27,22 +27,22 @@ impl Escrow {
         if parcel.label.as_ref().is_some_and(|label| self.custody.received.contains(&label.id)) {
             return true;
         }
-        if !self.can_accept(parcel) || !self.add(&parcel.rights) {
+        if !self.can_accept(parcel) || !self.add(&parcel.permits) {
             return false;
         }
 
         // The sender may have reported these windows to a reclaim already.
-        self.may_report_holdings &= parcel.rights.windows.is_empty();
+        self.may_report_holdings &= parcel.permits.windows.is_empty();
         self.shares.receive_settled(parcel.settled);
-        self.seats.extend_from_slice(&parcel.seats);
-        self.seats.truncate(NODES_MAX);
+        self.freed_shares.extend_from_slice(&parcel.freed_shares);
+        self.freed_shares.truncate(NODES_MAX);
         self.custody.found.extend_from_slice(&parcel.found);
         self.custody.found.truncate(FOUND_MAX);
         self.custody.received.extend(parcel.label.as_ref().map(|label| label.id.clone()));
         if self.custody.received.len() > RECEIVED_MAX {
             self.custody.received.pop_front();
         }
-        self.take_own_seat();
+        self.take_own_freed_share();
         true
     }
 
@@ -50,22 +50,25 @@ impl Escrow {
     pub fn prepare_claim(&self, deposit: &mut Parcel) -> bool {
         if deposit.reclaimed_s.is_some_and(|reclaimed_s| reclaimed_s < self.shares.reclaimed_s) {
             // A reclaim has replaced the permits.
-            *deposit = Parcel { seats: std::mem::take(&mut deposit.seats), ..self.parcel_of(SavedPermits::default()) };
+            *deposit = Parcel {
+                freed_shares: std::mem::take(&mut deposit.freed_shares),
+                ..self.parcel_of(SavedPermits::default())
+            };
         }
 
-        let rights = &mut deposit.rights;
+        let permits = &mut deposit.permits;
         if self.shares.persisted().standalone {
             let own = self.shares.persisted().to_inherited(u64::MAX, self.lost_windows());
-            rights
+            permits
                 .inherited
                 .extend(deposit.unused_from_s.take().map(|it| InheritedShare::new(it..u64::MAX, Share::WHOLE)));
-            rights.truncate(own.first().map_or(0, |share| share.from_s));
+            permits.truncate(own.first().map_or(0, |share| share.from_s));
         }
         // The database has the key of the subject hash only together with counts of long windows.
-        if deposit.key_id != key_id(&self.counters) && !rights.open_windows().any(|it| it.period.is_lasting()) {
+        if deposit.key_id != key_id(&self.counters) && !permits.open_windows().any(|it| it.period.is_lasting()) {
             deposit.key_id = key_id(&self.counters);
-            rights.windows.clear();
-            rights.inherited = rights.inherited.iter().flat_map(|share| share.without(LostWindows::SHORT)).collect();
+            permits.windows.clear();
+            permits.inherited = permits.inherited.iter().flat_map(|share| share.without(LostWindows::SHORT)).collect();
         }
         self.can_accept(deposit)
     }
@@ -84,7 +87,7 @@ impl Escrow {
 
         let is_held = |&(period, own, at_peers): &(AnyPeriod, u32, u32)| {
             let window = Window::at(period, now.cluster_ms / 1_000);
-            let copied = deposit.rights.inherited.iter().map(|share| share.in_window(window).places());
+            let copied = deposit.permits.inherited.iter().map(|share| share.in_window(window).places());
             copied.fold(0, u32::saturating_add) <= own.saturating_add(at_peers)
         };
         if places.iter().any(|(_, own, at_peers)| *own > 0 || *at_peers > 0) && places.iter().all(is_held) {
@@ -95,13 +98,13 @@ impl Escrow {
 
     /// Whether the permits of this process are in its counters, and it is known not to have been removed.
     pub(super) fn is_holding(&self) -> bool {
-        !self.is_closed && !self.shares.has_old_rights() && self.shares.is_confirmed()
+        !self.is_closed && !self.shares.has_saved_permits() && self.shares.is_confirmed()
     }
 
     /// Returns a parcel of this process with these permits.
-    pub(super) fn parcel_of(&self, rights: SavedPermits) -> Parcel {
+    pub(super) fn parcel_of(&self, permits: SavedPermits) -> Parcel {
         let reclaimed_s = Some(self.shares.reclaimed_s);
-        Parcel { key_id: key_id(&self.counters), rights, reclaimed_s, ..Parcel::default() }
+        Parcel { key_id: key_id(&self.counters), permits, reclaimed_s, ..Parcel::default() }
     }
 
     /// Adds the found permits of a node that has been removed. If that node runs, the disk was a copy.
@@ -113,7 +116,7 @@ impl Escrow {
         }
         if let Some(at) = self.custody.found.iter().position(|found| self.may_continue(found, now)) {
             let found = self.custody.found.remove(at);
-            self.add(&found.estate.rights);
+            self.add(&found.handoff.rights);
             tracing::info!(
                 node = found.node_id,
                 "continuing the permits of strict limits that a removed node has left"
@@ -121,11 +124,11 @@ impl Escrow {
         }
     }
 
-    pub(super) fn add(&mut self, rights: &SavedPermits) -> bool {
-        let is_added = self.counters.strict().inherit(rights);
+    pub(super) fn add(&mut self, permits: &SavedPermits) -> bool {
+        let is_added = self.counters.strict().inherit(permits);
         if is_added {
             self.is_balanced = false;
-            self.transfers.rights_changed();
+            self.transfers.shares_changed();
             self.rewrite_leases();
         }
         is_added
@@ -135,17 +138,17 @@ impl Escrow {
         let is_for_this_disk = parcel.label.as_ref().is_none_or(|label| {
             label.node_id == self.me
                 && self.shares.lease_id == Some(label.lease_id)
-                && self.counters.strict().has_room_for(&parcel.rights)
+                && self.counters.strict().has_room_for(&parcel.permits)
         });
         let is_current = parcel.reclaimed_s.is_none_or(|reclaimed_s| reclaimed_s == self.shares.reclaimed_s);
-        is_for_this_disk && is_current && self.can_add(parcel.key_id, &parcel.rights)
+        is_for_this_disk && is_current && self.can_add(parcel.key_id, &parcel.permits)
     }
 
-    fn can_add(&self, their_key_id: u64, rights: &SavedPermits) -> bool {
+    fn can_add(&self, their_key_id: u64, permits: &SavedPermits) -> bool {
         self.is_holding()
             && their_key_id == key_id(&self.counters)
-            && !rights.open_windows().any(|window| self.shares.is_too_early_for(window))
-            && self.counters.strict().inherited().len() + rights.inherited.len() <= INHERITED_MAX
+            && !permits.open_windows().any(|window| self.shares.is_too_early_for(window))
+            && self.counters.strict().inherited().len() + permits.inherited.len() <= INHERITED_MAX
     }
 
     /// Whether the weights no longer list the node, and the cluster lacks as much as the node has left. It does not if
@@ -157,13 +160,13 @@ impl Escrow {
         let is_known = |node: &String| *node == self.me || donors.contains_key(node) || assignment.is_frozen(node);
         let fits = |&(period, own, at_peers): &(AnyPeriod, u32, u32)| {
             let window = Window::at(period, now.cluster_ms / 1_000);
-            let left = found.estate.rights.inherited.iter().map(|share| share.in_window(window).places());
+            let left = found.handoff.rights.inherited.iter().map(|share| share.in_window(window).places());
             !period.is_lasting() || left.chain([own, at_peers]).fold(0, u32::saturating_add) <= SHARE_PLACES
         };
         is_gone
             && self.shares.is_at_rest()
             && assignment.nodes().all(is_known)
             && self.places_by_period(now).is_some_and(|places| places.iter().all(fits))
-            && self.can_add(found.estate.key_id, &found.estate.rights)
+            && self.can_add(found.handoff.key_id, &found.handoff.rights)
     }
 }

@@ -26,7 +26,8 @@ pub struct StoredLeases {
     pub(super) node_id: String,
     /// The windows in which the writer had lost the shares of `strict.json`.
     pub(super) lost: [LostWindows; 2],
-    pub(super) estate: Handoff,
+    #[serde(rename = "estate")]
+    pub(super) handoff: Handoff,
     /// The latest reclaim that the writer had applied. The file is valid only if `strict.json` has the same.
     #[serde(default)]
     pub(super) reclaimed_s: u64,
@@ -99,7 +100,7 @@ impl StoredLeases {
         }
         let mut stored: Self = lines.next().and_then(read_line).ok_or(DAMAGED)?;
         for line in lines {
-            stored.estate.rights.windows.extend(read_line::<Vec<SavedWindow>>(line).ok_or(DAMAGED)?);
+            stored.handoff.rights.windows.extend(read_line::<Vec<SavedWindow>>(line).ok_or(DAMAGED)?);
         }
         Ok(stored)
     }
@@ -107,7 +108,7 @@ impl StoredLeases {
     /// Returns the permits that the crashed process has left. Its shares become inherited ones, so they are lost in
     /// `state`, as after any crash. `None` if the file does not belong to `state` and this key.
     pub(super) fn recover(self, state: &mut PersistedShares, key_id: u64, now_s: u64) -> Option<SavedPermits> {
-        let has_other_key = self.estate.key_id != key_id && !self.estate.rights.windows.is_empty();
+        let has_other_key = self.handoff.key_id != key_id && !self.handoff.rights.windows.is_empty();
         let has_other_reclaim = self.reclaimed_s != state.history.reclaimed_s.unwrap_or(0);
         if state.history.leases != Some(self.id) || has_other_reclaim || has_other_key {
             return None;
@@ -115,11 +116,11 @@ impl StoredLeases {
         let until_s = state.until_s;
         let history = &state.history;
         let unrecorded = LostWindows { length_s: history.longest_s.min(Period::Hour.length_s() - 1), until_s };
-        let rights = self.estate.rights.after_crash(&state.to_inherited(until_s, self.lost), unrecorded, now_s)?;
+        let permits = self.handoff.rights.after_crash(&state.to_inherited(until_s, self.lost), unrecorded, now_s)?;
         if state.spans().any(|(from_s, ..)| from_s < until_s) {
             state.history.lost = state.history.lost.union(LostWindows::before(until_s));
         }
-        Some(rights)
+        Some(permits)
     }
 }
 

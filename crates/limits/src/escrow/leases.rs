@@ -37,11 +37,11 @@ impl Escrow {
     ) -> Escrow {
         let wake = counters.strict().require_records();
         let incarnation = me.incarnation;
-        let mut rights = Escrow::new(me, counters, persisted, now);
-        let id = stored.and_then(|stored| rights.recover(stored, now)).unwrap_or(incarnation);
-        rights.shares.lease_id = Some(id);
-        rights.leases = Some(Leases { id, wake, changes: 1, ..Leases::default() });
-        rights
+        let mut escrow = Escrow::new(me, counters, persisted, now);
+        let id = stored.and_then(|stored| escrow.recover(stored, now)).unwrap_or(incarnation);
+        escrow.shares.lease_id = Some(id);
+        escrow.leases = Some(Leases { id, wake, changes: 1, ..Leases::default() });
+        escrow
     }
 
     /// Whether the disk has recorded which shares this process has given away and received.
@@ -155,16 +155,16 @@ impl Escrow {
             return None;
         }
         let custody = std::mem::take(&mut stored.custody);
-        let rights = stored.recover(state, key_id, now.cluster_ms / 1000)?;
+        let permits = stored.recover(state, key_id, now.cluster_ms / 1000)?;
         let id = state.history.leases;
 
         self.custody = *custody;
         match other_node {
-            None => self.counters.strict().restore(&rights, state.until_s),
+            None => self.counters.strict().restore(&permits, state.until_s),
             Some(node_id) => {
                 state.change_share(state.until_s, |_| Share::EMPTY);
                 state.history.term = self.transfers.incarnation.max(state.history.term + 1);
-                self.custody.found.push(FoundPermits { node_id, estate: Handoff { key_id, rights } });
+                self.custody.found.push(FoundPermits { node_id, handoff: Handoff { key_id, rights: permits } });
             }
         }
         self.apply_schedule();
@@ -185,15 +185,15 @@ impl Escrow {
         let records = strict.take_records(true);
         let (key_id, lost) = basis();
         let own = || Handoff { key_id, rights: SavedPermits { inherited: strict.inherited(), ..records } };
-        let mut estate = self.estate.clone().unwrap_or_else(own);
-        self.drop_unneeded(&mut estate.rights.inherited, now);
-        (leases.basis, leases.room) = ((estate.key_id, lost), estate.rights.windows.len().max(APPENDED_MIN));
+        let mut handoff = self.handoff.clone().unwrap_or_else(own);
+        self.drop_unneeded(&mut handoff.rights.inherited, now);
+        (leases.basis, leases.room) = ((handoff.key_id, lost), handoff.rights.windows.len().max(APPENDED_MIN));
         leases.writing_changes = leases.changes;
         Some(LeaseWrite::Replace(StoredLeases {
             id: leases.id,
             node_id: self.me.clone(),
             lost,
-            estate,
+            handoff,
             reclaimed_s: self.shares.reclaimed_s,
             custody: Box::new(self.custody.clone()),
         }))

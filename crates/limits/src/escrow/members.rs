@@ -25,7 +25,7 @@ impl Escrow {
 
         self.update_routes();
         self.update_prospect(now);
-        self.take_own_seat();
+        self.take_own_freed_share();
         self.continue_found(now);
         self.update_shortages(now);
     }

@@ -51,7 +51,7 @@ pub use crate::escrow::rebalance as gifts;
 
 use crate::counter::strict::{ConfiguredLimit, CounterFamily, LostWindows, PermitProspect, ShareSchedule};
 use crate::counter::{Counters, Period};
-use crate::escrow::handoff::{Custody, Seat};
+use crate::escrow::handoff::{Custody, FreedShare};
 use crate::escrow::lease_log::Leases;
 use crate::escrow::relay::{Arrival, Relays};
 use crate::escrow::share_protocol::ShareProtocol;
@@ -99,7 +99,7 @@ pub struct Escrow {
     has_disk_failed: bool,
     /// The permits that are not in the counters: those of the previous process until they are removed from the disk, or
     /// those of this process while it stops.
-    estate: Option<Handoff>,
+    handoff: Option<Handoff>,
     /// Whether the counters were closed, because the process stops.
     is_closed: bool,
     /// The lost windows when the counters were closed for a recipient.
@@ -117,7 +117,7 @@ pub struct Escrow {
     /// Time since which the connected nodes lack shares.
     short_since_ms: Option<u64>,
     /// The seats of nodes that have left.
-    seats: Vec<Seat>,
+    freed_shares: Vec<FreedShare>,
     custody: Custody,
     /// Whether no peer needs a gift until shares, weights or peers change.
     is_balanced: bool,
@@ -141,18 +141,18 @@ impl Escrow {
         let has_file = persisted.is_some();
         let now_s = now.cluster_ms / 1000;
         if let Some(file) = &mut persisted {
-            file.saved.take_if(|estate| estate.key_id != key_id(&counters));
+            file.saved.take_if(|handoff| handoff.key_id != key_id(&counters));
         }
         let mut state = PersistedShares::at_start(persisted, me.standalone, me.incarnation, now_s);
-        let estate = state.saved.as_mut().map(std::mem::take);
-        let mut seats = std::mem::take(&mut state.seats);
+        let handoff = state.saved.as_mut().map(std::mem::take);
+        let mut freed_shares = std::mem::take(&mut state.freed_shares);
         let mut found = std::mem::take(&mut state.found);
-        if estate.is_none() {
+        if handoff.is_none() {
             // Only saved permits make the process remove them from the disk first.
-            seats.clear();
+            freed_shares.clear();
             found.clear();
         }
-        let mut rights = Escrow {
+        let mut escrow = Escrow {
             shares: ShareProtocol::new(&me.node_id, me.incarnation, state, has_file, now_s),
             transfers: PermitTransfers::new(&me.node_id, me.incarnation, counters.clone()),
             leases: None,
@@ -165,7 +165,7 @@ impl Escrow {
             early_length_s: 0,
             retry_ms: 0,
             has_disk_failed: false,
-            estate,
+            handoff,
             is_closed: false,
             lost_at_close: None,
             settling_until_ms: now.mono_ms + SETTLING_MS,
@@ -176,16 +176,16 @@ impl Escrow {
             peers: Vec::new(),
             relays: Relays::default(),
             short_since_ms: None,
-            seats,
+            freed_shares,
             custody: Custody { found, ..Custody::default() },
             is_balanced: false,
             rebalance_from_ms: 0,
             own_reclaim_s: 0,
             may_report_holdings: false,
         };
-        rights.transfers.reclaimed_s = rights.shares.reclaimed_s;
-        rights.apply_schedule();
-        rights
+        escrow.transfers.reclaimed_s = escrow.shares.reclaimed_s;
+        escrow.apply_schedule();
+        escrow
     }
 
     /// Applies an event, and returns the frames that it causes at once. The caller has to call `poll` afterwards.
@@ -348,22 +348,22 @@ impl Escrow {
 
     /// Puts the content that was written into effect.
     fn write_finished(&mut self, now: Now) {
-        let had_old_rights = self.shares.has_old_rights();
+        let had_saved_permits = self.shares.has_saved_permits();
         let shares = self.shares.persisted().shares.clone();
         self.shares.write_finished();
         self.has_disk_failed = false;
         self.writing_since_ms = None;
-        if let Some(estate) = self.estate.take_if(|_| had_old_rights && !self.is_closed) {
+        if let Some(handoff) = self.handoff.take_if(|_| had_saved_permits && !self.is_closed) {
             let until_s = self.shares.persisted().until_s;
-            if estate.key_id == key_id(&self.counters) {
-                self.counters.strict().restore(&estate.rights, until_s);
+            if handoff.key_id == key_id(&self.counters) {
+                self.counters.strict().restore(&handoff.rights, until_s);
             } else {
                 self.counters.strict().set_longest(0, LostWindows::before(until_s));
             }
         }
         self.apply_schedule();
         if shares != self.shares.persisted().shares {
-            self.transfers.rights_changed();
+            self.transfers.shares_changed();
         }
         for (peer, request) in std::mem::take(&mut self.deferred) {
             let outputs = self.receive_request(peer, request, now);
@@ -375,7 +375,7 @@ impl Escrow {
     fn apply_schedule(&self) {
         let strict = self.counters.strict();
         let persisted = self.shares.persisted();
-        let until_s = if self.shares.has_old_rights() { 0 } else { persisted.until_s };
+        let until_s = if self.shares.has_saved_permits() { 0 } else { persisted.until_s };
         strict.set_longest(persisted.history.longest_s, persisted.history.lost);
         strict.set_families(&persisted.history.families);
         if persisted.history.longest_s > 0 {

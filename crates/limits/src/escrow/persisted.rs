@@ -8,7 +8,7 @@ use crate::counter::strict::share::Share;
 use crate::counter::strict::{InheritedShare, LostWindows, RecordedFamilies, ShareSchedule};
 use crate::counter::{Period, Window};
 use crate::escrow::assignment::Promise;
-use crate::escrow::handoff::{FoundPermits, Handoff, Seat};
+use crate::escrow::handoff::{FoundPermits, FreedShare, Handoff};
 
 /// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the next
 /// process has base permits only in later windows.
@@ -43,8 +43,8 @@ pub struct PersistedShares {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) saved: Option<Handoff>,
     /// What that process has kept for other nodes. Written and removed together with `saved`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) seats: Vec<Seat>,
+    #[serde(rename = "seats", default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) freed_shares: Vec<FreedShare>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) found: Vec<FoundPermits>,
 }
@@ -206,13 +206,13 @@ impl PersistedShares {
     }
 
     /// Empties the share in the windows that start at `earliest_s` or later and are not open. Returns what was there.
-    pub(super) fn end_term(&mut self, me: &str, earliest_s: u64) -> Seat {
+    pub(super) fn end_term(&mut self, me: &str, earliest_s: u64) -> FreedShare {
         let departure_s = self.until_s.max(earliest_s);
         let all = self.to_inherited(u64::MAX, [self.history.lost, LostWindows::default()]);
         self.change_share(departure_s, |_| Share::EMPTY);
         self.until_s = departure_s;
         self.history.departure_s = Some(departure_s);
-        Seat {
+        FreedShare {
             node_id: me.to_owned(),
             term: self.history.term,
             promised: self.promised.map(|promise| promise.version),
@@ -223,10 +223,10 @@ impl PersistedShares {
     }
 
     /// Restores the shares that `end_term` has emptied, unless the node has made a promise or left again since.
-    pub(super) fn resume(&mut self, seat: &Seat) {
-        let is_same_promise = self.promised.map(|promise| promise.version) == seat.promised;
-        if is_same_promise && self.history.former_term.take_if(|term| *term == seat.term).is_some() {
-            for share in &seat.shares {
+    pub(super) fn resume(&mut self, freed: &FreedShare) {
+        let is_same_promise = self.promised.map(|promise| promise.version) == freed.promised;
+        if is_same_promise && self.history.former_term.take_if(|term| *term == freed.term).is_some() {
+            for share in &freed.shares {
                 self.change_share(share.from_s, |_| Share::from_bounds(share.bounds));
                 if share.until_s < u64::MAX {
                     self.change_share(share.until_s, |_| Share::EMPTY);

@@ -56,7 +56,7 @@ impl Escrow {
 
     /// Whether this node has more than its weight in a long window, and a peer may have less.
     pub fn has_surplus(&self, now: Now) -> bool {
-        let is_idle = self.custody.gift.is_none() && self.rebalance_from_ms <= now.mono_ms;
+        let is_idle = self.custody.rebalance.is_none() && self.rebalance_from_ms <= now.mono_ms;
         if self.is_balanced || !is_idle || !self.is_holding() || !self.shares.is_at_rest() || !self.is_durable() {
             return false;
         }
@@ -88,9 +88,9 @@ impl Escrow {
             return;
         };
 
-        let rights = self.divide(until_s, &kept, given);
-        self.custody.gift = Some(Parcel { label: Some(label), ..self.parcel_of(rights) });
-        self.custody.is_gift_unsent = true;
+        let permits = self.divide(until_s, &kept, given);
+        self.custody.rebalance = Some(Parcel { label: Some(label), ..self.parcel_of(permits) });
+        self.custody.is_rebalance_unsent = true;
         self.may_report_holdings = false;
         self.transfers.in_transit_until_ms = now.mono_ms + TRANSIT_MS;
     }
@@ -100,42 +100,46 @@ impl Escrow {
         if !self.is_holding() {
             return None;
         }
-        if let Some((peer, parcel)) = self.seat_to_return().or_else(|| self.seats_to_gather()) {
+        if let Some((peer, parcel)) = self.freed_share_to_return().or_else(|| self.freed_shares_to_gather()) {
             return Some(Delivery { peer, parcel, is_first: true });
         }
 
-        let gift = self.custody.gift.as_ref().filter(|_| self.is_durable())?;
-        let label = gift.label.as_ref()?;
+        let rebalance = self.custody.rebalance.as_ref().filter(|_| self.is_durable())?;
+        let label = rebalance.label.as_ref()?;
         let receiver = self.peers.iter().find(|peer| peer.node_id == label.node_id);
         if receiver.is_some_and(|peer| peer.is_direct && peer.lease_id() == Some(label.lease_id)) {
-            let delivery =
-                Delivery { peer: label.node_id.clone(), parcel: gift.clone(), is_first: self.custody.is_gift_unsent };
-            self.custody.is_gift_unsent = false;
+            let delivery = Delivery {
+                peer: label.node_id.clone(),
+                parcel: rebalance.clone(),
+                is_first: self.custody.is_rebalance_unsent,
+            };
+            self.custody.is_rebalance_unsent = false;
             return Some(delivery);
         }
 
         let has_other_file = receiver.and_then(EscrowPeer::lease_id).is_some_and(|id| id != label.lease_id);
         let has_left = self.shares.assignment().is_some_and(|assignment| !assignment.has_share(&label.node_id));
-        if has_other_file || has_left || self.custody.is_gift_unsent {
+        if has_other_file || has_left || self.custody.is_rebalance_unsent {
             self.take_rebalance_back();
         }
         None
     }
 
     pub fn delivered(&mut self, delivery: Delivery, receipt: Receipt, now: Now) {
-        let is_the_rebalance = self.custody.gift.as_ref().is_some_and(|gift| gift.label == delivery.parcel.label);
+        let is_the_rebalance =
+            self.custody.rebalance.as_ref().is_some_and(|rebalance| rebalance.label == delivery.parcel.label);
         match receipt {
             Receipt::Taken if is_the_rebalance => {
-                self.custody.gift = None;
+                self.custody.rebalance = None;
                 self.transfers.in_transit_until_ms = now.mono_ms + OFFERED_MS;
                 self.rewrite_leases();
             }
             Receipt::Refused if is_the_rebalance && delivery.is_first => {
-                self.custody.is_gift_unsent = true;
+                self.custody.is_rebalance_unsent = true;
                 self.rebalance_from_ms = now.mono_ms + REFUSED_MS;
                 self.take_rebalance_back();
             }
-            Receipt::Refused => self.seats.extend(delivery.parcel.seats),
+            Receipt::Refused => self.freed_shares.extend(delivery.parcel.freed_shares),
             Receipt::Taken | Receipt::Unknown => {}
         }
     }
@@ -155,10 +159,10 @@ impl Escrow {
 
     /// Ends the delivery of the gift. Its permits are given up unless it has certainly not arrived.
     pub(super) fn take_rebalance_back(&mut self) {
-        let Some(gift) = self.custody.gift.take() else { return };
+        let Some(rebalance) = self.custody.rebalance.take() else { return };
         self.rewrite_leases();
-        if self.custody.is_gift_unsent && gift.key_id == key_id(&self.counters) {
-            self.add(&gift.rights);
+        if self.custody.is_rebalance_unsent && rebalance.key_id == key_id(&self.counters) {
+            self.add(&rebalance.permits);
         }
     }
 

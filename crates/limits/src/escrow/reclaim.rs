@@ -128,7 +128,7 @@ impl Escrow {
         let peers = self.peers.iter().map(|peer| (peer.node_id.clone(), peer.incarnation));
         let nodes = peers.chain([(self.me.clone(), self.transfers.incarnation)]).collect();
         let weights = ClusterWeights { listed, reclaimed_s, ..stored.clone() };
-        Ok((WeightsChange { weights, seats: Vec::new() }, HoldingsQuery { reclaimed_s, nodes }))
+        Ok((WeightsChange { weights, freed_shares: Vec::new() }, HoldingsQuery { reclaimed_s, nodes }))
     }
 
     /// Whether the weights of a reclaim have taken effect on this node and its disk.
@@ -193,11 +193,11 @@ impl Escrow {
 
         let periods = self.transfers.history.families.keys().filter(|period| period.is_lasting());
         let shares = periods.map(|period| (*period, part_of(Window::at(*period, now_s)))).collect();
-        let rights = SavedPermits { ended_s: now_s, inherited: missing, windows };
-        if !self.counters.strict().has_room_for(&rights) {
+        let permits = SavedPermits { ended_s: now_s, inherited: missing, windows };
+        if !self.counters.strict().has_room_for(&permits) {
             return Err(ReclaimError::TableFull);
         }
-        if !self.accept(&self.parcel_of(rights)) {
+        if !self.accept(&self.parcel_of(permits)) {
             return Err(ReclaimError::Interrupted);
         }
         Ok(Reclaimed { shares, unknown_since_s: last_signs_of_life(counts, query) })
@@ -230,7 +230,7 @@ impl Escrow {
             self.rebalance_from_ms = now.mono_ms + COLLECTION_MS;
         } else if !is_counted {
             // The saved permits of the previous process say what it has spent of its shares.
-            let saved = self.estate.as_mut().map(|estate| std::mem::take(&mut estate.rights));
+            let saved = self.handoff.as_mut().map(|handoff| std::mem::take(&mut handoff.rights));
             let cancelled_s = if saved.is_some() { until_s } else { reclaimed_s };
             self.shares.lost = self.shares.lost.union(LostWindows::before(cancelled_s));
             self.counters.strict().cancel(cancelled_s);
@@ -239,8 +239,9 @@ impl Escrow {
 
     /// Checks that the weights list exactly the connected nodes, and that these follow them.
     fn check_members(&self, roster: &Roster, stored: &ClusterWeights) -> Result<(), ReclaimError> {
-        let is_leaving =
-            |node: &String| roster.removed.contains_key(node) || self.seats.iter().any(|seat| seat.node_id == *node);
+        let is_leaving = |node: &String| {
+            roster.removed.contains_key(node) || self.freed_shares.iter().any(|freed| freed.node_id == *node)
+        };
         let indirect = self.peers.iter().filter(|peer| !peer.is_direct).map(|peer| &peer.node_id);
         if let Some(node) = roster.absent(&stored.listed).filter(|node| !is_leaving(node)).chain(indirect).next() {
             return Err(ReclaimError::Absent(node.clone()));

@@ -101,20 +101,20 @@ fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSumm
     let mut fullest = MostUsed::new(max);
     counters.strict().for_each_any(|reading| {
         let is_current =
-            |rights: &&WindowPermits<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
+            |permits: &&WindowPermits<AnyPeriod>| permits.window == Window::at(permits.window.period, now_ms / 1000);
         // A window that a reclaim has opened has no limit before its next request.
-        if let Some(rights) = reading.windows.iter().find(is_current).filter(|rights| rights.limit > 0)
-            && fullest.has_room_for(reading.key, rights.admitted + rights.given, rights.limit)
+        if let Some(permits) = reading.windows.iter().find(is_current).filter(|permits| permits.limit > 0)
+            && fullest.has_room_for(reading.key, permits.admitted + permits.given, permits.limit)
         {
             fullest.add(CounterSummary {
                 key: reading.key,
-                period: rights.window.period,
-                window_start_s: rights.window.start_s(),
-                limit: rights.limit,
-                own: rights.admitted,
-                remote: rights.given,
+                period: permits.window.period,
+                window_start_s: permits.window.start_s(),
+                limit: permits.limit,
+                own: permits.admitted,
+                remote: permits.given,
                 forecast: 0.0,
-                remaining: rights.spare(),
+                remaining: permits.spare(),
                 sources: 1,
                 strict: true,
                 name: reading.name.clone(),

@@ -29,7 +29,7 @@ impl Escrow {
     /// Closes the counters, and gives up the shares in all windows that may be open. Returns `false`, and changes
     /// nothing, if they are closed, or the permits are still those on the disk.
     pub fn give_up(&mut self) -> bool {
-        let has_permits = !self.is_closed && !self.shares.has_old_rights();
+        let has_permits = !self.is_closed && !self.shares.has_saved_permits();
         if has_permits {
             (self.shares.gives_up, self.lost_at_close) = (true, Some(self.lost_windows()));
             self.close();
@@ -47,29 +47,29 @@ impl Escrow {
     pub fn bequest(&mut self, now: Now) -> Option<Handoff> {
         let until_s = self.shares.given_up_s()?;
         let lost = self.lost_at_close.take()?;
-        let mut estate = self.estate.take()?;
-        estate.rights.inherited.extend(self.shares.persisted().to_inherited(until_s, lost));
-        self.drop_unneeded(&mut estate.rights.inherited, now);
-        Some(estate)
+        let mut handoff = self.handoff.take()?;
+        handoff.rights.inherited.extend(self.shares.persisted().to_inherited(until_s, lost));
+        self.drop_unneeded(&mut handoff.rights.inherited, now);
+        Some(handoff)
     }
 
     /// Takes a handoff back, so that `save` writes it.
-    pub fn keep(&mut self, estate: Handoff) {
-        self.estate = Some(estate);
+    pub fn keep(&mut self, handoff: Handoff) {
+        self.handoff = Some(handoff);
     }
 
     /// Like `bequest`, with the seat of this node and all that it keeps for others.
     pub fn last_parcel(&mut self, now: Now) -> Option<Parcel> {
-        let estate = self.bequest(now)?;
+        let handoff = self.bequest(now)?;
         let persisted = self.shares.persisted();
         let unused_from_s = persisted.standalone.then_some(persisted.until_s);
-        Some(Parcel { unused_from_s, settled: self.shares.settled(), ..self.with_custody(estate) })
+        Some(Parcel { unused_from_s, settled: self.shares.settled(), ..self.with_custody(handoff) })
     }
 
     /// Closes the counters of a node without peers, and returns a copy of all that `save` will write. `None` if the
     /// permits are still those on the disk, or the disk fails.
     pub fn copy_for_new_disk(&mut self, now: Now) -> Option<Parcel> {
-        let has_permits = !self.is_closed && !self.shares.has_old_rights() && self.held_shares(now).is_some();
+        let has_permits = !self.is_closed && !self.shares.has_saved_permits() && self.held_shares(now).is_some();
         if !has_permits || !self.shares.persisted().standalone {
             return None;
         }
@@ -77,21 +77,21 @@ impl Escrow {
         let lost = self.lost_windows();
         self.close();
         let persisted = self.shares.persisted();
-        let mut rights = self.estate.as_ref()?.rights.clone();
-        rights.inherited.extend(persisted.to_inherited(persisted.until_s, lost));
-        self.drop_unneeded(&mut rights.inherited, now);
+        let mut permits = self.handoff.as_ref()?.rights.clone();
+        permits.inherited.extend(persisted.to_inherited(persisted.until_s, lost));
+        self.drop_unneeded(&mut permits.inherited, now);
         Some(Parcel {
             unused_from_s: Some(persisted.until_s),
             settled: self.shares.settled(),
-            ..self.parcel_of(rights)
+            ..self.parcel_of(permits)
         })
     }
 
     /// Takes the `last_parcel` back, so that `save` writes it.
     pub fn keep_parcel(&mut self, parcel: Parcel) {
-        self.seats = parcel.seats;
+        self.freed_shares = parcel.freed_shares;
         self.custody.found = parcel.found;
-        self.keep(Handoff { key_id: parcel.key_id, rights: parcel.rights });
+        self.keep(Handoff { key_id: parcel.key_id, rights: parcel.permits });
     }
 
     /// Gives the unspent permits of open counters to peers, except to those that are `stopping`.
@@ -105,9 +105,9 @@ impl Escrow {
     /// Closes the counters and has their permits written to the disk.
     pub fn save(&mut self, now: Now) {
         self.close();
-        let mut estate = self.bequest(now).or_else(|| self.estate.take()).unwrap_or_default();
-        self.drop_unneeded(&mut estate.rights.inherited, now);
-        let parcel = self.with_custody(estate);
+        let mut handoff = self.bequest(now).or_else(|| self.handoff.take()).unwrap_or_default();
+        self.drop_unneeded(&mut handoff.rights.inherited, now);
+        let parcel = self.with_custody(handoff);
         self.shares.save(parcel, self.counters.strict().lost());
     }
 
@@ -134,20 +134,20 @@ impl Escrow {
     }
 
     /// Returns a parcel with this handoff, and takes the seats and the found permits out for it.
-    fn with_custody(&mut self, estate: Handoff) -> Parcel {
+    fn with_custody(&mut self, handoff: Handoff) -> Parcel {
         let has_departed = self.departure_s().is_some();
-        let mut seats = std::mem::take(&mut self.seats);
-        seats.extend(self.shares.freed_seat.take_if(|_| has_departed));
+        let mut freed_shares = std::mem::take(&mut self.freed_shares);
+        freed_shares.extend(self.shares.own_freed_share.take_if(|_| has_departed));
         let found = std::mem::take(&mut self.custody.found);
-        Parcel { key_id: estate.key_id, seats, found, ..self.parcel_of(estate.rights) }
+        Parcel { key_id: handoff.key_id, freed_shares, found, ..self.parcel_of(handoff.rights) }
     }
 
     /// Moves the permits from the counters to `estate`, unless that still has those of the previous process.
     fn close(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
             self.take_rebalance_back();
-            let rights = self.counters.strict().close();
-            self.estate.get_or_insert(Handoff { key_id: key_id(&self.counters), rights });
+            let permits = self.counters.strict().close();
+            self.handoff.get_or_insert(Handoff { key_id: key_id(&self.counters), rights: permits });
         }
     }
 }

@@ -132,7 +132,7 @@ impl WindowPermits<AnyPeriod> {
 impl StrictReading<AnyPeriod> {
     /// See `WindowPermits::with_period`.
     pub(crate) fn with_period<P: Copy>(self, period: P) -> StrictReading<P> {
-        let windows = self.windows.into_iter().map(|rights| rights.with_period(period)).collect();
+        let windows = self.windows.into_iter().map(|permits| permits.with_period(period)).collect();
         StrictReading { key: self.key, windows, name: self.name }
     }
 }

@@ -27,7 +27,7 @@ impl StrictCounters {
         unix_ms: u64,
     ) -> Option<CreditPermits> {
         let limit = self.window_limit(subject, period, limit, unix_ms);
-        self.set_limit(limit.key(), limit.window, subject.family, limit.rights())?;
+        self.set_limit(limit.key(), limit.window, subject.family, limit.base_permits())?;
         Some(CreditPermits { key: limit.key(), window: limit.window, amount: amount.saturating_sub(limit.carried) })
     }
 

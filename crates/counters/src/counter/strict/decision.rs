@@ -47,7 +47,7 @@ pub(super) struct StrictHitOutcome {
 /// Whether one limit admits a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Room {
-    Right,
+    Permit,
     /// There is a permit, but the disk has not recorded it yet.
     Unrecorded,
     NoPermit,
@@ -63,13 +63,13 @@ impl WindowLimit {
     }
 
     /// Returns the number of base permits in the window, on all nodes.
-    pub fn rights(&self) -> u64 {
+    pub fn base_permits(&self) -> u64 {
         (self.configured + self.raised).saturating_sub(self.carried)
     }
 
     /// Returns the usage by the counts and by this node's permits.
-    fn used(&self, rights: &WindowPermits<AnyPeriod>) -> u64 {
-        (self.carried + self.counted.max(rights.admitted + rights.given)).saturating_sub(self.credit + self.raised)
+    fn used(&self, permits: &WindowPermits<AnyPeriod>) -> u64 {
+        (self.carried + self.counted.max(permits.admitted + permits.given)).saturating_sub(self.credit + self.raised)
     }
 }
 
@@ -77,14 +77,14 @@ impl StrictCounter {
     /// Counts a request in a window as admitted or refused, as the verdict says. Returns whether a record is due.
     #[inline]
     fn count(&mut self, at: usize, verdict: &mut Verdict) -> bool {
-        let rights = &mut self.windows[at];
+        let permits = &mut self.windows[at];
         if verdict.admitted {
-            rights.admitted += 1;
-            let counted = rights.admitted;
-            verdict.needs_name |= self.name.is_none() && (counted == NAMING_THRESHOLD || counted * 10 >= rights.limit);
+            permits.admitted += 1;
+            let counted = permits.admitted;
+            verdict.needs_name |= self.name.is_none() && (counted == NAMING_THRESHOLD || counted * 10 >= permits.limit);
         } else {
-            rights.refused += 1;
-            verdict.needs_name |= self.name.is_none() && rights.refused == 1;
+            permits.refused += 1;
+            verdict.needs_name |= self.name.is_none() && permits.refused == 1;
         }
         self.lease.claim = 1;
         self.is_record_due(at)
@@ -111,7 +111,7 @@ impl StrictShard {
             if room == Err(OpenError::NotYet) {
                 outcome.came_early(limit.window.period);
             }
-            verdict.admitted &= room == Ok(Room::Right);
+            verdict.admitted &= room == Ok(Room::Permit);
             verdict.usage.push(room.map_or(limit.configured, |room| self.usage(limit, room)));
         }
         for limit in limits {
@@ -132,20 +132,23 @@ impl StrictShard {
             && keys::subject_of(key, window.period) == subject.hash
             && self.is_recorded(key, window, 1);
         let counter = self.counters.get_mut(&key).filter(|_| is_open)?;
-        let at = counter.windows.iter().position(|rights| (rights.window, rights.limit) == (window, limit.rights()))?;
-        let rights = &counter.windows[at];
+        let at = counter
+            .windows
+            .iter()
+            .position(|permits| (permits.window, permits.limit) == (window, limit.base_permits()))?;
+        let permits = &counter.windows[at];
         let is_usual = counter.is_listed
             && (counter.family != CounterFamily::UNKNOWN
                 || (subject.family == counter.family && self.families.contains(subject.family, window.period)))
             && counter.settlement_in(window).is_none()
             && counter.refused_in.is_none_or(|refused_in| refused_in < window.number)
             && (counter.credit, limit.credit) == (0, 0)
-            && rights.admitted.max(limit.counted) < rights.limit
-            && rights.spare() > 0;
+            && permits.admitted.max(limit.counted) < permits.limit
+            && permits.spare() > 0;
         if !is_usual {
             return None;
         }
-        let mut verdict = Verdict::admitted(limit.used(rights), now_ms);
+        let mut verdict = Verdict::admitted(limit.used(permits), now_ms);
         let is_record_due = counter.count(at, &mut verdict);
         if is_record_due {
             self.request_record(key, window.period);
@@ -166,7 +169,7 @@ impl StrictShard {
         let mut changes = SmallVec::new();
         for limit in limits {
             let change = match self.room(limit) {
-                Ok(Room::Right) => continue,
+                Ok(Room::Permit) => continue,
                 Ok(Room::Unrecorded) => self.await_permit(limit, true, outcome),
                 _ if !awaits_permits => None,
                 Ok(Room::NoPermit | Room::Unsettled) => self.await_permit(limit, false, outcome),
@@ -185,7 +188,7 @@ impl StrictShard {
     /// Gives the window of a request its limit, and returns whether that admits the request.
     pub(super) fn room(&mut self, limit: &WindowLimit) -> Result<Room, OpenError> {
         let (WindowLimit { subject, window, .. }, key) = (*limit, limit.key());
-        if limit.rights() == 0 {
+        if limit.base_permits() == 0 {
             return Ok(Room::UsedUp);
         }
         if self.suspended {
@@ -196,15 +199,15 @@ impl StrictShard {
         if keys::subject_of(key, window.period) != subject.hash {
             return Err(OpenError::Full);
         }
-        let rights = self.set_limit(key, window, subject.family, limit.rights())?;
-        Ok(if rights.admitted.max(limit.counted) >= rights.limit + limit.credit {
+        let permits = self.set_limit(key, window, subject.family, limit.base_permits())?;
+        Ok(if permits.admitted.max(limit.counted) >= permits.limit + limit.credit {
             Room::UsedUp
         } else if self.is_unsettled(limit) {
             Room::Unsettled
-        } else if rights.spare() == 0 {
+        } else if permits.spare() == 0 {
             Room::NoPermit
         } else if self.is_recorded(key, window, 1) {
-            Room::Right
+            Room::Permit
         } else {
             Room::Unrecorded
         })
@@ -219,7 +222,7 @@ impl StrictShard {
         let Some(lowering) = lowering else { return false };
         let Some(counter) = self.counters.get_mut(&limit.key()) else { return false };
         let settlement = counter.settlement(limit.window);
-        settlement.limit = limit.rights();
+        settlement.limit = limit.base_permits();
         if settlement.lowering.replace(lowering) == Some(lowering) {
             return !settlement.is_complete;
         }
@@ -240,7 +243,7 @@ impl StrictShard {
             counter.refused_in = counter.refused_in.max(Some(limit.window.number));
         }
         let used = limit.used(&counter.windows[at]);
-        let is_closed = room != Room::Right || counter.refused_in == Some(limit.window.number);
+        let is_closed = room != Room::Permit || counter.refused_in == Some(limit.window.number);
         if is_closed { used.max(limit.configured) } else { used }
     }
 
@@ -259,7 +262,8 @@ impl StrictShard {
             PermitProspect::FromShare => true,
         };
         // More requests than the limit has left cannot all get a permit.
-        let left = (limit.rights() + limit.credit).saturating_sub(counter.windows[at].admitted).min(WAITING_MAX as u64);
+        let left =
+            (limit.base_permits() + limit.credit).saturating_sub(counter.windows[at].admitted).min(WAITING_MAX as u64);
         if !(has_permit || may_come) || counter.waiting_count() >= left {
             return None;
         }

@@ -24,11 +24,11 @@ impl StrictCounters {
             part.ended_s = part.ended_s.max(shard.ended_s());
 
             for (key, counter) in &mut shard.counters {
-                for rights in &mut counter.windows {
-                    let balance = given_balance(rights, kept, given);
-                    *rights = rights.plus(-balance);
-                    if balance != inherited_permits(given, rights.window, rights.limit) {
-                        part.windows.push(SavedWindow::with_balance(*key, rights.window, rights.limit, balance));
+                for permits in &mut counter.windows {
+                    let balance = given_balance(permits, kept, given);
+                    *permits = permits.plus(-balance);
+                    if balance != inherited_permits(given, permits.window, permits.limit) {
+                        part.windows.push(SavedWindow::with_balance(*key, permits.window, permits.limit, balance));
                     }
                 }
             }
@@ -54,8 +54,8 @@ impl StrictCounters {
             let mut shard = shard.locked();
             shard.lose(until_s);
             let windows = shard.counters.values_mut().flat_map(|counter| &mut counter.windows);
-            for rights in windows.filter(|rights| rights.window.start_s() < until_s) {
-                *rights = rights.plus(-rights.balance());
+            for permits in windows.filter(|permits| permits.window.start_s() < until_s) {
+                *permits = permits.plus(-permits.balance());
             }
         }
     }
@@ -66,11 +66,11 @@ impl StrictCounters {
     pub fn visit_deficits(&self, shares: &[InheritedShare], mut visit: impl FnMut(u64, AnyWindow, i64, u64)) {
         for shard in &self.shards {
             for (key, counter) in &shard.locked().counters {
-                for rights in &counter.windows {
-                    let reserved = counter.reserved.as_ref().map_or(0, |reserved| reserved.in_window(rights.window));
-                    let unspent = rights.balance() + reserved.cast_signed();
-                    let deficit = inherited_permits(shares, rights.window, rights.limit) - unspent;
-                    visit(*key, rights.window, deficit, rights.admitted.saturating_sub(reserved));
+                for permits in &counter.windows {
+                    let reserved = counter.reserved.as_ref().map_or(0, |reserved| reserved.in_window(permits.window));
+                    let unspent = permits.balance() + reserved.cast_signed();
+                    let deficit = inherited_permits(shares, permits.window, permits.limit) - unspent;
+                    visit(*key, permits.window, deficit, permits.admitted.saturating_sub(reserved));
                 }
             }
         }
@@ -81,27 +81,27 @@ impl StrictCounters {
 ///
 /// A debt is divided so that both parts are paid by the same raise of the limit. Otherwise one node could spend what a
 /// raise gives it while the other still has a debt.
-fn given_balance(rights: &WindowPermits<AnyPeriod>, kept: &[InheritedShare], given: &[InheritedShare]) -> i64 {
-    if given.iter().all(|share| share.in_window(rights.window) == Share::EMPTY) {
+fn given_balance(permits: &WindowPermits<AnyPeriod>, kept: &[InheritedShare], given: &[InheritedShare]) -> i64 {
+    if given.iter().all(|share| share.in_window(permits.window) == Share::EMPTY) {
         return 0;
     }
-    let of_given = |limit| inherited_permits(given, rights.window, limit);
-    let of_both = |limit| of_given(limit) + inherited_permits(kept, rights.window, limit);
-    let full = of_both(rights.limit);
-    if rights.debt() == 0 {
-        let unspent = i128::from(rights.balance().min(full));
-        return (unspent * i128::from(of_given(rights.limit)) / i128::from(full.max(1))) as i64;
+    let of_given = |limit| inherited_permits(given, permits.window, limit);
+    let of_both = |limit| of_given(limit) + inherited_permits(kept, permits.window, limit);
+    let full = of_both(permits.limit);
+    if permits.debt() == 0 {
+        let unspent = i128::from(permits.balance().min(full));
+        return (unspent * i128::from(of_given(permits.limit)) / i128::from(full.max(1))) as i64;
     }
 
-    let mut too_low = rights.limit;
+    let mut too_low = permits.limit;
     let mut paying = STRICT_LIMIT_MAX;
     while too_low + 1 < paying {
         let middle = too_low.midpoint(paying);
-        if of_both(middle) < full - rights.balance() {
+        if of_both(middle) < full - permits.balance() {
             too_low = middle;
         } else {
             paying = middle;
         }
     }
-    of_given(rights.limit) - of_given(paying)
+    of_given(permits.limit) - of_given(paying)
 }

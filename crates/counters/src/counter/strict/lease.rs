@@ -74,11 +74,11 @@ impl StrictCounters {
 impl StrictShard {
     /// Whether the disk permits a window to spend `more` permits.
     pub(super) fn is_recorded(&self, key: u64, window: AnyWindow, more: u64) -> bool {
-        let permits = |counter: &StrictCounter| {
+        let is_covered = |counter: &StrictCounter| {
             let mut windows = counter.windows.iter().zip(counter.lease.recorded);
-            windows.any(|(rights, recorded)| rights.window == window && used(rights) + more <= recorded)
+            windows.any(|(permits, recorded)| permits.window == window && used(permits) + more <= recorded)
         };
-        !self.leases.is_on || !window.period.is_lasting() || self.counters.get(&key).is_some_and(permits)
+        !self.leases.is_on || !window.period.is_lasting() || self.counters.get(&key).is_some_and(is_covered)
     }
 
     /// Whether a record of a counter is due or being written.
@@ -116,11 +116,11 @@ impl StrictShard {
         for key in keys {
             let Some(counter) = self.counters.get_mut(&key) else { continue };
             counter.lease.is_due = false;
-            for (at, rights) in counter.windows.iter().enumerate().filter(|(_, it)| it.window.period.is_lasting()) {
-                let record = WindowPermits { given: rights.given + counter.lease_len(rights), ..*rights };
+            for (at, permits) in counter.windows.iter().enumerate().filter(|(_, it)| it.window.period.is_lasting()) {
+                let record = WindowPermits { given: permits.given + counter.lease_len(permits), ..*permits };
                 // Until the write is confirmed, the disk may have either record.
                 counter.lease.recorded[at] = counter.lease.recorded[at].min(used(&record));
-                self.leases.writing.push((key, rights.window, used(&record)));
+                self.leases.writing.push((key, permits.window, used(&record)));
                 records.windows.push(SavedWindow::new(key, &record));
             }
         }
@@ -130,19 +130,19 @@ impl StrictShard {
 impl StrictCounter {
     /// Whether less than half of the lease of a window is left, or more than the whole.
     pub(super) fn is_record_due(&self, at: usize) -> bool {
-        let rights = &self.windows[at];
-        rights.window.period.is_lasting() && !self.lease.is_due && {
-            let lease = self.lease_len(rights);
-            let used = used(rights);
+        let permits = &self.windows[at];
+        permits.window.period.is_lasting() && !self.lease.is_due && {
+            let lease = self.lease_len(permits);
+            let used = used(permits);
             !(used + lease.div_ceil(2)..=used + lease).contains(&self.lease.recorded[at])
         }
     }
 
     /// Returns the lease of a window. It is greater than usual if one reservation, or the waiting requests, need more.
-    fn lease_len(&self, rights: &WindowPermits<AnyPeriod>) -> u64 {
+    fn lease_len(&self, permits: &WindowPermits<AnyPeriod>) -> u64 {
         let awaited = self.reserved.as_ref().map_or(0, |reserved| reserved.awaited.load(Ordering::Relaxed));
-        let needed = self.lease.claim.max(self.waiting_count()).max(awaited).min(rights.spare());
-        if self.lease.claim == 0 { 0 } else { (rights.limit / LEASE_DIVISOR).max(needed).max(1) }
+        let needed = self.lease.claim.max(self.waiting_count()).max(awaited).min(permits.spare());
+        if self.lease.claim == 0 { 0 } else { (permits.limit / LEASE_DIVISOR).max(needed).max(1) }
     }
 }
 
@@ -153,24 +153,24 @@ impl SavedPermits {
     pub fn after_crash(self, own: &[InheritedShare], unrecorded: LostWindows, now_s: u64) -> Option<Self> {
         let mut latest = BTreeMap::new();
         for record in &self.windows {
-            let (key, rights) = record.read()?;
-            latest.insert((key, rights.window), rights);
+            let (key, permits) = record.read()?;
+            latest.insert((key, permits.window), permits);
         }
         let inherited = self.inherited.iter().chain(own).flat_map(|share| share.without(unrecorded)).collect();
         let mut left = SavedPermits { ended_s: self.ended_s, inherited, windows: Vec::new() };
-        for ((key, window), rights) in latest.into_iter().filter(|((_, window), _)| window.period.is_lasting()) {
+        for ((key, window), permits) in latest.into_iter().filter(|((_, window), _)| window.period.is_lasting()) {
             if window.end_s() <= now_s {
                 left.ended_s = left.ended_s.max(window.end_s());
                 continue;
             }
             // The share may have grown since the record.
-            let base = inherited_permits(own, window, rights.limit).max(rights.base.cast_signed());
-            left.windows.push(SavedWindow::new(key, &WindowPermits { base: 0, ..rights }.plus(base)));
+            let base = inherited_permits(own, window, permits.limit).max(permits.base.cast_signed());
+            left.windows.push(SavedWindow::new(key, &WindowPermits { base: 0, ..permits }.plus(base)));
         }
         Some(left)
     }
 }
 
-fn used(rights: &WindowPermits<AnyPeriod>) -> u64 {
-    rights.admitted + rights.given
+fn used(permits: &WindowPermits<AnyPeriod>) -> u64 {
+    permits.admitted + permits.given
 }

@@ -215,7 +215,7 @@ impl StrictCounters {
 
     /// Returns the strict counter whose admitted requests the estimated counter with this key counts, if there is one.
     pub fn counted_by(&self, key: u64, period: AnyPeriod) -> Option<StrictReading<AnyPeriod>> {
-        self.read(key ^ TWIN_MASK, period).filter(|reading| reading.windows.iter().any(|rights| rights.limit > 0))
+        self.read(key ^ TWIN_MASK, period).filter(|reading| reading.windows.iter().any(|permits| permits.limit > 0))
     }
 
     /// Returns the key of the estimated counter that also counts the requests of the strict counter with this key.
@@ -343,7 +343,7 @@ impl StrictCounters {
 
     /// Returns this node's permits in one window of a counter; `None` if this node has not opened it.
     pub fn rights<P: Copy + Into<AnyPeriod>>(&self, key: u64, window: Window<P>) -> Option<WindowPermits<P>> {
-        self.shard_by(key, window.period).rights(key, window.any()).map(|rights| rights.with_period(window.period))
+        self.shard_by(key, window.period).permits(key, window.any()).map(|permits| permits.with_period(window.period))
     }
 
     /// Opens a window with the limit `limit` unless it is open. Returns `false` if it may not be opened or the table is
@@ -477,8 +477,8 @@ fn shard_index(subject: u64) -> usize {
 fn by_shard(saved: &SavedPermits) -> Option<Vec<ShardWindows>> {
     let mut shards = vec![Vec::new(); SHARDS];
     for window in &saved.windows {
-        let (key, rights) = window.read()?;
-        shards[shard_index(keys::subject_of(key, rights.window.period))].push((key, rights));
+        let (key, permits) = window.read()?;
+        shards[shard_index(keys::subject_of(key, permits.window.period))].push((key, permits));
     }
     Some(shards)
 }

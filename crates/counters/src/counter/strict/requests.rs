@@ -145,7 +145,7 @@ impl StrictCounters {
         unix_ms: u64,
     ) -> WindowPermits<AnyPeriod> {
         let limit = self.window_limit(subject, period, limit, unix_ms);
-        self.shard_of(subject.hash).permits_with(limit.key(), limit.window, subject.family, limit.rights())
+        self.shard_of(subject.hash).permits_with(limit.key(), limit.window, subject.family, limit.base_permits())
     }
 
     /// Returns how many requests the reported counts leave of the base permits of a counter, and of its credits.

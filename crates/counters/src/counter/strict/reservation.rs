@@ -59,10 +59,10 @@ impl StrictCounters {
         }
         let mut shard = self.shard_of(subject);
         if let Some((counter, at)) = shard.window_mut(key, window) {
-            let rights = &mut counter.windows[at];
-            rights.admitted = rights.admitted.saturating_sub(amount).saturating_add(spent).min(STRICT_LIMIT_MAX);
+            let permits = &mut counter.windows[at];
+            permits.admitted = permits.admitted.saturating_sub(amount).saturating_add(spent).min(STRICT_LIMIT_MAX);
             match &mut counter.reserved {
-                Some(rights) => rights.change(window, |reserved| reserved.saturating_sub(amount)),
+                Some(permits) => permits.change(window, |reserved| reserved.saturating_sub(amount)),
                 // The single right of a held request was recorded as spent when it was taken.
                 None if spent == amount => return,
                 None => {}
@@ -87,8 +87,8 @@ impl StrictCounters {
         let mut shard = self.shard_of(subject.hash);
         shard.stats.refused += 1;
         if let Some((counter, at)) = shard.window_mut(key, window) {
-            let rights = &mut counter.windows[at];
-            rights.refused = rights.refused.saturating_add(amount.min(rights.limit));
+            let permits = &mut counter.windows[at];
+            permits.refused = permits.refused.saturating_add(amount.min(permits.limit));
             shard.list_changed(key, window.period, &mut outcome);
         }
         drop(shard);
@@ -104,12 +104,12 @@ impl StrictCounters {
 
 impl StrictShard {
     fn balance(&self, limit: &WindowLimit) -> [u64; 3] {
-        let rights = self.permits_with(limit.key(), limit.window, limit.subject.family, limit.rights());
+        let permits = self.permits_with(limit.key(), limit.window, limit.subject.family, limit.base_permits());
         let counter = self.counters.get(&limit.key()).and_then(|counter| counter.reserved.as_ref());
         let reserved = counter.map_or(0, |counter| counter.in_window(limit.window));
         let left =
-            (rights.limit + limit.credit).saturating_sub(rights.admitted.saturating_sub(reserved).max(limit.counted));
-        [left, rights.spare().min(left.saturating_sub(reserved)), reserved]
+            (permits.limit + limit.credit).saturating_sub(permits.admitted.saturating_sub(reserved).max(limit.counted));
+        [left, permits.spare().min(left.saturating_sub(reserved)), reserved]
     }
 
     /// As `StrictCounters::reserve`, without the window.
@@ -141,20 +141,20 @@ impl StrictShard {
         let (counter, at) = self.window_mut(limit.key(), limit.window).ok_or(None)?;
         // The window may have a lower ceiling than the limit that `balance` assumes.
         let has_permits =
-            matches!(room, Room::Right | Room::Unrecorded) && amount <= free.min(counter.windows[at].spare());
+            matches!(room, Room::Permit | Room::Unrecorded) && amount <= free.min(counter.windows[at].spare());
         let may_come = amount <= left && (peers_may_give || reserved > 0);
         let may_wait = (has_permits || may_come) && counter.waiting_count() < WAITING_MAX as u64;
         if has_permits || may_come {
             counter.lease.claim = amount;
         }
-        let rights = counter.reserved.get_or_insert_default();
+        let permits = counter.reserved.get_or_insert_default();
         let result = if has_permits && is_recorded {
-            rights.change(limit.window, |reserved| reserved + amount);
+            permits.change(limit.window, |reserved| reserved + amount);
             counter.windows[at].admitted += amount;
             Ok(counter.name.is_none())
         } else if may_wait {
-            rights.awaited.fetch_add(amount, Ordering::Relaxed);
-            let awaited = Some((Arc::clone(&rights.awaited), amount));
+            permits.awaited.fetch_add(amount, Ordering::Relaxed);
+            let awaited = Some((Arc::clone(&permits.awaited), amount));
             let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
             Err(Some(ReservationWait { change, awaited, has_permits }))
         } else {

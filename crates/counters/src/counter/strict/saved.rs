@@ -50,7 +50,7 @@ impl SavedPermits {
     #[doc(hidden)]
     pub fn truncate(&mut self, until_s: u64) {
         self.inherited = self.inherited.iter().filter_map(|share| share.within(0..until_s)).collect();
-        self.windows.retain(|saved| saved.read().is_none_or(|(_, rights)| rights.window.start_s() < until_s));
+        self.windows.retain(|saved| saved.read().is_none_or(|(_, permits)| permits.window.start_s() < until_s));
     }
 
     /// Returns the valid ones of the open windows.
@@ -61,9 +61,9 @@ impl SavedPermits {
 }
 
 impl SavedWindow {
-    pub(super) fn new(key: u64, rights: &WindowPermits<AnyPeriod>) -> SavedWindow {
-        let numbers = [rights.limit, rights.base, rights.received, rights.given, rights.admitted];
-        SavedWindow(key, rights.window.period.code(), rights.window.number, numbers)
+    pub(super) fn new(key: u64, permits: &WindowPermits<AnyPeriod>) -> SavedWindow {
+        let numbers = [permits.limit, permits.base, permits.received, permits.given, permits.admitted];
+        SavedWindow(key, permits.window.period.code(), permits.window.number, numbers)
     }
 
     /// Returns a window that has these unspent permits under this limit, or with a negative number this debt.

@@ -180,8 +180,8 @@ impl StrictShard {
         for counter in self.counters.values_mut() {
             let family = counter.family;
             let is_lost = |window| self.lost.contains(window) || self.families.is_lost(family, window);
-            for rights in counter.windows.iter_mut().filter(|rights| !is_lost(rights.window)) {
-                rights.base = rights.base.max(schedule.share(rights.window.start_s()).rights(rights.limit));
+            for permits in counter.windows.iter_mut().filter(|permits| !is_lost(permits.window)) {
+                permits.base = permits.base.max(schedule.share(permits.window.start_s()).rights(permits.limit));
             }
             counter.wake();
         }
@@ -231,16 +231,16 @@ impl StrictShard {
         self.counters.iter().map(|(key, counter)| counter.reading(*key)).collect()
     }
 
-    pub fn rights(&self, key: u64, window: AnyWindow) -> Option<WindowPermits<AnyPeriod>> {
+    pub fn permits(&self, key: u64, window: AnyWindow) -> Option<WindowPermits<AnyPeriod>> {
         let counter = self.counters.get(&key)?;
-        counter.windows.iter().find(|rights| rights.window == window).copied()
+        counter.windows.iter().find(|permits| permits.window == window).copied()
     }
 
     /// Adds permits that a peer gave to this node. Returns `false` if the window is not open.
     pub fn receive(&mut self, key: u64, window: AnyWindow, more: u64) -> bool {
         let Some((counter, at)) = self.window_mut(key, window) else { return false };
-        let rights = &mut counter.windows[at];
-        rights.received = rights.received.saturating_add(more).min(STRICT_LIMIT_MAX);
+        let permits = &mut counter.windows[at];
+        permits.received = permits.received.saturating_add(more).min(STRICT_LIMIT_MAX);
         counter.wake();
         self.request_record(key, window.period);
         true
@@ -255,10 +255,10 @@ impl StrictShard {
         if counter.family == CounterFamily::UNKNOWN && !is_any_recorded {
             return None;
         }
-        let rights = &mut counter.windows[at];
-        let spare = rights.spare();
+        let permits = &mut counter.windows[at];
+        let spare = permits.spare();
         let given = wish.min(spare - need.min(spare.div_ceil(2)));
-        rights.given += given;
+        permits.given += given;
         self.renew_lease(key, window);
         Some(Donation { given, spare: spare - given })
     }
@@ -268,7 +268,7 @@ impl StrictShard {
         let dropped_until_s = &mut self.dropped_until_s;
         let mut dropped_names = 0;
         self.counters.retain(|_, counter| {
-            let Some(newest) = counter.windows.first().map(|rights| rights.window) else { return false };
+            let Some(newest) = counter.windows.first().map(|permits| permits.window) else { return false };
             let over = newest.end_s().saturating_add(GRACE_S) <= now_ms / 1000;
             if over {
                 let until_s = &mut dropped_until_s[newest.period.class()];
@@ -291,7 +291,7 @@ impl StrictShard {
     /// Returns a counter and the position of one of its windows.
     pub(super) fn window_mut(&mut self, key: u64, window: AnyWindow) -> Option<(&mut StrictCounter, usize)> {
         let counter = self.counters.get_mut(&key)?;
-        let at = counter.windows.iter().position(|rights| rights.window == window)?;
+        let at = counter.windows.iter().position(|permits| permits.window == window)?;
         Some((counter, at))
     }
 
@@ -311,21 +311,21 @@ impl StrictShard {
         let ceiling = counter.and_then(|counter| counter.settlement_in(window)?.ceiling);
         let family = known.unwrap_or(family);
         let limit = limit.min(ceiling.unwrap_or(STRICT_LIMIT_MAX));
-        let unchanged = |rights: &&WindowPermits<AnyPeriod>| (rights.window, rights.limit) == (window, limit);
-        if let Some(rights) = counter.filter(|it| it.family == family).and_then(|it| it.windows.iter().find(unchanged))
+        let unchanged = |permits: &&WindowPermits<AnyPeriod>| (permits.window, permits.limit) == (window, limit);
+        if let Some(permits) = counter.filter(|it| it.family == family).and_then(|it| it.windows.iter().find(unchanged))
         {
-            return Ok(*rights);
+            return Ok(*permits);
         }
         self.open(key, window, limit)?;
-        let rights = self.permits_with(key, window, family, limit);
+        let permits = self.permits_with(key, window, family, limit);
         let (counter, at) = self.window_mut(key, window).ok_or(OpenError::Past)?;
         if limit > counter.windows[at].limit {
             counter.refused_in = None;
             counter.exhausted_in = None;
         }
         counter.family = family;
-        counter.windows[at] = rights;
-        Ok(rights)
+        counter.windows[at] = permits;
+        Ok(permits)
     }
 
     /// Opens a window unless it is open.
@@ -334,10 +334,10 @@ impl StrictShard {
         let family = counter.map_or(CounterFamily::UNKNOWN, |counter| counter.family);
         let (windows, newest_dropped) =
             counter.map_or((&[][..], None), |counter| (&counter.windows[..], counter.newest_dropped));
-        if windows.iter().any(|rights| rights.window == window) {
+        if windows.iter().any(|permits| permits.window == window) {
             return Ok(());
         }
-        let oldest = windows.get(WINDOWS_MAX - 1).map(|rights| rights.window.number);
+        let oldest = windows.get(WINDOWS_MAX - 1).map(|permits| permits.window.number);
         if newest_dropped.max(oldest) >= Some(window.number)
             || window.end_s() <= self.dropped_until_s[window.period.class()]
             || self.is_closed
@@ -359,7 +359,7 @@ impl StrictShard {
         limit: u64,
     ) -> WindowPermits<AnyPeriod> {
         let none = WindowPermits { window, limit: 0, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
-        let before = self.rights(key, window).unwrap_or(none);
+        let before = self.permits(key, window).unwrap_or(none);
         let base = self.own_share(family, window).map_or(before.base, |share| share.rights(limit));
         let inherited = |limit| inherited_permits(&self.inherited, window, limit);
         WindowPermits { limit, base, ..before }.plus(inherited(limit) - inherited(before.limit))
@@ -372,11 +372,11 @@ impl StrictShard {
     }
 
     /// Adds a window that is not open, and its counter if necessary.
-    pub(super) fn insert(&mut self, key: u64, rights: WindowPermits<AnyPeriod>) -> Result<(), OpenError> {
+    pub(super) fn insert(&mut self, key: u64, permits: WindowPermits<AnyPeriod>) -> Result<(), OpenError> {
         if self.counters.len() >= self.capacity && !self.counters.contains_key(&key) {
             return Err(OpenError::Full);
         }
-        self.counters.entry(key).or_default().open(rights);
+        self.counters.entry(key).or_default().open(permits);
         Ok(())
     }
 }
@@ -428,14 +428,14 @@ impl StrictCounter {
     }
 
     /// Adds a window, which must be newer than the older of two existing ones; that one is removed.
-    fn open(&mut self, rights: WindowPermits<AnyPeriod>) {
+    fn open(&mut self, permits: WindowPermits<AnyPeriod>) {
         if self.windows.len() == WINDOWS_MAX
             && let Some(dropped) = self.windows.pop()
         {
             self.newest_dropped = Some(dropped.window.number);
         }
-        let at = self.windows.partition_point(|other| other.window.number > rights.window.number);
-        self.windows.insert(at, rights);
+        let at = self.windows.partition_point(|other| other.window.number > permits.window.number);
+        self.windows.insert(at, permits);
         let [newest, _] = self.lease.recorded;
         self.lease.recorded = if at == 0 { [0, newest] } else { [newest, 0] };
     }

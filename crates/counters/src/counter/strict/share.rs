@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_cycle_has_all_rights_and_an_empty_share_none() {
+    fn the_whole_cycle_has_all_permits_and_an_empty_share_none() {
         let places = u64::from(SHARE_PLACES);
         for limit in [0, 1, 2, 7, places - 1, places, places + 1, (1 << 40) - 1] {
             assert_eq!((Share::WHOLE.rights(limit), Share::EMPTY.rights(limit)), (limit, 0));
@@ -159,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_share_and_its_gap_are_disjoint_and_have_all_rights(
+        fn a_share_and_its_gap_are_disjoint_and_have_all_permits(
             from in 0..SHARE_PLACES, places in 1..SHARE_PLACES, other in (0..SHARE_PLACES, 0..=SHARE_PLACES),
             limit in 0_u64..3_000_000,
         ) {
@@ -176,7 +176,7 @@ mod tests {
         }
 
         #[test]
-        fn rights_equal_those_counted_one_by_one(
+        fn permits_equal_those_counted_one_by_one(
             from in 0..SHARE_PLACES, len in 0..SHARE_PLACES, limit in 0_u64..5_000,
         ) {
             let share = Share::new(from, from.saturating_add(len));
@@ -196,7 +196,7 @@ mod tests {
         }
 
         #[test]
-        fn an_intersection_has_no_more_rights_than_either_share(
+        fn an_intersection_has_no_more_permits_than_either_share(
             a in 0..SHARE_PLACES, b in 0..SHARE_PLACES, c in 0..SHARE_PLACES, d in 0..SHARE_PLACES,
             limit in 0_u64..3_000_000,
         ) {

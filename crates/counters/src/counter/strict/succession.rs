@@ -16,7 +16,7 @@ impl StrictShard {
         self.is_closed = true;
         saved.ended_s = saved.ended_s.max(self.ended_s());
         for (key, counter) in self.counters.drain() {
-            saved.windows.extend(counter.windows.iter().map(|rights| SavedWindow::new(key, rights)));
+            saved.windows.extend(counter.windows.iter().map(|permits| SavedWindow::new(key, permits)));
         }
     }
 
@@ -30,8 +30,8 @@ impl StrictShard {
     pub(super) fn restore(&mut self, windows: ShardWindows, saved: &SavedPermits, until_s: u64) {
         self.dropped_until_s = self.dropped_until_s.map(|dropped_s| dropped_s.max(saved.ended_s));
         self.inherited.clone_from(&saved.inherited);
-        for (key, rights) in windows {
-            if self.insert(key, rights).is_err() {
+        for (key, permits) in windows {
+            if self.insert(key, permits).is_err() {
                 self.lose(until_s);
             }
         }
@@ -40,18 +40,18 @@ impl StrictShard {
     /// Adds the permits of a peer: the unspent ones or the debt in its `windows`, and its `shares` in all other
     /// windows.
     pub(super) fn inherit(&mut self, windows: ShardWindows, shares: &[InheritedShare]) {
-        let opened: HashSet<_> = windows.iter().map(|(key, rights)| (*key, rights.window)).collect();
+        let opened: HashSet<_> = windows.iter().map(|(key, permits)| (*key, permits.window)).collect();
         for (key, counter) in &mut self.counters {
-            for rights in counter.windows.iter_mut().filter(|rights| !opened.contains(&(*key, rights.window))) {
-                *rights = rights.plus(inherited_permits(shares, rights.window, rights.limit));
+            for permits in counter.windows.iter_mut().filter(|permits| !opened.contains(&(*key, permits.window))) {
+                *permits = permits.plus(inherited_permits(shares, permits.window, permits.limit));
             }
             counter.refused_in = None;
             counter.wake();
         }
         let mut has_all = true;
-        for (key, rights) in windows {
-            match self.open(key, rights.window, rights.limit) {
-                Ok(()) => self.take_over(key, &rights, shares),
+        for (key, permits) in windows {
+            match self.open(key, permits.window, permits.limit) {
+                Ok(()) => self.take_over(key, &permits, shares),
                 Err(OpenError::Past) => {}
                 Err(OpenError::NotYet | OpenError::Full | OpenError::Suspended) => has_all = false,
             }

@@ -45,7 +45,7 @@ fn without_a_schedule_nothing_is_admitted() {
 }
 
 #[test]
-fn a_node_spends_its_base_and_received_rights_but_not_given_ones() {
+fn a_node_spends_its_base_and_received_permits_but_not_given_ones() {
     let counters = counters(&[(0, half())], u64::MAX);
     assert_eq!(hits(&counters, 100, NOW_S, 30), 30);
     let strict = counters.strict();
@@ -59,7 +59,7 @@ fn a_node_spends_its_base_and_received_rights_but_not_given_ones() {
 }
 
 #[test]
-fn a_window_has_the_rights_of_its_latest_limit_less_those_that_are_spent() {
+fn a_window_has_the_permits_of_its_latest_limit_less_those_that_are_spent() {
     let counters = counters(&[(0, half())], u64::MAX);
     let debt = || counters.strict().rights(key(), window(NOW_S)).unwrap().debt();
     assert_eq!((hits(&counters, 20, NOW_S, 99), hits(&counters, 100, NOW_S, 30)), (10, 30));
@@ -71,16 +71,16 @@ fn a_window_has_the_rights_of_its_latest_limit_less_those_that_are_spent() {
 }
 
 #[test]
-fn an_heir_applies_its_own_limit_to_the_rights_of_the_peer() {
-    for (peer_limit, heir_limit) in [(100, 200), (200, 100), (100, 40)] {
+fn a_recipient_applies_its_own_limit_to_the_permits_of_the_peer() {
+    for (peer_limit, recipient_limit) in [(100, 200), (200, 100), (100, 40)] {
         let other_half = Share::new(share::SHARE_PLACES / 2, share::SHARE_PLACES);
-        let (peer, heir) = (counters(&[(0, other_half)], u64::MAX), counters(&[(0, half())], u64::MAX));
-        assert_eq!((hits(&peer, peer_limit, NOW_S, 30), hits(&heir, heir_limit, NOW_S, 1)), (30, 1));
+        let (peer, recipient) = (counters(&[(0, other_half)], u64::MAX), counters(&[(0, half())], u64::MAX));
+        assert_eq!((hits(&peer, peer_limit, NOW_S, 30), hits(&recipient, recipient_limit, NOW_S, 1)), (30, 1));
         let (bounds, lost) = (other_half.bounds(), LostWindows::default());
         let inherited = vec![InheritedShare { from_s: 0, until_s: u64::MAX, bounds, lost, ended_s: 0 }];
-        assert!(heir.strict().inherit(&SavedPermits { inherited, ..peer.strict().close() }));
-        assert_eq!(31 + hits(&heir, heir_limit, NOW_S, 999) as u64, heir_limit);
-        assert_eq!(hits(&heir, 300, NOW_S, 999) as u64, 300 - heir_limit);
+        assert!(recipient.strict().inherit(&SavedPermits { inherited, ..peer.strict().close() }));
+        assert_eq!(31 + hits(&recipient, recipient_limit, NOW_S, 999) as u64, recipient_limit);
+        assert_eq!(hits(&recipient, 300, NOW_S, 999) as u64, 300 - recipient_limit);
     }
 }
 
@@ -139,7 +139,7 @@ fn a_dropped_window_is_not_opened_again() {
 }
 
 #[test]
-fn a_request_needs_a_right_for_every_limit() {
+fn a_request_needs_a_permit_for_every_limit() {
     let counters = counters(&[(0, Share::WHOLE)], u64::MAX);
     let limits = [Limit { period: MINUTE, limit: 5.0 }, Limit { period: Period::Hour, limit: 3.0 }];
     let verdicts: Vec<Verdict> = (0..5).map(|_| counters.hit(5, Consistency::Strict, &limits, NOW_S * 1000)).collect();
@@ -196,7 +196,7 @@ fn changes_are_listed_once_and_call_the_wakeup_callback() {
 
 /// The requests admitted and the permits given away add up to exactly the limit.
 #[test]
-fn concurrent_hits_and_transfers_use_each_right_once() {
+fn concurrent_hits_and_transfers_use_each_permit_once() {
     let counters = counters(&[(0, Share::WHOLE)], u64::MAX);
     let (admitted, given) = (AtomicU64::new(0), AtomicU64::new(0));
     std::thread::scope(|scope| {
@@ -204,8 +204,8 @@ fn concurrent_hits_and_transfers_use_each_right_once() {
             scope.spawn(|| admitted.fetch_add(hits(&counters, 5_000, NOW_S, 1_000) as u64, Ordering::Relaxed));
             scope.spawn(|| {
                 for _ in 0..100 {
-                    let gift = counters.strict().give(key(), window(NOW_S), 5_000, 3, 10_000).unwrap();
-                    given.fetch_add(gift.given, Ordering::Relaxed);
+                    let donation = counters.strict().give(key(), window(NOW_S), 5_000, 3, 10_000).unwrap();
+                    given.fetch_add(donation.given, Ordering::Relaxed);
                 }
             });
         }
@@ -214,7 +214,7 @@ fn concurrent_hits_and_transfers_use_each_right_once() {
 }
 
 #[test]
-fn an_open_window_gets_the_rights_by_which_its_share_grows() {
+fn an_open_window_gets_the_permits_by_which_its_share_grows() {
     let counters = counters(&[(0, half())], u64::MAX);
     assert_eq!(hits(&counters, 100, NOW_S, 200), 50);
     for expected in [50, 0] {
@@ -224,7 +224,7 @@ fn an_open_window_gets_the_rights_by_which_its_share_grows() {
 }
 
 #[test]
-fn rights_that_do_not_fit_into_the_next_table_are_lost() {
+fn permits_that_do_not_fit_into_the_next_table_are_lost() {
     let (first, limits) = (Counters::default(), [Limit { period: MINUTE, limit: 2.0 }]);
     let schedule = ShareSchedule { shares: vec![(0, Share::WHOLE)], until_s: NOW_S + 15 };
     let admitted = |counters: &Counters| {
@@ -241,7 +241,7 @@ fn rights_that_do_not_fit_into_the_next_table_are_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_waits_until_it_has_a_right_or_cannot_get_one() {
+async fn a_request_waits_until_it_has_a_permit_or_cannot_get_one() {
     let counters = counters(&[], u64::MAX);
     let (strict, limits) = (counters.strict(), [Limit { period: MINUTE, limit: 2.0 }]);
     let attempt =
@@ -270,7 +270,7 @@ async fn a_request_waits_until_it_has_a_right_or_cannot_get_one() {
 }
 
 #[test]
-fn a_reservation_does_not_wait_for_the_rights_of_a_missing_share() {
+fn a_reservation_does_not_wait_for_the_permits_of_a_missing_share() {
     let counters = counters(&[(0, half())], u64::MAX);
     let strict = counters.strict();
     let limit = Limit { period: MINUTE, limit: 100.0 }.any();

@@ -13,7 +13,7 @@ use crate::counter::strict::{CounterFamily, LostWindows};
 use crate::counter::{AnyPeriod, AnyWindow};
 use crate::escrow::assignment::{Promise, ShareAssignment};
 use crate::escrow::automatic::LEAD_S;
-use crate::escrow::handoff::{Handoff, Parcel, Seat};
+use crate::escrow::handoff::{FreedShare, Handoff, Parcel};
 use crate::escrow::persisted::{AHEAD_S, PersistedShares};
 use crate::escrow::status::StrictStatus;
 
@@ -41,7 +41,7 @@ pub struct ShareProtocol {
     persisted: PersistedShares,
     has_file: bool,
     /// Whether the file still contains the saved permits of the previous process.
-    has_old_rights: bool,
+    has_saved_permits: bool,
     /// Content that is being written, without saved permits.
     pending: Option<PersistedShares>,
     /// Known assignment with the greatest version.
@@ -72,8 +72,8 @@ pub struct ShareProtocol {
     pub(super) has_read_database: bool,
     was_unlisted: bool,
     /// The seat that the departure of this process has freed, and that of its predecessor if it has come back.
-    pub(super) freed_seat: Option<Seat>,
-    pub(super) returned_seat: Option<Seat>,
+    pub(super) own_freed_share: Option<FreedShare>,
+    pub(super) returned_share: Option<FreedShare>,
     /// The windows in which the schedule no longer gives permits, and the latest reclaim; also before they are written.
     pub(super) lost: LostWindows,
     pub(super) reclaimed_s: u64,
@@ -89,7 +89,7 @@ impl ShareProtocol {
             is_config_loaded: false,
             initial_epoch: state.history.initial_epoch,
             has_file,
-            has_old_rights: state.saved.is_some(),
+            has_saved_permits: state.saved.is_some(),
             is_confirmed: state.standalone || !state.history.is_automatic,
             reclaimed_s: state.history.reclaimed_s.unwrap_or(0),
             persisted: PersistedShares { saved: None, ..state },
@@ -107,8 +107,8 @@ impl ShareProtocol {
             settled_by_report: None,
             has_read_database: false,
             was_unlisted: false,
-            freed_seat: None,
-            returned_seat: None,
+            own_freed_share: None,
+            returned_share: None,
             lost: LostWindows::default(),
         }
     }
@@ -190,7 +190,7 @@ impl ShareProtocol {
     /// Ends the term of this node. Returns `false`, and changes nothing, unless it follows automatic weights.
     pub fn depart(&mut self) -> bool {
         let is_automatic = self.assignment.as_ref().is_some_and(ShareAssignment::is_automatic);
-        let may_depart = is_automatic && self.is_confirmed && !self.skewed && !self.has_old_rights;
+        let may_depart = is_automatic && self.is_confirmed && !self.skewed && !self.has_saved_permits;
         self.departs |= may_depart;
         may_depart
     }
@@ -229,8 +229,8 @@ impl ShareProtocol {
     }
 
     /// Whether the saved permits of the previous process may not be used yet, because they are still on the disk.
-    pub fn has_old_rights(&self) -> bool {
-        self.has_old_rights
+    pub fn has_saved_permits(&self) -> bool {
+        self.has_saved_permits
     }
 
     pub fn assignment(&self) -> Option<&ShareAssignment> {
@@ -246,8 +246,8 @@ impl ShareProtocol {
     pub fn promise(&self) -> Option<Promise> {
         let history = &self.persisted.history;
         let has_left = history.is_automatic && history.terms.get(&self.me).is_some_and(|term| *term != history.term);
-        let has_its_seat = self.share(u64::MAX) != Share::EMPTY;
-        self.persisted.promised.filter(|_| !self.persisted.standalone && (!has_left || has_its_seat))
+        let has_its_share = self.share(u64::MAX) != Share::EMPTY;
+        self.persisted.promised.filter(|_| !self.persisted.standalone && (!has_left || has_its_share))
     }
 
     /// Returns the latest automatic weights that all their nodes are known to have promised.
@@ -282,12 +282,12 @@ impl ShareProtocol {
         let mut next = self.persisted.clone();
         next.history.lost = next.history.lost.union(self.lost);
         next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
-        if let Some(seat) = self.returned_seat.as_ref().filter(|_| next.history.departure_s.is_none()) {
-            next.resume(seat);
+        if let Some(freed) = self.returned_share.as_ref().filter(|_| next.history.departure_s.is_none()) {
+            next.resume(freed);
         }
         match self.departs {
             true if next.history.departure_s.is_some() => {}
-            true => self.freed_seat = Some(next.end_term(&self.me, now_s + LEAD_S)),
+            true => self.own_freed_share = Some(next.end_term(&self.me, now_s + LEAD_S)),
             false if next.standalone => self.take_whole_limit(&mut next),
             false => {
                 self.promise_assignment(&mut next, now_s);
@@ -307,7 +307,7 @@ impl ShareProtocol {
         if self.has_file || next != self.persisted {
             next.history.initial_epoch = self.initial_epoch.filter(|_| next.history.new_since_s.is_some());
         }
-        if next == self.persisted && !self.has_old_rights {
+        if next == self.persisted && !self.has_saved_permits {
             return None;
         }
         next.prune(now_s);
@@ -320,7 +320,7 @@ impl ShareProtocol {
         if let Some(next) = self.pending.take() {
             self.persisted = next;
             self.has_file = true;
-            self.has_old_rights = false;
+            self.has_saved_permits = false;
         }
     }
 
@@ -372,7 +372,7 @@ impl ShareProtocol {
     /// with the permits of the previous process in it, the file is right as it is.
     fn last_content(&mut self) -> Option<PersistedShares> {
         let (parcel, lost, is_written) = self.stop.as_mut()?;
-        if std::mem::replace(is_written, true) || !self.has_file || self.has_old_rights {
+        if std::mem::replace(is_written, true) || !self.has_file || self.has_saved_permits {
             return None;
         }
         let mut next = self.persisted.clone();
@@ -380,8 +380,8 @@ impl ShareProtocol {
         next.history.leases = None;
         next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
         self.pending = Some(next.clone());
-        let Parcel { key_id, rights, seats, found, .. } = parcel.clone();
-        Some(PersistedShares { saved: Some(Handoff { key_id, rights }), seats, found, ..next })
+        let Parcel { key_id, permits, freed_shares, found, .. } = parcel.clone();
+        Some(PersistedShares { saved: Some(Handoff { key_id, rights: permits }), freed_shares, found, ..next })
     }
 
     /// Records that there was no assignment within `DISCOVERY_S` after the start, so that any later one is new.

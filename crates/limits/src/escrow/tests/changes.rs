@@ -14,17 +14,17 @@ fn daily(family: u64, limit: u64) -> ConfiguredLimit {
 fn configured(name: &str, disk: Option<&str>, limits: &[ConfiguredLimit], standalone: bool) -> Node {
     let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [7; 16] }));
     let me = EscrowIdentity { node_id: name.to_owned(), incarnation: 1, standalone };
-    let rights = Escrow::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(0));
-    let mut node = Node { rights, disk: None, counters, promise: None };
-    node.rights.confirm_first_disk();
+    let escrow = Escrow::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(0));
+    let mut node = Node { escrow, disk: None, counters, promise: None };
+    node.escrow.confirm_first_disk();
     node.configure(limits, 0);
     node
 }
 
 impl Node {
     fn configure(&mut self, limits: &[ConfiguredLimit], ms: u64) {
-        self.rights.set_limits(limits.iter().copied().collect(), at(ms));
-        self.rights.on(EscrowInput::InUse(true), at(ms));
+        self.escrow.set_limits(limits.iter().copied().collect(), at(ms));
+        self.escrow.on(EscrowInput::InUse(true), at(ms));
         self.poll(ms);
     }
 
@@ -126,7 +126,7 @@ fn a_request_lowers_the_limit_of_a_peer_only_as_far_as_its_configuration_does() 
         let (mut a, mut b) = half_spent();
         a.configure(&[daily(1, configured)], 1_000);
         answer_of_a(&mut a, request_of_b(&mut b, requested, 1_000), 1_000);
-        assert_eq!(a.rights.most_used(1, at(1_000))[0].limit, expected, "{configured}, {requested}");
+        assert_eq!(a.escrow.most_used(1, at(1_000))[0].limit, expected, "{configured}, {requested}");
     }
 }
 
@@ -141,7 +141,7 @@ fn a_peer_is_asked_again_if_its_answer_arrives_after_a_raise() {
 }
 
 #[test]
-fn after_a_raise_a_node_keeps_rights_only_if_it_is_hit_again() {
+fn after_a_raise_a_node_keeps_permits_only_if_it_is_hit_again() {
     for (hits, given) in [(0, 29), (1, 14)] {
         let (mut a, mut b) = half_spent();
         for ms in [900, 1_000] {
@@ -167,7 +167,7 @@ fn a_peer_whose_limit_falls_below_that_of_its_denial_invites_another_request() {
 }
 
 #[test]
-fn a_node_that_waits_for_the_debts_of_peers_does_not_keep_its_last_right() {
+fn a_node_that_waits_for_the_debts_of_peers_does_not_keep_its_last_permit() {
     for (limit, expected) in [(100, 0), (99, 2)] {
         let (mut a, mut b) = half_spent();
         assert_eq!((a.spend(daily(1, 100), 0, 1), b.spend(daily(1, 100), 0, 30)), (0, 30));
@@ -177,7 +177,7 @@ fn a_node_that_waits_for_the_debts_of_peers_does_not_keep_its_last_right() {
         b.configure(&[daily(1, limit)], 100);
         b.spend(daily(1, limit), 100, 1);
         b.receive_request("a", RightsRequest { wanted_total: 9, ..request }, 100);
-        assert_eq!(b.rights.stats().given, expected, "{limit}");
+        assert_eq!(b.escrow.stats().given, expected, "{limit}");
     }
 }
 
@@ -187,7 +187,7 @@ fn a_crash_closes_only_the_families_and_periods_that_the_disk_has_had() {
     let first = configured("a", None, &[daily(1, 9)], true);
     assert_eq!([daily(1, 9), daily(2, 9), yearly].map(|limit| first.spend(limit, 0, 1)), [1, 0, 0]);
     let mut second = configured("a", first.disk.as_deref(), &[daily(2, 9), yearly], true);
-    assert!(second.rights.facts(at(0)).held.values().all(|places| *places == SHARE_PLACES));
+    assert!(second.escrow.facts(at(0)).held.values().all(|places| *places == SHARE_PLACES));
     second.configure(&[daily(1, 20), daily(2, 9), yearly], 0);
     assert_eq!([daily(1, 20), daily(2, 9), yearly].map(|limit| second.spend(limit, 0, 5)), [0, 5, 5]);
     let third = configured("a", second.disk.as_deref(), &[daily(2, 9), daily(3, 9)], true);

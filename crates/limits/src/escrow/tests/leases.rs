@@ -18,12 +18,12 @@ impl Leased {
         let me = EscrowIdentity { node_id: name.to_owned(), incarnation: ms + 1, standalone };
         let (shares, stored) =
             (disk.as_deref().and_then(PersistedShares::from_text), StoredLeases::from_bytes(&file, STAMP));
-        let mut rights = Escrow::with_leases(me, counters.clone(), shares, stored.ok(), at(ms));
-        rights.on(EscrowInput::InUse(true), at(ms));
+        let mut escrow = Escrow::with_leases(me, counters.clone(), shares, stored.ok(), at(ms));
+        escrow.on(EscrowInput::InUse(true), at(ms));
         if disk.is_none() && standalone {
-            rights.confirm_first_disk();
+            escrow.confirm_first_disk();
         }
-        let mut leased = Self { node: Node { rights, disk, counters, promise: None }, file, ms };
+        let mut leased = Self { node: Node { escrow, disk, counters, promise: None }, file, ms };
         leased.write();
         leased
     }
@@ -40,26 +40,26 @@ impl Leased {
     }
 
     fn after_crash(&self) -> Self {
-        Self::start(&self.node.rights.me, self.node.rights.shares.persisted().standalone, self.files(), self.ms + 1_000)
+        Self::start(&self.node.escrow.me, self.node.escrow.shares.persisted().standalone, self.files(), self.ms + 1_000)
     }
 
     /// Performs all writes, and returns the frames to send.
     fn write(&mut self) -> Vec<(String, Frame)> {
         let mut frames = self.node.poll(self.ms);
-        while let Some(write) = self.node.rights.poll_leases(at(self.ms)) {
+        while let Some(write) = self.node.escrow.poll_leases(at(self.ms)) {
             if matches!(write, LeaseWrite::Replace(_)) {
                 self.file.clear();
             }
             self.file.extend(write.to_bytes(STAMP));
-            self.node.rights.leases_written(LeaseOutcome::Written, at(self.ms));
+            self.node.escrow.leases_written(LeaseOutcome::Written, at(self.ms));
         }
         frames.extend(self.node.poll(self.ms));
         frames
     }
 
     fn fail(&mut self, outcome: LeaseOutcome) {
-        assert!(self.node.rights.poll_leases(at(self.ms)).is_some());
-        self.node.rights.leases_written(outcome, at(self.ms));
+        assert!(self.node.escrow.poll_leases(at(self.ms)).is_some());
+        self.node.escrow.leases_written(outcome, at(self.ms));
     }
 
     /// Returns how many requests are admitted that wait for the disk.
@@ -129,7 +129,7 @@ fn leases_that_may_be_outdated_are_not_used() {
 }
 
 #[test]
-fn a_disk_that_fails_permits_one_lease_and_a_full_one_all_rights() {
+fn a_disk_that_fails_permits_one_lease_and_a_full_one_all_permits() {
     let mut first = Leased::used();
     let day = |leased: &Leased| leased.node.admit_per(Period::Day, 1_000, leased.ms, 50);
     let unrecorded = day(&first);
@@ -138,14 +138,14 @@ fn a_disk_that_fails_permits_one_lease_and_a_full_one_all_rights() {
     assert_eq!(first.after_crash().rest(), 900 - unrecorded);
     first.ms += RETRY_MS;
     first.fail(LeaseOutcome::Removed);
-    assert!(day(&first) == 50 && first.node.rights.condition(at(first.ms)).has_disk_failed);
+    assert!(day(&first) == 50 && first.node.escrow.condition(at(first.ms)).has_disk_failed);
     first.ms += 10_000;
     first.write();
     assert_eq!(first.after_crash().rest(), 840 - unrecorded);
 }
 
 #[test]
-fn reservations_wait_for_their_records_and_returned_rights_outlast_a_crash() {
+fn reservations_wait_for_their_records_and_returned_permits_outlast_a_crash() {
     let mut first = Leased::start("a", true, (None, Vec::new()), 0);
     let claim = |period: Period| {
         let limit = Limit { period: period.into(), limit: 1_000.0 };
@@ -177,10 +177,10 @@ fn leased_pair() -> [Leased; 2] {
 }
 
 #[test]
-fn rights_are_sent_when_the_disk_has_recorded_it() {
+fn permits_are_sent_when_the_disk_has_recorded_it() {
     let [mut a, mut b] = leased_pair();
     assert_eq!(a.serve(Period::Day, 1_000, 100), 100);
-    assert!(a.node.rights.on(EscrowInput::Leaving, at(0)).is_empty() && a.node.poll(0).is_empty());
+    assert!(a.node.escrow.on(EscrowInput::Leaving, at(0)).is_empty() && a.node.poll(0).is_empty());
     // The answer to a later request of the same window does not overtake the grant.
     a.node.connect("c", 0);
     let key = Counters::key(5, Period::Day);
@@ -204,24 +204,24 @@ fn rights_are_sent_when_the_disk_has_recorded_it() {
 }
 
 #[test]
-fn a_bequest_needs_no_departure_and_outlasts_crashes_of_both_nodes() {
+fn a_handoff_needs_no_departure_and_outlasts_crashes_of_both_nodes() {
     let [mut a, mut b] = leased_pair();
     assert_eq!(a.serve(Period::Day, 1_000, 100), 100);
     // An earlier crash has made the share an inherited one.
     let (mut a, rest) = (a.after_crash(), a.after_crash().rest());
-    assert!(a.node.rights.give_up() && a.node.rights.bequest(at(a.ms)).is_none());
+    assert!(a.node.escrow.give_up() && a.node.escrow.bequest(at(a.ms)).is_none());
     a.write();
-    assert!(a.node.rights.bequest(at(a.ms)).is_some_and(|estate| b.node.rights.inherit(&estate)));
+    assert!(a.node.escrow.bequest(at(a.ms)).is_some_and(|handoff| b.node.escrow.inherit(&handoff)));
     b.write();
     let year = |leased: &Leased| leased.after_crash().serve(Period::Year, 50, 99);
     assert_eq!((a.after_crash().rest(), year(&a), b.after_crash().rest(), year(&b)), (0, 0, 500 + rest, 50));
 }
 
 #[test]
-fn the_poorest_peer_is_the_first_heir_and_nodes_that_stop_together_differ() {
+fn the_poorest_peer_is_the_first_recipient_and_nodes_that_stop_together_differ() {
     let peer = |name: &str, places| (name.to_owned(), StrictFacts { term: None, held: [(4, places)].into() });
-    let heirs = |rank| StrictFacts::heirs(vec![peer("a", 9), peer("b", 0), peer("c", 5)], rank).concat();
-    assert_eq!([0, 1, 3].map(heirs), ["bca", "cab", "bca"]);
+    let recipients = |rank| StrictFacts::heirs(vec![peer("a", 9), peer("b", 0), peer("c", 5)], rank).concat();
+    assert_eq!([0, 1, 3].map(recipients), ["bca", "cab", "bca"]);
     assert!(StrictFacts::heirs(Vec::new(), 1).is_empty());
 }
 
@@ -241,11 +241,11 @@ fn a_credit_is_whole_where_the_share_is_lost_and_outlasts_a_crash() {
     let credit = |node: &mut Leased, period: Period, amount| {
         let (counters, subject) =
             (node.node.counters.clone(), StrictSubject { hash: 5, family: CounterFamily::UNKNOWN });
-        let rights = counters.strict().prepare_credit(subject, (period.into(), 1_000), amount, BEGIN_MS);
+        let permits = counters.strict().prepare_credit(subject, (period.into(), 1_000), amount, BEGIN_MS);
         let window = crate::counter::Window::at(period.into(), BEGIN_MS / 1000);
         let stored = crate::counter::consumption::credits::Credit::new(Counters::key(5, period), window, amount);
         counters.credits().merge([stored], "a", BEGIN_MS / 1000);
-        drop(rights.map(|rights| counters.strict().add_credit(rights)));
+        drop(permits.map(|permits| counters.strict().add_credit(permits)));
         node.write();
     };
     credit(&mut node, Period::Day, 300);
@@ -257,10 +257,10 @@ fn a_credit_is_whole_where_the_share_is_lost_and_outlasts_a_crash() {
 }
 
 fn peer_of(leased: &Leased) -> Vec<EscrowPeer> {
-    let rights = &leased.node.rights;
-    let (facts, standing) = (Some(rights.facts(at(leased.ms))), Some(rights.standing()));
+    let escrow = &leased.node.escrow;
+    let (facts, standing) = (Some(escrow.facts(at(leased.ms))), Some(escrow.standing()));
     vec![EscrowPeer {
-        node_id: rights.me.clone(),
+        node_id: escrow.me.clone(),
         incarnation: 1,
         is_direct: true,
         is_stopping: false,
@@ -278,47 +278,47 @@ fn founder_and_newcomer() -> [Leased; 2] {
     agree(&mut [&mut a.node, &mut b.node], &second, 0);
     let family = CounterFamily::UNKNOWN;
     let limit = ConfiguredLimit { plugin: uuid::Uuid::nil(), family, period: Period::Day.into(), limit: 1_000 };
-    a.node.rights.set_limits([limit].into(), at(0));
-    a.node.rights.set_peers(peer_of(&b), at(0));
+    a.node.escrow.set_limits([limit].into(), at(0));
+    a.node.escrow.set_peers(peer_of(&b), at(0));
     [a, b]
 }
 
 fn prepare_gift(giver: &mut Leased) {
-    assert!(!giver.node.rights.has_surplus(at(0)), "the newcomer may be a canary");
-    giver.node.rights.prepare_gift(&[("b".to_owned(), Vec::new())].into(), at(rebalance::TRIAL_MS));
-    assert!(giver.node.rights.next_delivery().is_none(), "the disk has not recorded the gift");
+    assert!(!giver.node.escrow.has_surplus(at(0)), "the newcomer may be a canary");
+    giver.node.escrow.prepare_gift(&[("b".to_owned(), Vec::new())].into(), at(rebalance::TRIAL_MS));
+    assert!(giver.node.escrow.next_delivery().is_none(), "the disk has not recorded the gift");
     giver.write();
 }
 
 #[test]
-fn a_gift_arrives_exactly_once_whichever_node_is_killed() {
+fn a_rebalance_arrives_exactly_once_whichever_node_is_killed() {
     let [mut a, mut b] = founder_and_newcomer();
     assert_eq!(a.serve(Period::Day, 1_000, 100), 100);
     prepare_gift(&mut a);
     for is_recorded in [false, true, true] {
         (a, b) = (a.after_crash(), b.after_crash());
-        [&mut a, &mut b].into_iter().for_each(|leased| leased.node.rights.confirm_assignment());
-        a.node.rights.set_peers(peer_of(&b), at(a.ms));
-        assert!(a.node.rights.next_delivery().is_some_and(|delivery| b.node.rights.accept(&delivery.parcel)));
+        [&mut a, &mut b].into_iter().for_each(|leased| leased.node.escrow.confirm_assignment());
+        a.node.escrow.set_peers(peer_of(&b), at(a.ms));
+        assert!(a.node.escrow.next_delivery().is_some_and(|delivery| b.node.escrow.accept(&delivery.parcel)));
         if is_recorded {
             b.write();
         }
-        assert_eq!(b.node.rights.is_durable(), is_recorded);
+        assert_eq!(b.node.escrow.is_durable(), is_recorded);
     }
     assert_eq!((a.rest(), b.rest()), (440, 450), "half of 900 each, less one lease");
 }
 
 #[test]
-fn a_gift_under_a_lowered_limit_takes_its_part_of_the_debt() {
+fn a_rebalance_under_a_lowered_limit_takes_its_part_of_the_debt() {
     let [mut a, mut b] = founder_and_newcomer();
     assert_eq!((a.serve(Period::Day, 1_000, 900), a.serve(Period::Day, 100, 1)), (900, 0));
     prepare_gift(&mut a);
-    assert!(a.node.rights.next_delivery().is_some_and(|delivery| b.node.rights.accept(&delivery.parcel)));
+    assert!(a.node.escrow.next_delivery().is_some_and(|delivery| b.node.escrow.accept(&delivery.parcel)));
     assert_eq!((a.rest(), b.rest()), (50, 50));
 }
 
 #[test]
-fn the_sample_of_rights_that_belong_to_the_cluster_is_read_whole() {
+fn the_sample_of_permits_that_belong_to_the_cluster_is_read_whole() {
     fn read<T: serde::Serialize + serde::de::DeserializeOwned>(name: &str) -> T {
         let all: serde_json::Value = include_str!("../../../../../tests/releases/rights-1.json").parse().unwrap();
         let value: T = serde_json::from_value(all[name].clone()).unwrap();
@@ -331,6 +331,6 @@ fn the_sample_of_rights_that_belong_to_the_cluster_is_read_whole() {
 
     let mut deposit = Parcel::from_bytes(&read::<Parcel>("deposit").to_bytes().unwrap()).unwrap();
     let mut next = Leased::start("a", false, (None, Vec::new()), 0);
-    assert!(next.node.rights.prepare_claim(&mut deposit) && next.node.rights.accept(&deposit));
+    assert!(next.node.escrow.prepare_claim(&mut deposit) && next.node.escrow.accept(&deposit));
     assert_eq!((next.serve(Period::Month, 200, 201), next.rest()), (100, 400));
 }

@@ -16,7 +16,7 @@ const BEGIN_MS: u64 = 1_795_519_380_000;
 
 /// A process with strict limits.
 struct Node {
-    rights: Escrow,
+    escrow: Escrow,
     /// Content of the file on its disk.
     disk: Option<String>,
     counters: Arc<Counters>,
@@ -32,10 +32,10 @@ fn at(ms: u64) -> Now {
 fn node(name: &str, incarnation: u64, disk: Option<&str>, ms: u64, standalone: bool) -> Node {
     let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [7; 16] }));
     let me = EscrowIdentity { node_id: name.to_owned(), incarnation, standalone };
-    let mut rights = Escrow::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(ms));
-    rights.on(EscrowInput::InUse(true), at(ms));
-    rights.on(EscrowInput::Assignment(None), at(ms));
-    let mut node = Node { rights, disk: disk.map(str::to_owned), counters, promise: None };
+    let mut escrow = Escrow::new(me, counters.clone(), disk.and_then(PersistedShares::from_text), at(ms));
+    escrow.on(EscrowInput::InUse(true), at(ms));
+    escrow.on(EscrowInput::Assignment(None), at(ms));
+    let mut node = Node { escrow, disk: disk.map(str::to_owned), counters, promise: None };
     node.poll(ms);
     node
 }
@@ -45,12 +45,12 @@ impl Node {
     fn poll(&mut self, ms: u64) -> Vec<(String, Frame)> {
         let mut frames = Vec::new();
         for _ in 0..4 {
-            for output in self.rights.poll(at(ms)) {
+            for output in self.escrow.poll(at(ms)) {
                 match output {
                     EscrowOutput::Send { peer, frame } => frames.push((peer, frame)),
                     EscrowOutput::Persist(content) => {
                         self.disk = Some(content.to_text());
-                        self.rights.on(EscrowInput::Persisted, at(ms));
+                        self.escrow.on(EscrowInput::Persisted, at(ms));
                     }
                     EscrowOutput::Promise(promise) => self.promise = Some(promise),
                     EscrowOutput::Status(_) => {}
@@ -64,13 +64,13 @@ impl Node {
         let weights: BTreeMap<String, f64> =
             weights.iter().map(|(name, weight)| ((*name).to_owned(), *weight)).collect();
         let assignment = ShareAssignment::new(&StrictWeights { epoch, weights, gone: None });
-        self.rights.on(EscrowInput::Assignment(Some(assignment)), at(ms));
+        self.escrow.on(EscrowInput::Assignment(Some(assignment)), at(ms));
         self.poll(ms);
     }
 
     fn receive_promise(&mut self, peer: &str, other: &Node, ms: u64) {
         if let Some(promise) = other.promise {
-            self.rights.on(EscrowInput::Promise { peer: peer.to_owned(), promise }, at(ms));
+            self.escrow.on(EscrowInput::Promise { peer: peer.to_owned(), promise }, at(ms));
             self.poll(ms);
         }
     }
@@ -86,15 +86,15 @@ impl Node {
     }
 
     fn connect(&mut self, peer: &str, ms: u64) {
-        self.rights.on(EscrowInput::Connected { peer: peer.to_owned(), incarnation: 1 }, at(ms));
+        self.escrow.on(EscrowInput::Connected { peer: peer.to_owned(), incarnation: 1 }, at(ms));
     }
 
     fn receive_request(&mut self, peer: &str, request: RightsRequest, ms: u64) -> Vec<EscrowOutput> {
-        self.rights.on(EscrowInput::RightsRequest { peer: peer.to_owned(), request }, at(ms))
+        self.escrow.on(EscrowInput::RightsRequest { peer: peer.to_owned(), request }, at(ms))
     }
 
     fn receive_grant(&mut self, peer: &str, grant: RightsGrant, ms: u64) -> Vec<EscrowOutput> {
-        self.rights.on(EscrowInput::RightsGrant { peer: peer.to_owned(), grant }, at(ms))
+        self.escrow.on(EscrowInput::RightsGrant { peer: peer.to_owned(), grant }, at(ms))
     }
 }
 
@@ -117,22 +117,22 @@ fn pair() -> (Node, Node) {
 fn a_node_without_peers_has_the_whole_limit_from_the_next_window_on() {
     let standalone = node("a", 1, None, 500, true);
     assert_eq!((standalone.admit(10, 500, 20), standalone.admit(10, 1_000, 20)), (0, 10));
-    assert_eq!(standalone.rights.status(), StrictStatus::Standalone);
+    assert_eq!(standalone.escrow.status(), StrictStatus::Standalone);
 }
 
 #[test]
 fn a_node_with_peers_has_no_share_until_all_have_promised_the_weights() {
     let (mut a, mut b) = (node("a", 1, None, 0, false), node("b", 1, None, 0, false));
     a.poll(4_000);
-    assert_eq!((a.admit(10, 4_000, 20), a.rights.status()), (0, StrictStatus::NoWeights));
+    assert_eq!((a.admit(10, 4_000, 20), a.escrow.status()), (0, StrictStatus::NoWeights));
     a.set_weights(1, &[("a", 0.5), ("b", 0.5)], 4_000);
-    assert_eq!(a.rights.status(), StrictStatus::Waiting { epoch: 1, nodes: vec!["b".to_owned()] });
+    assert_eq!(a.escrow.status(), StrictStatus::Waiting { epoch: 1, nodes: vec!["b".to_owned()] });
     a.poll(15_000);
     assert_eq!(a.admit(10, 15_000, 20), 0);
     b.poll(4_000);
     b.set_weights(1, &[("a", 0.5), ("b", 0.5)], 4_000);
     a.receive_promise("b", &b, 15_000);
-    assert_eq!(a.rights.status(), StrictStatus::Active { epoch: 1 });
+    assert_eq!(a.escrow.status(), StrictStatus::Active { epoch: 1 });
     // The promise of "b" applies to windows from the 15th second on.
     assert_eq!((a.admit(10, 14_000, 20), a.admit(10, 16_000, 20)), (0, 5));
     a.poll(26_000);
@@ -143,7 +143,7 @@ fn a_node_with_peers_has_no_share_until_all_have_promised_the_weights() {
 #[test]
 fn a_share_shrinks_at_once_and_grows_when_all_have_promised() {
     let (mut a, mut b) = pair();
-    let share = |node: &Node| node.rights.share_at(u64::MAX).rights(1 << 20);
+    let share = |node: &Node| node.escrow.share_at(u64::MAX).rights(1 << 20);
     assert_eq!((share(&a), share(&b)), (1 << 19, 1 << 19));
     a.set_weights(2, &[("a", 0.0), ("b", 1.0)], 20_000);
     assert_eq!((share(&a), share(&b)), (0, 1 << 19));
@@ -160,9 +160,9 @@ fn a_share_shrinks_at_once_and_grows_when_all_have_promised() {
 fn weights_that_omit_a_node_are_not_promised() {
     let (mut a, _) = pair();
     a.set_weights(2, &[("a", 1.0)], 20_000);
-    assert_eq!(a.rights.status(), StrictStatus::MissingNode { epoch: 2, node: "b".to_owned() });
+    assert_eq!(a.escrow.status(), StrictStatus::MissingNode { epoch: 2, node: "b".to_owned() });
     a.set_weights(3, &[("a", 1.0), ("b", 0.0)], 20_000);
-    assert_eq!(a.rights.status(), StrictStatus::Waiting { epoch: 3, nodes: vec!["b".to_owned()] });
+    assert_eq!(a.escrow.status(), StrictStatus::Waiting { epoch: 3, nodes: vec!["b".to_owned()] });
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_restart_keeps_promise_and_share_and_opens_no_window_twice() {
     a.poll(24_000);
     assert_eq!(a.admit(10, 24_000, 20), 5);
     let mut next = node("a", 2, a.disk.as_deref(), 24_300, false);
-    assert_eq!(next.rights.promise, a.promise);
+    assert_eq!(next.escrow.promise, a.promise);
     assert_eq!(next.admit(10, 24_300, 20), 0);
     next.poll(35_000);
     next.poll(45_000);
@@ -182,14 +182,14 @@ fn a_restart_keeps_promise_and_share_and_opens_no_window_twice() {
 fn a_node_with_a_new_disk_promises_only_newer_weights_than_it_found() {
     let mut a = node("a", 1, None, 0, false);
     a.set_weights(7, &[("a", 1.0)], 1_000);
-    assert_eq!(a.rights.status(), StrictStatus::NewDisk { epoch: 7 });
+    assert_eq!(a.escrow.status(), StrictStatus::NewDisk { epoch: 7 });
     assert_eq!(a.promise, None);
     a.set_weights(8, &[("a", 1.0)], 1_000);
-    assert_eq!(a.rights.status(), StrictStatus::Active { epoch: 8 });
+    assert_eq!(a.escrow.status(), StrictStatus::Active { epoch: 8 });
 }
 
 #[test]
-fn repeated_requests_and_grants_transfer_rights_once() {
+fn repeated_requests_and_grants_transfer_permits_once() {
     let (mut a, mut b) = pair();
     let ms = 24_000;
     a.poll(ms);
@@ -257,15 +257,15 @@ fn grants(outputs: Vec<EscrowOutput>) -> Vec<(String, RightsGrant)> {
 }
 
 #[test]
-fn a_node_that_shuts_down_gives_its_rights_away_once() {
+fn a_node_that_shuts_down_gives_its_permits_away_once() {
     let (mut a, mut b, ms) = in_a_minute();
     let minute = |node: &Node, times| node.admit_per(Period::Minute, 100, ms, times);
     assert_eq!((minute(&a, 10), a.admit(100, ms, 10)), (10, 10));
-    let given = grants(a.rights.on(EscrowInput::Leaving, at(ms)));
+    let given = grants(a.escrow.on(EscrowInput::Leaving, at(ms)));
     // Permits of windows of a second are not worth a transfer.
     let [(to, grant)] = &given[..] else { panic!("{given:?}") };
     assert_eq!((to.as_str(), grant.total, grant.spare, grant.period), ("b", 40, 0, 1));
-    assert!(grants(a.rights.on(EscrowInput::Leaving, at(ms))).is_empty());
+    assert!(grants(a.escrow.on(EscrowInput::Leaving, at(ms))).is_empty());
     assert_eq!(minute(&a, 10), 0);
 
     // Grants for another process, for another window, or without a valid limit are ignored.
@@ -277,7 +277,7 @@ fn a_node_that_shuts_down_gives_its_rights_away_once() {
         RightsGrant { extensions: Vec::new(), ..grant.clone() },
     ] {
         b.receive_grant("a", invalid, ms);
-        assert_eq!(b.rights.stats().received, 0);
+        assert_eq!(b.escrow.stats().received, 0);
     }
     for _ in 0..3 {
         b.receive_grant("a", grant.clone(), ms);
@@ -290,27 +290,27 @@ fn an_account_with_the_maximum_number_of_partners_accepts_further_grants_of_the_
     let (mut a, mut b, ms) = in_a_minute();
     a.admit_per(Period::Minute, 100, ms, 1);
     b.admit_per(Period::Minute, 100, ms, 1);
-    let given = grants(a.rights.on(EscrowInput::Leaving, at(ms)));
+    let given = grants(a.escrow.on(EscrowInput::Leaving, at(ms)));
     let [(_, grant)] = &given[..] else { panic!("{given:?}") };
     for process in 0..2_001 {
         b.receive_grant("a", RightsGrant { donor_incarnation: 1_000 + process, total: 1, ..grant.clone() }, ms);
     }
-    assert_eq!(b.rights.stats().received, 2_000, "rights of one process too many are ignored");
+    assert_eq!(b.escrow.stats().received, 2_000, "rights of one process too many are ignored");
     b.receive_grant("a", RightsGrant { donor_incarnation: 1_000, total: 5, ..grant.clone() }, ms);
-    assert_eq!(b.rights.stats().received, 2_004);
+    assert_eq!(b.escrow.stats().received, 2_004);
 }
 
 #[test]
-fn rights_that_reach_a_node_during_shutdown_go_on_to_another_peer() {
+fn permits_that_reach_a_node_during_shutdown_go_on_to_another_peer() {
     let (mut a, mut b, ms) = in_a_minute();
     a.admit_per(Period::Minute, 100, ms, 50);
-    assert_eq!(grants(b.rights.on(EscrowInput::Leaving, at(ms))).len(), 0, "b has no counter");
+    assert_eq!(grants(b.escrow.on(EscrowInput::Leaving, at(ms))).len(), 0, "b has no counter");
     a.connect("c", ms);
-    a.rights.on(EscrowInput::Rtt { peer: "c".to_owned(), rtt_ms: 900.0 }, at(ms));
-    a.rights.on(EscrowInput::Rtt { peer: "b".to_owned(), rtt_ms: 1.0 }, at(ms));
+    a.escrow.on(EscrowInput::Rtt { peer: "c".to_owned(), rtt_ms: 900.0 }, at(ms));
+    a.escrow.on(EscrowInput::Rtt { peer: "b".to_owned(), rtt_ms: 1.0 }, at(ms));
     let requests = requests_to("b", a.poll(ms + 10));
     let [request, ..] = &requests[..] else { panic!("{requests:?}") };
-    assert!(grants(a.rights.on(EscrowInput::Leaving, at(ms))).is_empty(), "a has no unspent rights");
+    assert!(grants(a.escrow.on(EscrowInput::Leaving, at(ms))).is_empty(), "a has no unspent rights");
     // A node that shuts down needs no permits itself, so it gives all that are requested.
     let given = grants(b.receive_request("a", request.clone(), ms));
     let [(_, late)] = &given[..] else { panic!("{given:?}") };
@@ -324,14 +324,14 @@ fn rights_that_reach_a_node_during_shutdown_go_on_to_another_peer() {
 }
 
 #[test]
-fn a_node_with_a_skewed_clock_refuses_hits_and_gives_its_rights_to_peers() {
+fn a_node_with_a_skewed_clock_refuses_hits_and_gives_its_permits_to_peers() {
     let (mut a, mut b, ms) = in_a_minute();
     let minute = |node: &Node, times| node.admit_per(Period::Minute, 100, ms, times);
     assert_eq!((minute(&a, 10), minute(&b, 50)), (10, 50));
-    a.rights.on(EscrowInput::Skewed(true), at(ms));
+    a.escrow.on(EscrowInput::Skewed(true), at(ms));
     let disk = a.disk.clone();
     assert!(a.poll(ms + 30_000).is_empty(), "it sends no requests");
-    assert_eq!((minute(&a, 20), a.rights.status(), &a.disk), (0, StrictStatus::Skewed, &disk));
+    assert_eq!((minute(&a, 20), a.escrow.status(), &a.disk), (0, StrictStatus::Skewed, &disk));
     let verdict = {
         let limits = [Limit { period: Period::Minute, limit: 100.0 }];
         a.counters.hit(5, Consistency::Strict, &limits, BEGIN_MS + ms)
@@ -348,9 +348,9 @@ fn a_node_with_a_skewed_clock_refuses_hits_and_gives_its_rights_to_peers() {
     b.receive_grant("a", grant.clone(), ms);
     assert_eq!(minute(&b, 500), 40);
 
-    a.rights.on(EscrowInput::Skewed(false), at(110_000));
+    a.escrow.on(EscrowInput::Skewed(false), at(110_000));
     a.poll(110_000);
-    assert_eq!((a.rights.status(), a.rights.status().name()), (StrictStatus::Active { epoch: 1 }, "settled"));
+    assert_eq!((a.escrow.status(), a.escrow.status().name()), (StrictStatus::Active { epoch: 1 }, "settled"));
     assert_eq!(a.admit_per(Period::Minute, 100, 121_000, 200), 50);
 }
 
@@ -363,15 +363,15 @@ fn damaged_content_is_not_read() {
 
 impl Node {
     fn set_automatic(&mut self, weights: &AutomaticWeights, ms: u64) {
-        self.rights.on(EscrowInput::Assignment(ShareAssignment::in_force(None, Some(weights))), at(ms));
+        self.escrow.on(EscrowInput::Assignment(ShareAssignment::in_force(None, Some(weights))), at(ms));
         self.poll(ms);
     }
 
     /// Stops regularly, and returns the content of the file.
     fn stop(mut self, ms: u64) -> Option<String> {
-        self.rights.save(at(ms));
+        self.escrow.save(at(ms));
         self.poll(ms);
-        assert!(self.rights.is_saved());
+        assert!(self.escrow.is_saved());
         assert_eq!(self.admit_per(Period::Day, 100, ms, 1), 0);
         self.disk
     }
@@ -384,10 +384,10 @@ impl Node {
 /// Lets all nodes apply the weights and receive each other's promises.
 fn agree(nodes: &mut [&mut Node], weights: &AutomaticWeights, ms: u64) {
     nodes.iter_mut().for_each(|node| node.set_automatic(weights, ms));
-    let promises: Vec<_> = nodes.iter().filter_map(|node| Some((node.rights.me.clone(), node.promise?))).collect();
+    let promises: Vec<_> = nodes.iter().filter_map(|node| Some((node.escrow.me.clone(), node.promise?))).collect();
     for node in nodes {
         for (peer, promise) in promises.clone() {
-            node.rights.on(EscrowInput::Promise { peer, promise }, at(ms));
+            node.escrow.on(EscrowInput::Promise { peer, promise }, at(ms));
         }
         node.poll(ms);
     }
@@ -395,8 +395,8 @@ fn agree(nodes: &mut [&mut Node], weights: &AutomaticWeights, ms: u64) {
 
 /// Returns the roster of the first node, with all nodes as members.
 fn roster(nodes: &[&Node], ms: u64) -> Roster {
-    let members = nodes.iter().flat_map(|node| node.rights.roster(at(ms)).members).collect();
-    Roster { members, may_begin: true, ..nodes[0].rights.roster(at(ms)) }
+    let members = nodes.iter().flat_map(|node| node.escrow.roster(at(ms)).members).collect();
+    Roster { members, may_begin: true, ..nodes[0].escrow.roster(at(ms)) }
 }
 
 /// Returns nodes "a" and "b" with their first automatic weights.
@@ -409,15 +409,15 @@ fn automatic_pair() -> (Node, Node, AutomaticWeights) {
 }
 
 #[test]
-fn the_first_automatic_weights_give_rights_in_windows_that_have_begun() {
+fn the_first_automatic_weights_give_permits_in_windows_that_have_begun() {
     let (a, b, _) = automatic_pair();
     assert_eq!((a.day(0, 200), b.day(0, 200)), (50, 50));
 }
 
 #[test]
-fn saved_rights_are_taken_once_and_only_with_the_same_key() {
+fn saved_permits_are_taken_once_and_only_with_the_same_key() {
     let mut first = node("a", 1, None, 0, true);
-    first.rights.confirm_first_disk();
+    first.escrow.confirm_first_disk();
     first.poll(0);
     assert_eq!(first.day(0, 30), 30);
     let saved = first.stop(1_000);
@@ -430,7 +430,7 @@ fn saved_rights_are_taken_once_and_only_with_the_same_key() {
     let start = |key: u8| {
         let counters = Arc::new(Counters::new(CounterOptions { capacity: 4_096, key: [key; 16] }));
         let file = saved.as_deref().and_then(PersistedShares::from_text);
-        Node { rights: Escrow::new(me.clone(), counters.clone(), file, at(0)), disk: None, counters, promise: None }
+        Node { escrow: Escrow::new(me.clone(), counters.clone(), file, at(0)), disk: None, counters, promise: None }
     };
     assert_eq!(start(7).day(0, 200), 0, "the rights are still on the disk");
     let mut rekeyed = start(8);
@@ -448,25 +448,25 @@ fn a_single_node_that_gets_peers_keeps_the_windows_that_have_begun() {
     let second = roster(&[&b, &a], 1_000).next_weights(Some(&first)).unwrap_or_default();
     agree(&mut [&mut a, &mut b], &second, 1_000);
     assert_eq!((a.day(1_000, 200), b.day(1_000, 200)), (70, 0));
-    assert_eq!((a.rights.share(at(30_000)), b.rights.share(at(30_000))), (0.5, 0.5));
+    assert_eq!((a.escrow.share(at(30_000)), b.escrow.share(at(30_000))), (0.5, 0.5));
 }
 
 #[test]
-fn an_heir_gets_the_unspent_rights_and_the_share_in_other_counters() {
+fn a_recipient_gets_the_unspent_permits_and_the_share_in_other_counters() {
     let (mut a, mut b, first) = automatic_pair();
     assert_eq!(a.day(0, 20), 20);
     let departing = roster(&[&a, &b], 0);
-    assert!(departing.may_depart(&first) && a.rights.depart(true) && a.rights.bequest(at(0)).is_none());
+    assert!(departing.may_depart(&first) && a.escrow.depart(true) && a.escrow.bequest(at(0)).is_none());
     a.poll(0);
-    let second = departing.without_me(&first, a.rights.departure_s().unwrap_or(0)).unwrap_or_default();
-    assert!(a.rights.bequest(at(0)).is_some_and(|estate| b.rights.inherit(&estate)));
+    let second = departing.without_me(&first, a.escrow.departure_s().unwrap_or(0)).unwrap_or_default();
+    assert!(a.escrow.bequest(at(0)).is_some_and(|handoff| b.escrow.inherit(&handoff)));
     assert_eq!((b.day(0, 200), b.admit_per(Period::Year, 100, 0, 200)), (80, 100));
 
     let mut a = node("a", 2, a.stop(0).as_deref(), 1_000, false);
     let third = roster(&[&a, &b], 1_000).next_weights(Some(&second)).unwrap_or_default();
     agree(&mut [&mut a, &mut b], &third, 1_000);
     assert_eq!((a.day(1_000, 9), a.admit_per(Period::Month, 100, 1_000, 9)), (0, 0));
-    assert_eq!((a.rights.share(at(30_000)), b.rights.share(at(30_000))), (0.5, 0.5));
+    assert_eq!((a.escrow.share(at(30_000)), b.escrow.share(at(30_000))), (0.5, 0.5));
 }
 
 #[test]
@@ -475,16 +475,16 @@ fn a_removed_node_that_returns_does_not_use_its_old_share() {
     let removal = Roster { removed: [("b".to_owned(), 1)].into(), ..roster(&[&a], 5_000) };
     let second = removal.next_weights(Some(&first)).unwrap_or_default();
     a.set_automatic(&second, 5_000);
-    assert_eq!((a.rights.share(at(24_000)), a.rights.share(at(25_000))), (0.5, 1.0));
+    assert_eq!((a.escrow.share(at(24_000)), a.escrow.share(at(25_000))), (0.5, 1.0));
 
     let mut b = node("b", 2, b.disk.as_deref(), 60_000, false);
     b.set_automatic(&first, 70_000);
-    assert!(b.rights.needs_confirmation() && b.admit(10, 70_000, 20) == 0);
+    assert!(b.escrow.needs_confirmation() && b.admit(10, 70_000, 20) == 0);
     b.set_automatic(&second, 70_000);
-    assert!(!b.rights.needs_confirmation() && b.admit(10, 70_000, 20) == 0);
+    assert!(!b.escrow.needs_confirmation() && b.admit(10, 70_000, 20) == 0);
     let third = roster(&[&a, &b], 70_000).next_weights(Some(&second)).unwrap_or_default();
     agree(&mut [&mut a, &mut b], &third, 70_000);
-    assert_eq!((b.rights.share(at(89_000)), b.rights.share(at(90_000))), (0.0, 0.5));
+    assert_eq!((b.escrow.share(at(89_000)), b.escrow.share(at(90_000))), (0.0, 0.5));
 }
 
 #[test]
@@ -495,7 +495,7 @@ fn a_new_disk_gets_no_share_of_the_windows_that_the_old_one_had() {
     assert_eq!(b.promise, None);
     let second = roster(&[&b, &a], 5_000).next_weights(Some(&first)).unwrap_or_default();
     agree(&mut [&mut a, &mut b], &second, 5_000);
-    assert_eq!((a.day(5_000, 200), b.day(5_000, 200), b.rights.share(at(30_000))), (50, 0, 0.5));
+    assert_eq!((a.day(5_000, 200), b.day(5_000, 200), b.escrow.share(at(30_000))), (50, 0, 0.5));
 }
 
 #[test]
@@ -504,12 +504,12 @@ fn an_operators_weights_replace_automatic_ones_when_omitted_nodes_have_promised_
     let written = ShareAssignment::new(&StrictWeights { epoch: 1, weights: [("a".into(), 1.0)].into(), gone: None });
     for node in [&mut a, &mut b] {
         let in_force = ShareAssignment::in_force(Some(written.clone()), Some(&automatic));
-        node.rights.on(EscrowInput::Assignment(in_force), at(1_000));
+        node.escrow.on(EscrowInput::Assignment(in_force), at(1_000));
         node.poll(1_000);
     }
-    assert_eq!(a.rights.status(), StrictStatus::MissingNode { epoch: 1, node: "b".to_owned() });
+    assert_eq!(a.escrow.status(), StrictStatus::MissingNode { epoch: 1, node: "b".to_owned() });
     a.receive_promise("b", &b, 1_000);
-    assert_eq!((a.day(1_000, 200), a.rights.share(at(30_000)), b.rights.share(at(30_000))), (50, 1.0, 0.0));
+    assert_eq!((a.day(1_000, 200), a.escrow.share(at(30_000)), b.escrow.share(at(30_000))), (50, 1.0, 0.0));
 }
 
 #[test]
@@ -519,17 +519,17 @@ fn a_new_disk_stays_new_over_a_restart_and_takes_weights_that_were_written_after
     let mut second = node("a", 2, first.disk.as_deref(), 9_000, false);
     second.poll(20_000);
     second.set_weights(7, &[("a", 1.0)], 20_000);
-    assert_eq!(second.rights.status(), StrictStatus::NewDisk { epoch: 7 });
+    assert_eq!(second.escrow.status(), StrictStatus::NewDisk { epoch: 7 });
 
     let mut quick = node("a", 1, None, 0, false);
     let weights = StrictWeights { epoch: 1, weights: [("a".into(), 1.0)].into(), gone: None };
-    quick.rights.on(EscrowInput::Assignment(Some(ShareAssignment::new(&weights).written_at(BEGIN_MS / 1000))), at(300));
+    quick.escrow.on(EscrowInput::Assignment(Some(ShareAssignment::new(&weights).written_at(BEGIN_MS / 1000))), at(300));
     quick.poll(300);
-    assert_eq!(quick.rights.status(), StrictStatus::Active { epoch: 1 });
+    assert_eq!(quick.escrow.status(), StrictStatus::Active { epoch: 1 });
 }
 
 #[test]
-fn waiting_hits_get_the_last_rights_of_peers_and_then_are_refused_at_once() {
+fn waiting_hits_get_the_last_permits_of_peers_and_then_are_refused_at_once() {
     let (mut a, mut b, _) = automatic_pair();
     let (ms, limits) = (6_000, [Limit { period: Period::Hour, limit: 2.0 }]);
     a.connect("b", ms);
@@ -576,7 +576,7 @@ fn a_file_of_the_first_release_keeps_its_share_in_later_windows_only() {
 }
 
 #[test]
-fn the_sample_of_saved_rights_is_read_whole() {
+fn the_sample_of_saved_permits_is_read_whole() {
     let key_id = format!("\"key_id\":{}", key_id(&node("a", 1, None, 0, false).counters));
     let sample = include_str!("../../../../../tests/releases/strict-1.json").replace("\"key_id\":0", &key_id);
     assert_eq!(PersistedShares::from_text(&sample).map(|file| file.to_text()).as_deref(), Some(sample.trim()));

@@ -30,19 +30,19 @@ impl Demand {
     }
 
     /// Reports no demand until the next hit.
-    pub fn pause(&mut self, rights: &WindowPermits<AnyPeriod>) {
-        self.paused_at = Some(rights.admitted + rights.refused);
+    pub fn pause(&mut self, permits: &WindowPermits<AnyPeriod>) {
+        self.paused_at = Some(permits.admitted + permits.refused);
     }
 
     /// Measures the hits since the last call, and returns the average rate per ms.
-    pub fn update(&mut self, rights: &WindowPermits<AnyPeriod>, now: Now) -> f64 {
-        let hits = rights.admitted + rights.refused;
+    pub fn update(&mut self, permits: &WindowPermits<AnyPeriod>, now: Now) -> f64 {
+        let hits = permits.admitted + permits.refused;
         if self.paused_at == Some(hits) {
             return 0.0;
         }
         let Some(measured_ms) = self.measured_ms else {
             // The first measurement is the average since the start of the window.
-            let since_ms = now.cluster_ms.saturating_sub(rights.window.start_s() * 1000).max(1);
+            let since_ms = now.cluster_ms.saturating_sub(permits.window.start_s() * 1000).max(1);
             let mean = hits as f64 / since_ms as f64;
             *self = Demand { hits, measured_ms: Some(now.mono_ms), per_ms: self.per_ms.max(mean), paused_at: None };
             return self.per_ms;

@@ -39,8 +39,8 @@ impl PermitTransfers {
         let end_min_s = (now.cluster_ms + REMAINING_MIN_MS).div_ceil(1000);
         self.counters.strict().for_each_any(|reading| {
             let windows = reading.windows.iter();
-            let useful = windows.filter(|rights| rights.spare() > 0 && rights.window.end_s() > end_min_s);
-            unspent.extend(useful.map(|rights| (rights.spare(), reading.key, rights.window)));
+            let useful = windows.filter(|permits| permits.spare() > 0 && permits.window.end_s() > end_min_s);
+            unspent.extend(useful.map(|permits| (permits.spare(), reading.key, permits.window)));
             if unspent.len() >= HANDOVERS_MAX * 2 {
                 keep_longest(&mut unspent, HANDOVERS_MAX);
             }

@@ -25,7 +25,7 @@ impl PermitTransfers {
             return None;
         }
         let configured = self.history.highest(strict.family(key, window.period), window.period).unwrap_or(u64::MAX);
-        let own = strict.rights(key, window).map_or(0, |rights| rights.limit.min(configured));
+        let own = strict.rights(key, window).map_or(0, |permits| permits.limit.min(configured));
         let limit = strict.set_limit(key, window, family_in(request), request.limit.max(own))?.limit;
         self.notice_raise(id);
         Some(limit)
@@ -34,11 +34,11 @@ impl PermitTransfers {
     /// If the limit of a window was raised, drops what is known about the permits of peers, and offers this node's.
     pub(super) fn notice_raise(&mut self, id: AccountId) {
         let Some(account) = self.accounts.get_mut(&id) else { return };
-        let Some(rights) = self.counters.strict().rights(id.0, id.1) else { return };
-        let before = std::mem::replace(&mut account.limit, rights.limit);
-        if before < rights.limit {
+        let Some(permits) = self.counters.strict().rights(id.0, id.1) else { return };
+        let before = std::mem::replace(&mut account.limit, permits.limit);
+        if before < permits.limit {
             if before > 0 {
-                account.demand.pause(&rights);
+                account.demand.pause(&permits);
             }
             account.urged.clear();
             account.spare.clear();

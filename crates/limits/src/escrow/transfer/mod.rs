@@ -160,8 +160,8 @@ impl Account {
     }
 
     /// Whether this node may have permits for a peer whose request it has denied.
-    fn may_offer(&self, rights: &WindowPermits<AnyPeriod>) -> bool {
-        self.denied.values().any(|limit| rights.spare() > 0 || rights.limit < *limit)
+    fn may_offer(&self, permits: &WindowPermits<AnyPeriod>) -> bool {
+        self.denied.values().any(|limit| permits.spare() > 0 || permits.limit < *limit)
     }
 
     /// Whether a peer has no unanswered request, and has not missed one recently.
@@ -215,7 +215,7 @@ impl PermitTransfers {
     }
 
     /// Records that this node's shares have changed, and probably those of its peers.
-    pub fn rights_changed(&mut self) {
+    pub fn shares_changed(&mut self) {
         for (id, account) in &mut self.accounts {
             account.urged.clear();
             self.counters.strict().set_exhausted(id.0, id.1, false);
@@ -260,7 +260,7 @@ impl PermitTransfers {
         let Some(limit) = self.apply_limit(id, request) else { return Vec::new() };
         // A hit that waits at the peer goes before one that is only expected here.
         let is_urgent = extension(&request.extensions, WAITING).is_some();
-        let has_last = self.counters.strict().rights(id.0, window).is_none_or(|rights| rights.spare() <= 1);
+        let has_last = self.counters.strict().rights(id.0, window).is_none_or(|permits| permits.spare() <= 1);
         let need = self.own_need(id, now);
         let need =
             if is_urgent && has_last { 0 } else { need }.max(self.counters.strict().waiting(id.0, window.period));
@@ -414,9 +414,9 @@ impl PermitTransfers {
     /// waits for peers to pay their debts. They may need its last right for that.
     fn own_need(&mut self, id: AccountId, now: Now) -> u64 {
         let may_spend = !self.idle && self.counters.strict().unsettled(id.0, id.1).is_none();
-        let Some(rights) = self.counters.strict().rights(id.0, id.1).filter(|_| may_spend) else { return 0 };
+        let Some(permits) = self.counters.strict().rights(id.0, id.1).filter(|_| may_spend) else { return 0 };
         let Some(account) = self.account_mut(id) else { return u64::MAX };
-        let demand = account.demand.update(&rights, now);
+        let demand = account.demand.update(&permits, now);
         let left_ms = (id.1.end_s() * 1000).saturating_sub(now.cluster_ms);
         (demand * left_ms as f64) as u64
     }
@@ -435,7 +435,7 @@ impl PermitTransfers {
             }
             let previous = self.accounts.get(&(key, window.previous()));
             let per_ms = previous.map_or(0.0, |account| account.demand.per_ms());
-            let limit = self.counters.strict().rights(key, window).map_or(0, |rights| rights.limit);
+            let limit = self.counters.strict().rights(key, window).map_or(0, |permits| permits.limit);
             let account = Account { demand: Demand::starting_at(per_ms), limit, ..Account::default() };
             self.accounts.insert(id, account);
         }

@@ -20,15 +20,15 @@ impl PermitTransfers {
     /// Requests permits for the windows of a counter that was hit, if they are low.
     pub(super) fn counter_hit(&mut self, key: u64, period: AnyPeriod, now: Now, outputs: &mut Vec<EscrowOutput>) {
         let Some(reading) = self.counters.strict().read(key, period) else { return };
-        for rights in reading.windows {
-            let id = (key, rights.window);
+        for permits in reading.windows {
+            let id = (key, permits.window);
             // A request may have returned permits, which are then offered.
-            if self.accounts.get(&id).is_some_and(|account| account.may_offer(&rights)) {
+            if self.accounts.get(&id).is_some_and(|account| account.may_offer(&permits)) {
                 self.watched.insert(id);
             }
-            let is_low = rights.refused > 0 || rights.spare() * 2 < rights.base + rights.received;
-            let needs_account = || is_low && self.open_window(Some(rights.window), now).is_some();
-            let is_unsettled = || self.counters.strict().unsettled(key, rights.window).is_some();
+            let is_low = permits.refused > 0 || permits.spare() * 2 < permits.base + permits.received;
+            let needs_account = || is_low && self.open_window(Some(permits.window), now).is_some();
+            let is_unsettled = || self.counters.strict().unsettled(key, permits.window).is_some();
             if self.accounts.contains_key(&id) || needs_account() || is_unsettled() {
                 outputs.extend(self.requests(id, now));
             } else {
@@ -57,12 +57,12 @@ impl PermitTransfers {
             return None;
         }
         let (key, window) = id;
-        let rights = self.counters.strict().rights(key, window)?;
+        let permits = self.counters.strict().rights(key, window)?;
         // The few permits of a small limit stay where they are until a hit needs them.
-        if rights.refused == 0 && rights.limit <= 2 * self.peers.len() as u64 {
+        if permits.refused == 0 && permits.limit <= 2 * self.peers.len() as u64 {
             return None;
         }
-        let demand = self.account_mut(id)?.demand.update(&rights, now);
+        let demand = self.account_mut(id)?.demand.update(&permits, now);
         let account = self.accounts.get(&id)?;
         let left_ms = (window.end_s() * 1000).saturating_sub(now.cluster_ms);
         let donor = self.choose_donor(account, now)?;
@@ -70,15 +70,15 @@ impl PermitTransfers {
         let low = (demand * rtt_ms * LOW_ROUND_TRIPS).ceil() as u64;
         // Each unanswered request is expected to bring half of what it asks for.
         let expected = account.requests.len() as u64 * (demand * rtt_ms * REQUEST_ROUND_TRIPS / 2.0) as u64;
-        let is_enough = rights.spare() + expected >= low.max(1);
+        let is_enough = permits.spare() + expected >= low.max(1);
         if left_ms == 0 || demand == 0.0 || is_enough || account.requests.len() >= REQUESTS_MAX {
             return None;
         }
         let until_end = (demand * left_ms as f64).ceil() as u64;
         let wanted = (demand * rtt_ms * REQUEST_ROUND_TRIPS).ceil() as u64;
-        let wanted = wanted.max(rights.limit / REQUEST_MIN_DIVISOR).min(until_end);
-        let more = wanted.saturating_sub(rights.spare()).max(1);
-        self.request(id, donor, (rights.limit, more), false, now)
+        let wanted = wanted.max(permits.limit / REQUEST_MIN_DIVISOR).min(until_end);
+        let more = wanted.saturating_sub(permits.spare()).max(1);
+        self.request(id, donor, (permits.limit, more), false, now)
     }
 
     /// Returns a request for `more` permits of a window with this `limit`. `is_urgent`: whether hits wait for them.
@@ -125,7 +125,7 @@ impl PermitTransfers {
     }
 
     fn has_debt(&self, id: AccountId) -> bool {
-        self.counters.strict().rights(id.0, id.1).is_some_and(|rights| rights.debt() > 0)
+        self.counters.strict().rights(id.0, id.1).is_some_and(|permits| permits.debt() > 0)
     }
 
     /// Returns the peer that reported most spare permits, else the nearest one that has not reported any number.

@@ -121,8 +121,8 @@ impl PermitTransfers {
 
     /// Applies the limit of an inquiry. Returns the answer, and the requests for the debt.
     fn collect_debt(&mut self, id: AccountId, request: &RightsRequest, now: Now) -> (DebtAnswer, Vec<EscrowOutput>) {
-        let rights = self.counters.strict().set_limit(id.0, id.1, family_in(request), request.limit);
-        if rights.is_none_or(|rights| rights.debt() == 0) {
+        let permits = self.counters.strict().set_limit(id.0, id.1, family_in(request), request.limit);
+        if permits.is_none_or(|permits| permits.debt() == 0) {
             return (DebtAnswer::NoDebt, Vec::new());
         }
         self.notice_raise(id);

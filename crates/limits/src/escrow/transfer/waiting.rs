@@ -14,21 +14,22 @@ impl PermitTransfers {
     /// Returns the requests for the hits that wait in an account, and for its debt.
     pub(super) fn request_for_waiting(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         let (key, window) = id;
-        let Some(rights) = self.counters.strict().rights(key, window) else { return Vec::new() };
-        let lacking = self.counters.strict().waiting(key, window.period).saturating_sub(rights.spare()) + rights.debt();
+        let Some(permits) = self.counters.strict().rights(key, window) else { return Vec::new() };
+        let lacking =
+            self.counters.strict().waiting(key, window.period).saturating_sub(permits.spare()) + permits.debt();
         if lacking == 0 || window.end_s() * 1000 <= now.cluster_ms {
             return Vec::new();
         }
-        let has_account = (!self.idle || rights.debt() > 0) && self.account_mut(id).is_some();
+        let has_account = (!self.idle || permits.debt() > 0) && self.account_mut(id).is_some();
         let account = self.accounts.get(&id).filter(|_| has_account);
-        let donors = account.map(|account| self.donors_for(account, lacking, rights.limit, now)).unwrap_or_default();
+        let donors = account.map(|account| self.donors_for(account, lacking, permits.limit, now)).unwrap_or_default();
         if now.mono_ms < self.in_transit_until_ms && account.is_some() && window.period.is_lasting() {
             self.watched.insert(id);
         } else if donors.is_empty() && !account.is_some_and(Account::expects_answers) {
             self.counters.strict().set_exhausted(key, window, true);
         }
-        let more = lacking.max(rights.limit / REQUEST_MIN_DIVISOR);
-        donors.into_iter().filter_map(|donor| self.request(id, donor, (rights.limit, more), true, now)).collect()
+        let more = lacking.max(permits.limit / REQUEST_MIN_DIVISOR);
+        donors.into_iter().filter_map(|donor| self.request(id, donor, (permits.limit, more), true, now)).collect()
     }
 
     /// Returns the most permits that this node gives while its requests reserve permits; `None` if they do not.

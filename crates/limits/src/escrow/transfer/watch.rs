@@ -13,8 +13,8 @@ impl PermitTransfers {
         let need = self.own_need(id, now);
         // A reservation that waits at a peer gets even the last permit.
         let last = self.surplus_of_reservations(id, false).unwrap_or(0).min(1);
-        let rights = self.counters.strict().rights(id.0, id.1);
-        let (Some(account), Some(rights)) = (self.accounts.get_mut(&id), rights) else {
+        let permits = self.counters.strict().rights(id.0, id.1);
+        let (Some(account), Some(permits)) = (self.accounts.get_mut(&id), permits) else {
             self.watched.remove(&id);
             return;
         };
@@ -32,9 +32,9 @@ impl PermitTransfers {
             account.urged.remove(&peer);
             account.skipped.insert(peer, now.mono_ms + SKIP_MS);
         }
-        let spare = available(rights.spare(), need).max(last);
+        let spare = available(permits.spare(), need).max(last);
         let is_due = now.mono_ms >= account.offer_after_ms + OFFER_MS;
-        let gets_offer = |denied_under: u64| is_due && (spare > 0 || rights.limit < denied_under);
+        let gets_offer = |denied_under: u64| is_due && (spare > 0 || permits.limit < denied_under);
         let receivers: Vec<String> =
             account.denied.iter().filter(|(_, limit)| gets_offer(**limit)).map(|(peer, _)| peer.clone()).collect();
         if !receivers.is_empty() {
@@ -45,14 +45,14 @@ impl PermitTransfers {
                 account.denied.retain(|_, limit| !gets_offer(*limit));
             }
         }
-        if !account.expects_answers() && !account.may_offer(&rights) {
+        if !account.expects_answers() && !account.may_offer(&permits) {
             self.watched.remove(&id);
         }
         for peer in receivers {
             let Some(incarnation) = self.peers.get(&peer).map(|peer| peer.incarnation) else { continue };
             let given = self.accounts.get(&id).and_then(|account| account.given.get(&(peer.clone(), incarnation)));
             let total = given.copied().unwrap_or(0);
-            outputs.push(self.grant(id, &peer, incarnation, total, spare.max(1), rights.limit));
+            outputs.push(self.grant(id, &peer, incarnation, total, spare.max(1), permits.limit));
             self.stats.offers_sent += 1;
         }
         // After a failed request, another peer may be asked.
