@@ -20,7 +20,8 @@ const DEPOSIT_RETRY_PAUSE: Duration = Duration::from_millis(200);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Pauses between the searches after a change of the nodes.
 const SEARCH_PAUSES: Backoff = Backoff::from_ms(2_000, 30_000);
-/// Number of such searches by one node if no share is missing. A deposit may have only a seat or transferred permits.
+/// Number of such searches by one node if no share is missing. A deposit may have only a freed share or transferred
+/// permits.
 const SEARCHES_MIN: u32 = 3;
 /// Time for which a new process may be unable to take a deposit, because it writes its first files.
 const FIRST_WRITES: Duration = Duration::from_secs(2);

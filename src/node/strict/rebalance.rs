@@ -1,4 +1,5 @@
-//! Takes the steps by which this node gives surplus shares and seats to peers; `tidegate_limits::escrow` lists them.
+//! Takes the steps by which this node gives surplus shares and freed shares to peers; `tidegate_limits::escrow` lists
+//! them.
 
 use std::time::Duration;
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::node::strict::context::{StoredWeights, StrictContext};
 use crate::node::strict::peers;
 
-/// Longest time between two comparisons of the weights with the members. No event tells of a promise or a seat.
+/// Longest time between two comparisons of the weights with the members. Promises and freed shares cause no event.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// Time for which a node leaves a change to each node with a lower id, for at most `TURNS_MAX` of them. So one node
 /// usually writes it.
@@ -85,7 +85,7 @@ pub(super) async fn write(
 /// Writes the change that is due for the members that answer. Returns whether it has.
 async fn write_next(context: &StrictContext) -> bool {
     let is_first = context.stored_weights().in_force.is_none();
-    // Seats stay returnable while the database is away.
+    // Freed shares stay returnable while the database is away.
     if !is_first && context.has_database() && context.ledger.catch_up().await.is_err() {
         return false;
     }

@@ -47,7 +47,7 @@ pub struct WeightsWriter {
     pub(super) settled: Option<Promise>,
     /// For the members that report it, the version of the weights to which their shares have grown.
     pub(super) grown: BTreeMap<String, Option<AssignmentVersion>>,
-    /// The seats of the nodes that have left.
+    /// The freed shares of the nodes that have left.
     pub(super) freed_shares: Vec<FreedShare>,
     pub(super) reclaimed_s: u64,
 }
@@ -56,12 +56,12 @@ pub struct WeightsWriter {
 #[derive(Clone, Debug)]
 pub struct WeightsChange {
     pub weights: ClusterWeights,
-    /// The seats of the nodes that the change retires.
+    /// The freed shares of the nodes that the change retires.
     pub(super) freed_shares: Vec<FreedShare>,
 }
 
 impl Roster {
-    /// Like `WeightsWriter::next`, for a node that has no seats and freezes no shares.
+    /// Like `WeightsWriter::next`, for a node that has no freed shares and freezes no shares.
     pub fn next_weights(&self, stored: Option<&AutomaticWeights>) -> Option<AutomaticWeights> {
         let writer = WeightsWriter { roster: self.clone(), ..WeightsWriter::default() };
         writer.next(stored.cloned().map(ClusterWeights::from).as_ref()).map(|change| change.weights.listed)
@@ -164,7 +164,7 @@ impl WeightsWriter {
             listed.from_s = roster.now_s + LEAD_S;
         }
         // Weights that were deleted or lost may have had nodes that are gone. Up to the floor, the writer inherits the
-        // shares of the seats, because those of the remaining nodes do not move earlier.
+        // freed shares, because those of the remaining nodes do not move earlier.
         if has_removed || is_outdated || !freed_shares.is_empty() && !is_vacant {
             listed.floor_s = listed.floor_s.max(listed.from_s);
         }
@@ -200,8 +200,8 @@ impl WeightsWriter {
         self.roster.now_s.abs_diff(written_s) < GROWTH_S && stored.listed.nodes.keys().any(lags)
     }
 
-    /// Retires the nodes whose seats this node has, and returns the seats of the listed ones. The others become gone too,
-    /// because a peer may be about to list them.
+    /// Retires the nodes whose freed shares this node has, and returns the freed shares of the listed ones. The others
+    /// become gone too, because a peer may be about to list them.
     fn retire_departed(&self, next: &mut AutomaticWeights) -> Vec<FreedShare> {
         let mut used = Vec::new();
         for freed in &self.freed_shares {

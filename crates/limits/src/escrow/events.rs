@@ -1,4 +1,4 @@
-//! Events and actions of the `Escrow` state machine. A right permits one request in one window of a strict limit.
+//! Events and actions of the `Escrow` state machine. A permit admits one request in one window of a strict limit.
 
 use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
 

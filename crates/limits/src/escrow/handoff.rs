@@ -20,7 +20,7 @@ pub struct Handoff {
     pub rights: SavedPermits,
 }
 
-/// Permits on their way to a peer, or in the database. Release 0.2.0 reads and writes the first two fields, as an
+/// Permits on their way to a peer, or in the database. Release 0.2.0 reads and writes the first two fields, as a
 /// `Handoff`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Parcel {
@@ -42,8 +42,8 @@ pub struct Parcel {
     pub(super) settled: Option<Promise>,
 }
 
-/// The place in the weights of a node that has ended its term. Only the one process that has the seat may either retire
-/// the node, or give the seat back to it.
+/// The share that a node has given up by ending its term. Only the process that holds it may either retire the node
+/// from the weights, or return the share to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FreedShare {
     pub node_id: String,
@@ -54,7 +54,7 @@ pub(super) struct FreedShare {
     pub departure_s: u64,
     /// The shares that it would have had from then on, the earliest first.
     pub shares: Vec<InheritedShare>,
-    /// Whether a write has begun that retires the node. The seat is then never given back.
+    /// Whether a write has begun that retires the node. The share is then never returned.
     pub is_retiring: bool,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct FoundPermits {
     pub handoff: Handoff,
 }
 
-/// Names a gift, and the only file `leases` that may record it.
+/// Identifies a rebalance, and the only file `leases` that may record it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RebalanceLabel {
     pub id: String,
@@ -79,17 +79,17 @@ pub(super) struct RebalanceLabel {
 #[serde(default)]
 pub(super) struct Custody {
     pub found: Vec<FoundPermits>,
-    /// The gift that its receiver has not confirmed.
+    /// The rebalance that its receiver has not confirmed.
     #[serde(rename = "gift")]
     pub rebalance: Option<Parcel>,
-    /// Whether `gift` has certainly not arrived, so that it can be taken back.
+    /// Whether `rebalance` has certainly not arrived, so that it can be taken back.
     #[serde(skip)]
     pub is_rebalance_unsent: bool,
-    /// The ids of the latest gifts that were added, the oldest first.
+    /// The ids of the latest rebalances that were added, the oldest first.
     pub received: VecDeque<String>,
 }
 
-/// What has become of a parcel that was sent.
+/// The outcome of sending a parcel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
     Taken,

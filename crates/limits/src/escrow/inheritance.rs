@@ -13,7 +13,7 @@ use crate::escrow::weights::NODES_MAX;
 pub(super) const INHERITED_MAX: usize = 1_024;
 /// Maximum number of killed nodes whose permits wait for their removal. Those of further ones need a reclaim.
 const FOUND_MAX: usize = 32;
-/// Number of received gifts whose ids are kept. Each peer repeats at most one.
+/// Number of received rebalances whose ids are kept. Each peer repeats at most one.
 const RECEIVED_MAX: usize = 256;
 
 impl Escrow {
@@ -22,7 +22,7 @@ impl Escrow {
         self.can_add(handoff.key_id, &handoff.rights) && self.add(&handoff.rights)
     }
 
-    /// Like `inherit`. A gift is added once, however often it arrives.
+    /// Like `inherit`. A rebalance is added once, however often it arrives.
     pub fn accept(&mut self, parcel: &Parcel) -> bool {
         if parcel.label.as_ref().is_some_and(|label| self.custody.received.contains(&label.id)) {
             return true;

@@ -43,7 +43,7 @@ pub enum LeaseWrite {
     Append(Vec<SavedWindow>),
 }
 
-/// What has become of a `LeaseWrite`.
+/// The outcome of a `LeaseWrite`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseOutcome {
     /// It is durable.

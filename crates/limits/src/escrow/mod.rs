@@ -116,12 +116,12 @@ pub struct Escrow {
     relays: Relays,
     /// Time since which the connected nodes lack shares.
     short_since_ms: Option<u64>,
-    /// The seats of nodes that have left.
+    /// The freed shares of nodes that have left.
     freed_shares: Vec<FreedShare>,
     custody: Custody,
-    /// Whether no peer needs a gift until shares, weights or peers change.
+    /// Whether no peer needs a rebalance until shares, weights or peers change.
     is_balanced: bool,
-    /// Earliest time of the next gift.
+    /// Earliest time of the next rebalance.
     rebalance_from_ms: u64,
     /// The latest reclaim that this process has begun.
     own_reclaim_s: u64,

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::escrow::assignment::Promise;
 use crate::escrow::problems::StrictFacts;
 
-/// What a node publishes if it follows frozen shares, keeps seats, takes gifts and relays frames. Release 0.2.0 does not.
+/// The state that a node publishes if it supports frozen shares, freed shares, rebalances and relayed frames.
+/// Release 0.2.0 does not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EscrowState {
@@ -32,7 +33,7 @@ pub struct EscrowPeer {
 }
 
 impl EscrowPeer {
-    /// Whether the peer can be called, and would keep a seat or a gift.
+    /// Whether the peer can be called, and would keep a freed share or a rebalance.
     pub(super) fn takes_parcels(&self) -> bool {
         self.is_direct && !self.is_stopping && self.standing.is_some()
     }

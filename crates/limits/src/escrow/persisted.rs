@@ -81,7 +81,7 @@ pub(super) struct DiskHistory {
     /// permits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leases: Option<u64>,
-    /// The term that the last departure has ended. Only its seat is taken back.
+    /// The term that the last departure has ended. Only its freed share is taken back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub former_term: Option<u64>,
     /// The latest automatic weights that all their nodes have promised, with the latest start in these promises.

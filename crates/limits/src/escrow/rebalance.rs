@@ -5,7 +5,7 @@
 //!
 //! 1. If `has_surplus`, it asks the peers for their `held_shares`, and passes the answers to `prepare_gift`.
 //! 2. It sends the `next_delivery`, and reports the outcome to `delivered`. The receiver calls `accept`, and confirms
-//!    a gift once it `is_durable`.
+//!    a rebalance once it `is_durable`.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -26,12 +26,13 @@ use crate::escrow::transfer::key_id;
 const REBALANCE_MIN_DIVISOR: u32 = 16;
 /// Time in ms for which the share of a node that has left is kept in one piece, because the node may only restart.
 const RESTART_MS: u64 = 20_000;
-/// Time in ms for which a node with a new id gets no gift. A deployment tries its canary for less, and then kills it.
+/// Time in ms for which a node with a new id gets no rebalance. A deployment tries its canary for less, and then kills
+/// it.
 pub(super) const TRIAL_MS: u64 = 45_000;
-/// Time in ms after a refused gift in which no other is made.
+/// Time in ms after a refused rebalance in which no other is made.
 const REFUSED_MS: u64 = 5_000;
-/// Time in ms for which a gift is expected to be on its way, and after which its receiver has offered the permits to
-/// the peers that wait for some.
+/// Time in ms for which a rebalance is expected to be on its way, and after which its receiver has offered the permits
+/// to the peers that wait for some.
 const TRANSIT_MS: u64 = 3_000;
 const OFFERED_MS: u64 = 300;
 /// Time in ms after which a write to the disk counts as hanging.
@@ -48,7 +49,7 @@ pub struct Delivery {
 
 impl Escrow {
     /// Returns this node's shares in the windows that may be open; `None` while its disk fails, so that it can neither
-    /// take a gift nor promise weights.
+    /// take a rebalance nor promise weights.
     pub fn held_shares(&self, now: Now) -> Option<Vec<InheritedShare>> {
         let hangs = self.writing_since_ms.is_some_and(|since_ms| since_ms + HANGING_MS <= now.mono_ms);
         (!hangs && !self.has_disk_failed).then(|| self.shares_before(self.shares.persisted().until_s, now))
@@ -65,7 +66,7 @@ impl Escrow {
         self.current_spans(&held, &[], now).iter().any(|span| places_at(&held, span.start) > weight)
     }
 
-    /// Takes a gift for the peer that lacks most out of the counters. `answers`: the `held_shares` of the peers.
+    /// Takes a rebalance for the neediest peer out of the counters. `answers`: the `held_shares` of the peers.
     pub fn prepare_gift(&mut self, answers: &BTreeMap<String, Vec<InheritedShare>>, now: Now) {
         if !self.has_surplus(now) {
             return;
@@ -95,7 +96,8 @@ impl Escrow {
         self.transfers.in_transit_until_ms = now.mono_ms + TRANSIT_MS;
     }
 
-    /// Returns the next parcel to send to a peer: first the seats of stopped nodes, then a gift that is on the disk.
+    /// Returns the next parcel to send to a peer: first the freed shares of stopped nodes, then a rebalance that is on
+    /// the disk.
     pub fn next_delivery(&mut self) -> Option<Delivery> {
         if !self.is_holding() {
             return None;
@@ -157,7 +159,7 @@ impl Escrow {
         };
     }
 
-    /// Ends the delivery of the gift. Its permits are given up unless it has certainly not arrived.
+    /// Ends the delivery of the rebalance. Its permits are given up unless it has certainly not arrived.
     pub(super) fn take_rebalance_back(&mut self) {
         let Some(rebalance) = self.custody.rebalance.take() else { return };
         self.rewrite_leases();
@@ -194,7 +196,7 @@ impl Escrow {
             let surplus = places_at(held, span.start).saturating_sub(self.weight_of(&self.me));
             let lack = self.weight_of(peer).saturating_sub(places_at(of_peer, span.start));
             let places_min = self.weight_of(peer) / REBALANCE_MIN_DIVISOR;
-            // A cut may be off by `places_min`, which must not be enough for a gift in return.
+            // A cut may be off by `places_min`, which must not be enough for a rebalance in return.
             if surplus.min(lack) > 2 * places_min {
                 given.extend(cut(held, &span, surplus.min(lack), places_min));
             }

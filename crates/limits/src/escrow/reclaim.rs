@@ -32,7 +32,8 @@ use crate::escrow::weights::ClusterWeights;
 
 /// Time in ms within which a node reports its counts.
 pub const REPORT_MS: u64 = 5_000;
-/// Time in ms after the start of a reclaim in which a node makes no gift, because that would interrupt the reclaim.
+/// Time in ms after the start of a reclaim in which a node starts no rebalance, because that would interrupt the
+/// reclaim.
 const COLLECTION_MS: u64 = 10_000;
 /// Maximum number of counts that are deducted although no strict limit has their number now. Most belong to limits that
 /// are not strict, and each takes a strict counter.

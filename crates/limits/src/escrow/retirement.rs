@@ -1,7 +1,7 @@
-//! Retires the nodes that have left without taking themselves out of the weights, or gives them their seats back.
+//! Retires the nodes that have left without taking themselves out of the weights, or returns their shares.
 //!
-//! A node that stops ends its term on its disk, and its `Seat` travels with its permits. The holder retires the node as
-//! soon as weights can be written. If the node is back before that, it gets the seat, and continues with its share.
+//! A node that stops ends its term on its disk, and its `FreedShare` travels with its permits. The holder retires the
+//! node as soon as weights can be written. If the node is back before that, it gets its share back.
 
 use crate::counter::strict::SavedPermits;
 use crate::escrow::Escrow;
@@ -15,7 +15,7 @@ impl Escrow {
         self.has_database = true;
     }
 
-    /// Whether any recipient would keep the seat of this node, and any peer follows frozen shares.
+    /// Whether any recipient would keep the freed share of this node, and any peer follows frozen shares.
     pub fn are_peers_current(&self) -> bool {
         self.peers.iter().all(|peer| peer.standing.is_some())
     }
@@ -43,7 +43,7 @@ impl Escrow {
         }
     }
 
-    /// Returns the writer for a write that begins now. The nodes that it may retire no longer get their seats back.
+    /// Returns the writer for a write that begins now. The nodes that it may retire no longer get their shares back.
     pub fn begin_write(&mut self, roster: Roster) -> WeightsWriter {
         for freed in self.freed_shares.iter_mut().chain(&mut self.shares.own_freed_share) {
             freed.is_retiring |= has_left(freed, &roster);
@@ -62,7 +62,7 @@ impl Escrow {
         }
     }
 
-    /// Takes out the seat of a peer that runs again, and returns it with the id of that peer.
+    /// Takes out the freed share of a peer that runs again, and returns it with the id of that peer.
     pub(super) fn freed_share_to_return(&mut self) -> Option<(String, Parcel)> {
         let is_owner =
             |peer: &EscrowPeer, freed: &FreedShare| peer.node_id == freed.node_id && peer.term() > Some(freed.term);
@@ -73,8 +73,8 @@ impl Escrow {
         Some((freed.node_id.clone(), Parcel { freed_shares: vec![freed], ..self.parcel_of(SavedPermits::default()) }))
     }
 
-    /// Takes out the seats of absent nodes for the peer with the lowest id, if another absent node cannot be frozen. Then
-    /// one change has to retire them all, and holders of single seats would wait for each other.
+    /// Takes out the freed shares of absent nodes for the peer with the lowest id, if another absent node cannot be
+    /// frozen. Then one change has to retire them all, and holders of single freed shares would wait for each other.
     pub(super) fn freed_shares_to_gather(&mut self) -> Option<(String, Parcel)> {
         let assignment = self.shares.assignment().filter(|_| !self.freed_shares.is_empty())?;
         let writers = self.peers.iter().filter(|peer| peer.takes_parcels() && peer.term().is_some());
@@ -93,7 +93,7 @@ impl Escrow {
         (!freed_shares.is_empty()).then(|| (first, Parcel { freed_shares, ..self.parcel_of(SavedPermits::default()) }))
     }
 
-    /// Drops the seats that the weights no longer have, and continues with the share of this node's own. That waits for
+    /// Drops the freed shares that the weights no longer have, and resumes this node's own. That waits for
     /// a peer or the database, from which a removal would be known.
     pub(super) fn take_own_freed_share(&mut self) {
         let Some(assignment) = self.shares.assignment().filter(|_| self.is_holding()) else { return };
@@ -111,7 +111,7 @@ impl Escrow {
     }
 }
 
-/// Whether the node of a seat has not come back with a new term.
+/// Whether the node of a freed share has not come back with a new term.
 fn has_left(freed: &FreedShare, roster: &Roster) -> bool {
     roster.members.get(&freed.node_id).is_none_or(|term| *term <= freed.term)
 }

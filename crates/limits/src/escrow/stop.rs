@@ -1,9 +1,9 @@
-//! What becomes of the permits of a process that stops regularly.
+//! Passes on the permits of a process that stops regularly.
 //!
 //! The caller takes these steps in order, and polls between them:
 //!
 //! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
-//!    without the node. If it cannot, whoever gets the permits does that (`seats`).
+//!    without the node. If it cannot, whoever gets the permits does that (`retirement`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all permits for the first recipient that takes them, or else for the database. So they remain if the
 //!    node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to peers. A node without
@@ -58,7 +58,7 @@ impl Escrow {
         self.handoff = Some(handoff);
     }
 
-    /// Like `bequest`, with the seat of this node and all that it keeps for others.
+    /// Like `bequest`, with the freed share of this node and all that it keeps for others.
     pub fn last_parcel(&mut self, now: Now) -> Option<Parcel> {
         let handoff = self.bequest(now)?;
         let persisted = self.shares.persisted();
@@ -133,7 +133,7 @@ impl Escrow {
         });
     }
 
-    /// Returns a parcel with this handoff, and takes the seats and the found permits out for it.
+    /// Returns a parcel with this handoff, and takes the freed shares and the found permits out for it.
     fn with_custody(&mut self, handoff: Handoff) -> Parcel {
         let has_departed = self.departure_s().is_some();
         let mut freed_shares = std::mem::take(&mut self.freed_shares);
@@ -142,7 +142,7 @@ impl Escrow {
         Parcel { key_id: handoff.key_id, freed_shares, found, ..self.parcel_of(handoff.rights) }
     }
 
-    /// Moves the permits from the counters to `estate`, unless that still has those of the previous process.
+    /// Moves the permits from the counters to `handoff`, unless that still has those of the previous process.
     fn close(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
             self.take_rebalance_back();

@@ -19,7 +19,7 @@ pub struct ShareSchedule {
     pub until_s: u64,
 }
 
-/// The permits of this node in one window of a counter. One right admits one request.
+/// The permits of this node in one window of a counter. One permit admits one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowPermits<P = Period> {
     pub window: Window<P>,
@@ -65,7 +65,7 @@ pub struct CreditPermits {
     pub(super) amount: u64,
 }
 
-/// From where a request without a permit may get one soon. It waits for the right unless the answer is `None`.
+/// The source from which a request without a permit may get one soon. The request waits unless this is `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PermitProspect {
     /// The node has no connected peers.

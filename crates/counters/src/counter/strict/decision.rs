@@ -98,7 +98,7 @@ impl StrictHitOutcome {
 }
 
 impl StrictShard {
-    /// Admits a request if there is an unspent right for every limit, and then spends one of each.
+    /// Admits a request if there is an unspent permit for every limit, and then spends one of each.
     pub(super) fn hit(&mut self, limits: &[WindowLimit], now_ms: u64, outcome: &mut StrictHitOutcome) -> Verdict {
         let mut verdict = Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
         for limit in limits {
@@ -123,7 +123,7 @@ impl StrictShard {
     }
 
     /// Does what `hit` does in the most frequent case, with one look at the counter: the only limit is unchanged, has a
-    /// right, and has refused nothing in its window. `None`: nothing was changed, and `hit` has to decide.
+    /// permit, and has refused nothing in its window. `None`: nothing was changed, and `hit` has to decide.
     #[inline]
     pub(super) fn hit_usual(&mut self, limit: &WindowLimit, now_ms: u64) -> Option<Verdict> {
         let (WindowLimit { subject, window, .. }, key) = (*limit, limit.key());
@@ -214,7 +214,7 @@ impl StrictShard {
     }
 
     /// Whether the limit was lowered in this window, and the connected peers have not confirmed that they have no debts.
-    /// The counter then has them asked.
+    /// The escrow then sends them an inquiry.
     fn is_unsettled(&mut self, limit: &WindowLimit) -> bool {
         let period = limit.window.period.unshifted();
         let lowering = self.lowerings.get(&(limit.subject.family, period, limit.configured)).copied();

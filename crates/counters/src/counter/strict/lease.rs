@@ -87,14 +87,14 @@ impl StrictShard {
         *is_on && (due.contains(&key) || writing.iter().any(|(other, ..)| *other == key))
     }
 
-    /// Has the next record of a window written if it is due.
+    /// Requests the next record of a window if it is due.
     pub(super) fn renew_lease(&mut self, key: u64, window: AnyWindow) {
         if self.window_mut(key, window).is_some_and(|(counter, at)| counter.is_record_due(at)) {
             self.request_record(key, window.period);
         }
     }
 
-    /// Has the next record of a counter written.
+    /// Requests the next record of a counter.
     pub(super) fn request_record(&mut self, key: u64, period: AnyPeriod) {
         let Some(counter) = self.counters.get_mut(&key).filter(|_| self.leases.is_on && period.is_lasting()) else {
             return;

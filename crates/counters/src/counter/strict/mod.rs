@@ -7,7 +7,7 @@
 //! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.
 //! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
 //! - A window has the base permits of its latest limit. What was spent or given stays so when the limit changes.
-//! - No right is spent or given unless `set_families` has recorded the family of its counter.
+//! - No permit is spent or given unless `set_families` has recorded the family of its counter.
 //! - A request returns reserved permits at most once, and only to the window from which it took them.
 //! - With leases, no permit of a long window is spent unless the disk has recorded it (`lease`).
 //! - After `close`, no permit is spent or given.

@@ -1,4 +1,4 @@
-//! What requests call: finds their limits and counts, has their shard decide, and lets them wait.
+//! The entry points for requests: they look up limits and counts, decide in the subject's shard, and wait.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

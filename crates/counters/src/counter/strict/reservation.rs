@@ -63,7 +63,7 @@ impl StrictCounters {
             permits.admitted = permits.admitted.saturating_sub(amount).saturating_add(spent).min(STRICT_LIMIT_MAX);
             match &mut counter.reserved {
                 Some(permits) => permits.change(window, |reserved| reserved.saturating_sub(amount)),
-                // The single right of a held request was recorded as spent when it was taken.
+                // The single permit of a held request was recorded as spent when it was taken.
                 None if spent == amount => return,
                 None => {}
             }

@@ -280,9 +280,9 @@ fn a_reservation_does_not_wait_for_the_permits_of_a_missing_share() {
     assert_eq!(hits(&counters, 100, NOW_S, 50), 50);
 
     strict.set_exhausted(key(), window(NOW_S).any(), true);
-    assert!(matches!(reserve(1), Err(Some(_))), "requests at the peers may return rights");
+    assert!(matches!(reserve(1), Err(Some(_))), "requests at the peers may return permits");
     strict.set_shortages(&[(MINUTE.into(), 0)]);
     assert!(matches!(reserve(1), Err(None)));
     strict.set_exhausted(key(), window(NOW_S).any(), false);
-    assert!(matches!(reserve(1), Err(Some(_))), "a peer has offered rights");
+    assert!(matches!(reserve(1), Err(Some(_))), "a peer has offered permits");
 }

@@ -1,7 +1,7 @@
 //! Decides which share of strict limits this node has in which windows, and up to which start windows may be opened.
 //!
 //! A share is a part of every limit, which the node may use without asking its peers. The *base permits* of a window
-//! are the requests that this part permits in it. The module page of `rights` has the rules and the proof. Each
+//! are the requests that this part permits in it. The module page of `escrow` has the rules and the proof. Each
 //! decision is written to the disk before it takes effect.
 
 mod promises;
@@ -71,7 +71,7 @@ pub struct ShareProtocol {
     /// Whether weights were read from the database after the start, and whether they did not list this node.
     pub(super) has_read_database: bool,
     was_unlisted: bool,
-    /// The seat that the departure of this process has freed, and that of its predecessor if it has come back.
+    /// The share that the departure of this process has freed, and that of its predecessor if it has come back.
     pub(super) own_freed_share: Option<FreedShare>,
     pub(super) returned_share: Option<FreedShare>,
     /// The windows in which the schedule no longer gives permits, and the latest reclaim; also before they are written.
@@ -369,7 +369,7 @@ impl ShareProtocol {
     }
 
     /// Returns the content with the permits of the stopped process, once. Without a file, no window was opened, and
-    /// with the permits of the previous process in it, the file is right as it is.
+    /// with the permits of the previous process in it, the file is correct as it is.
     fn last_content(&mut self) -> Option<PersistedShares> {
         let (parcel, lost, is_written) = self.stop.as_mut()?;
         if std::mem::replace(is_written, true) || !self.has_file || self.has_saved_permits {

@@ -109,7 +109,7 @@ fn request_of_b(b: &mut Node, limit: u64, ms: u64) -> RightsRequest {
     assert!(b.spend(daily(1, limit), ms, 200) < 200);
     let mut frames = b.poll(ms).into_iter();
     let request = frames.find_map(|(_, frame)| if let Frame::RightsRequest(it) = frame { Some(it) } else { None });
-    request.expect("a request for rights")
+    request.expect("a request for permits")
 }
 
 /// Returns the grant with which "a" answers a request of "b".

@@ -295,7 +295,7 @@ fn an_account_with_the_maximum_number_of_partners_accepts_further_grants_of_the_
     for process in 0..2_001 {
         b.receive_grant("a", RightsGrant { donor_incarnation: 1_000 + process, total: 1, ..grant.clone() }, ms);
     }
-    assert_eq!(b.escrow.stats().received, 2_000, "rights of one process too many are ignored");
+    assert_eq!(b.escrow.stats().received, 2_000, "permits of one process too many are ignored");
     b.receive_grant("a", RightsGrant { donor_incarnation: 1_000, total: 5, ..grant.clone() }, ms);
     assert_eq!(b.escrow.stats().received, 2_004);
 }
@@ -310,7 +310,7 @@ fn permits_that_reach_a_node_during_shutdown_go_on_to_another_peer() {
     a.escrow.on(EscrowInput::Rtt { peer: "b".to_owned(), rtt_ms: 1.0 }, at(ms));
     let requests = requests_to("b", a.poll(ms + 10));
     let [request, ..] = &requests[..] else { panic!("{requests:?}") };
-    assert!(grants(a.escrow.on(EscrowInput::Leaving, at(ms))).is_empty(), "a has no unspent rights");
+    assert!(grants(a.escrow.on(EscrowInput::Leaving, at(ms))).is_empty(), "a has no unspent permits");
     // A node that shuts down needs no permits itself, so it gives all that are requested.
     let given = grants(b.receive_request("a", request.clone(), ms));
     let [(_, late)] = &given[..] else { panic!("{given:?}") };
@@ -432,7 +432,7 @@ fn saved_permits_are_taken_once_and_only_with_the_same_key() {
         let file = saved.as_deref().and_then(PersistedShares::from_text);
         Node { escrow: Escrow::new(me.clone(), counters.clone(), file, at(0)), disk: None, counters, promise: None }
     };
-    assert_eq!(start(7).day(0, 200), 0, "the rights are still on the disk");
+    assert_eq!(start(7).day(0, 200), 0, "the permits are still on the disk");
     let mut rekeyed = start(8);
     rekeyed.poll(0);
     assert_eq!(rekeyed.day(0, 200), 0);
@@ -535,7 +535,7 @@ fn waiting_hits_get_the_last_permits_of_peers_and_then_are_refused_at_once() {
     a.connect("b", ms);
     b.connect("a", ms);
     assert_eq!(a.admit_per(Period::Hour, 2, ms, 1), 1);
-    assert!(a.poll(ms).is_empty(), "the other right stays where it is");
+    assert!(a.poll(ms).is_empty(), "the other permit stays where it is");
     let counters = a.counters.clone();
     let attempt = |subject: u64| {
         counters.strict().hit_or_wait(

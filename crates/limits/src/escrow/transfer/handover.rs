@@ -1,4 +1,4 @@
-//! A process that shuts down gives its unspent permits to peers. A right permits one request in one window of a strict
+//! A process that shuts down gives its unspent permits to peers. A permit admits one request in one window of a strict
 //! limit.
 //!
 //! The permits of a counter go to a peer whose request for more was denied, else to one that has received some before,

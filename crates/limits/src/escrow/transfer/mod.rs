@@ -1,4 +1,4 @@
-//! Transfers of permits between this process and its peers. A right permits one request in one window of a strict
+//! Transfers of permits between this process and its peers. A permit admits one request in one window of a strict
 //! limit.
 //!
 //! 1. A node requests permits before it runs out: when its unspent permits last for less than `LOW_ROUND_TRIPS` round
@@ -77,7 +77,7 @@ pub struct PermitTransfers {
     pub(super) incarnation: u64,
     /// The latest reclaim that this node has applied.
     pub(super) reclaimed_s: u64,
-    /// Until this time a gift of this node may be on its way, so a counter without permits is not used up.
+    /// Until this time a rebalance of this node may be on its way, so a counter without permits is not used up.
     pub(super) in_transit_until_ms: u64,
     counters: Arc<Counters>,
     pub(super) history: LimitHistory,
@@ -264,7 +264,7 @@ impl PermitTransfers {
         let need = self.own_need(id, now);
         let need =
             if is_urgent && has_last { 0 } else { need }.max(self.counters.strict().waiting(id.0, window.period));
-        // No hit here gets a right before all debts are paid.
+        // No hit here gets a permit before all debts are paid.
         let is_debt = extension(&request.extensions, DEBT).is_some();
         let (need, surplus) = match self.surplus_of_reservations(id, is_urgent && peer < self.me.as_str()) {
             _ if is_debt => (0, u64::MAX),
@@ -295,7 +295,7 @@ impl PermitTransfers {
         }
         self.stats.given += donation.given;
         if spare == 0 && now.mono_ms < self.in_transit_until_ms && window.period.is_lasting() {
-            // The peer asks again, or gets an offer from the receiver of the gift.
+            // The peer asks again, or gets an offer from the receiver of the rebalance.
             return Vec::from_iter(
                 (donation.given > 0).then(|| self.grant(id, peer, request.incarnation, total, 1, limit)),
             );
@@ -411,7 +411,7 @@ impl PermitTransfers {
     }
 
     /// Returns the number of permits that this node will use itself until the window ends; 0 if it admits no hits, or
-    /// waits for peers to pay their debts. They may need its last right for that.
+    /// waits for peers to pay their debts. They may need its last permit for that.
     fn own_need(&mut self, id: AccountId, now: Now) -> u64 {
         let may_spend = !self.idle && self.counters.strict().unsettled(id.0, id.1).is_none();
         let Some(permits) = self.counters.strict().rights(id.0, id.1).filter(|_| may_spend) else { return 0 };
