@@ -94,6 +94,31 @@ fn a_single_node_admits_at_once_and_keeps_its_windows_over_a_regular_restart() {
 }
 
 #[test]
+fn a_roaming_client_gets_its_whole_limit_and_then_the_end_of_the_window() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let fleet = Fleet::new(3, |_| settings_of(&database));
+    fleet.clock.reserve(HOUR / 4, 24 * HOUR);
+    let fleet = fleet.started();
+    add_limit(&fleet.nodes[0], &backend, "day", 5);
+    until_settled(&fleet, &[0, 1, 2]);
+    fleet.relay.set_all(Link::delayed(45));
+
+    let roam = |client: usize| {
+        let headers = [("X-Who".to_owned(), format!("client-{client}"))];
+        let send = |turn: usize| {
+            let node = &fleet.nodes[(client + turn) % 3];
+            Client::new(node.proxy, false).request("GET", "/", &headers, b"", WAIT_MAX).unwrap()
+        };
+        assert_eq!([0, 1, 2, 3, 4].map(|turn| send(turn).status), [200; 5], "client {client}");
+
+        let refusal = send(5);
+        let retry_after_s = refusal.header("retry-after").map(|value| value.parse::<u64>().unwrap());
+        assert!(refusal.status == 429 && retry_after_s > Some(60), "client {client}: {retry_after_s:?}");
+    };
+    (0..3).for_each(roam);
+}
+
+#[test]
 fn a_quota_follows_changes_of_its_limit_and_of_its_guarantee() {
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     let fleet = Fleet::start(3, |_| settings_of(&database));

@@ -242,7 +242,7 @@ fn the_only_node_passes_a_quota_to_an_empty_disk_and_a_refusal_for_lost_rights_h
         let number = |name| response.header(name).map(|value| value.parse::<u64>().unwrap());
         let usage = node.get(node.proxy, "/usage?apikey=ann").unwrap().json().unwrap();
         assert_eq!(usage["limits"][0]["remaining"].as_u64(), number("ratelimit-remaining"));
-        assert_ne!(number("retry-after"), Some(1));
+        assert_eq!(number("retry-after"), (response.status == 429).then_some(1), "the counts have room");
         (response.status, number("ratelimit-remaining").unwrap())
     };
     assert_eq!(call(&first), (200, 8_999));

@@ -7,6 +7,7 @@
 //!
 //! A failure names the seed and the smallest number of its faults that is sufficient.
 
+mod answers;
 mod faults;
 mod operator;
 mod reservations;

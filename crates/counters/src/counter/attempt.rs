@@ -18,7 +18,7 @@ use crate::counter::admission::hit::HitKind;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::estimated::RefusingLimits;
-use crate::counter::keys::key_of;
+use crate::counter::keys::{key_of, subject_of};
 use crate::counter::limit::{AnyLimit, Charge, Limit, LimitHit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::reserved::hold::{Hold, HoldClaim};
@@ -83,21 +83,32 @@ impl Counters {
         let strict = LimitHit { consistency: Consistency::Strict, charge: Charge::ONE, ..*hit };
         let mut shard = self.reservations.of(hit.subject);
         let has_permits = verdict.admitted;
-        let mut is_provisional = true;
+        let window = |limit: &AnyLimit| Window::at(limit.period, verdict.at_ms / 1_000);
         for (limit, usage) in limits.iter().zip(&mut verdict.usage) {
-            let window = Window::at(limit.period, verdict.at_ms / 1_000);
-            let held = shard.held.of(hit.subject, limit.period);
-            let without_rights = held.without_rights(window);
-            *usage += without_rights;
-            if *usage >= limit.max_requests() {
-                verdict.admitted &= without_rights == 0;
-                is_provisional &= usage.saturating_sub(held.in_window(window)) < limit.max_requests();
-            }
+            let without_permits = shard.held.of(hit.subject, limit.period).without_rights(window(limit));
+            *usage += without_permits;
+            verdict.admitted &= without_permits == 0 || *usage < limit.max_requests();
         }
         let hold = has_permits.then(|| self.hold_request(&mut shard.held, &strict, limits, &verdict));
+
+        let has_room = |limit: &AnyLimit| {
+            let held = shard.held.of(hit.subject, limit.period);
+            let held_permits = held.in_window(window(limit)) - held.without_rights(window(limit));
+            let unix_ms = self.estimated.parameters.unix_ms(verdict.at_ms);
+            self.strict.unspent(hit.subject, *limit, held_permits, unix_ms) > 0
+        };
+        let is_provisional = !verdict.admitted && limits.iter().all(has_room);
         drop(shard);
 
-        Ruling { is_provisional: is_provisional && !verdict.admitted, hold: hold.filter(|_| verdict.admitted), verdict }
+        Ruling { is_provisional, hold: hold.filter(|_| verdict.admitted), verdict }
+    }
+
+    /// Returns the number of permits of a strict counter that this node has spent, without those that requests hold.
+    #[doc(hidden)]
+    pub fn spent_permits(&self, key: u64, window: AnyWindow) -> u64 {
+        let subject = subject_of(key, window.period);
+        let shard = self.reservations.of(subject);
+        self.strict.spent_here(key, window, shard.held.of(subject, window.period).in_window(window))
     }
 
     /// Charges the penalty for a refusal that had none, in the limits that the verdict shows as used up.

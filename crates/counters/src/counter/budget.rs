@@ -91,7 +91,13 @@ impl Counters {
     }
 
     /// Returns the time in ms until `amount` is left of a budget that has less now, if nothing more is counted.
+    /// It is 0 if a strict budget has room, and only its permits are out of reach.
     pub fn refill_ms(&self, budget: &Budget, amount: u64, unix_ms: u64) -> u64 {
+        let is_strict = budget.consistency == Consistency::Strict;
+        if is_strict && self.strict.unspent(budget.subject, budget.limit, 0, unix_ms) >= amount {
+            return 0;
+        }
+
         let period = budget.limit.period;
         let at_ms = self.cluster_ms(unix_ms);
         if !period.is_sliding() {

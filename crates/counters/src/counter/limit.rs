@@ -49,7 +49,7 @@ pub struct Verdict {
     pub admitted: bool,
     /// For each limit, in the order of the limits: how many requests the current window contained when this request
     /// arrived, by the counts that are available on this node. The number does not decrease within a fixed window;
-    /// after a refusal it is at least the limit.
+    /// after a refusal it is at least the limit. A strict limit that only lacks a permit reports that for one request.
     pub usage: SmallVec<[u64; 6]>,
     /// Cluster time of the decision in Unix ms; at least the start of the window in which the request counts.
     pub at_ms: u64,

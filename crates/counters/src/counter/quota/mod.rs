@@ -361,9 +361,8 @@ impl Counters {
         let limit = &request.limits[at];
         self.strict.refuse(limit.strict_subject(), limit.any(), request.units, unix_ms);
 
-        let [_, free, reserved] = self.strict_balance(held, limit.strict_subject(), limit.any(), unix_ms);
-        let at_peers = self.strict.at_peers(limit.strict_subject(), limit.any(), request.is_held, unix_ms);
-        let is_provisional = refusal_is_provisional(request, uses, at_peers.saturating_add(free + reserved));
+        let [_, free, _] = self.strict_balance(held, limit.strict_subject(), limit.any(), unix_ms);
+        let is_provisional = refusal_is_provisional(request, uses, u64::MAX);
         uses[at].refuses = true;
         if uses[at].remaining >= request.units {
             uses[at].remaining = free.min(request.units.saturating_sub(1));
@@ -389,7 +388,7 @@ impl Counters {
 }
 
 /// Marks the strict limits that are used up as refusing. Returns whether the counts of all limits have room for the
-/// request; `room` is what the other limits, or the permits within reach, leave.
+/// request; `room` is what the other limits leave.
 fn refusal_is_provisional(request: &QuotaRequest<'_>, uses: &mut [QuotaUse], mut room: u64) -> bool {
     for (limit, state) in request.limits.iter().zip(uses).filter(|(limit, _)| limit.is_strict()) {
         let left = limit.limit.saturating_sub(state.used).max(state.remaining);

@@ -7,7 +7,7 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::keys;
 use crate::counter::limit::Verdict;
-use crate::counter::strict::account::{PermitProspect, WindowPermits};
+use crate::counter::strict::account::PermitProspect;
 use crate::counter::strict::family::{CounterFamily, StrictSubject};
 use crate::counter::strict::shard::{OpenError, StrictCounter, StrictShard};
 
@@ -67,9 +67,9 @@ impl WindowLimit {
         (self.configured + self.raised).saturating_sub(self.carried)
     }
 
-    /// Returns the usage by the counts and by this node's permits.
-    fn used(&self, permits: &WindowPermits<AnyPeriod>) -> u64 {
-        (self.carried + self.counted.max(permits.admitted + permits.given)).saturating_sub(self.credit + self.raised)
+    /// Returns the usage to report if strict limits have admitted this many requests.
+    fn usage(&self, spent: u64) -> u64 {
+        (self.carried + spent).saturating_sub(self.credit + self.raised)
     }
 }
 
@@ -101,8 +101,10 @@ impl StrictShard {
     /// Admits a request if there is an unspent permit for every limit, and then spends one of each.
     pub(super) fn hit(&mut self, limits: &[WindowLimit], now_ms: u64, outcome: &mut StrictHitOutcome) -> Verdict {
         let mut verdict = Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
-        for limit in limits {
-            let room = self.room(limit);
+        let rooms: SmallVec<[_; 6]> = limits.iter().map(|limit| self.room(limit)).collect();
+        // Of several reasons for a refusal, the client is shown those that last until the end of a window.
+        let is_used_up = rooms.contains(&Ok(Room::UsedUp));
+        for (limit, room) in limits.iter().zip(rooms) {
             match room {
                 Ok(_) => {}
                 Err(OpenError::Full) => self.stats.table_full += 1,
@@ -112,7 +114,11 @@ impl StrictShard {
                 outcome.came_early(limit.window.period);
             }
             verdict.admitted &= room == Ok(Room::Permit);
-            verdict.usage.push(room.map_or(limit.configured, |room| self.usage(limit, room)));
+
+            let admitted = self.permits(limit.key(), limit.window).map_or(0, |permits| permits.admitted);
+            let usage = limit.usage(limit.counted.max(admitted));
+            let refuses = if is_used_up { room == Ok(Room::UsedUp) } else { room != Ok(Room::Permit) };
+            verdict.usage.push(if refuses { usage.max(limit.configured) } else { usage });
         }
         for limit in limits {
             self.record(limit, &mut verdict, outcome);
@@ -122,8 +128,8 @@ impl StrictShard {
         verdict
     }
 
-    /// Does what `hit` does in the most frequent case, with one look at the counter: the only limit is unchanged, has a
-    /// permit, and has refused nothing in its window. `None`: nothing was changed, and `hit` has to decide.
+    /// Does what `hit` does in the most frequent case, with one look at the counter: the only limit is unchanged and has
+    /// a permit. `None`: nothing was changed, and `hit` has to decide.
     #[inline]
     pub(super) fn hit_usual(&mut self, limit: &WindowLimit, now_ms: u64) -> Option<Verdict> {
         let (WindowLimit { subject, window, .. }, key) = (*limit, limit.key());
@@ -141,14 +147,13 @@ impl StrictShard {
             && (counter.family != CounterFamily::UNKNOWN
                 || (subject.family == counter.family && self.families.contains(subject.family, window.period)))
             && counter.settlement_in(window).is_none()
-            && counter.refused_in.is_none_or(|refused_in| refused_in < window.number)
-            && (counter.credit, limit.credit) == (0, 0)
+            && limit.credit == 0
             && permits.admitted.max(limit.counted) < permits.limit
             && permits.spare() > 0;
         if !is_usual {
             return None;
         }
-        let mut verdict = Verdict::admitted(limit.used(permits), now_ms);
+        let mut verdict = Verdict::admitted(limit.usage(limit.counted.max(permits.admitted)), now_ms);
         let is_record_due = counter.count(at, &mut verdict);
         if is_record_due {
             self.request_record(key, window.period);
@@ -200,7 +205,7 @@ impl StrictShard {
             return Err(OpenError::Full);
         }
         let permits = self.set_limit(key, window, subject.family, limit.base_permits())?;
-        Ok(if permits.admitted.max(limit.counted) >= permits.limit + limit.credit {
+        Ok(if self.spent_in_cluster(limit, permits.admitted) >= permits.limit + limit.credit {
             Room::UsedUp
         } else if self.is_unsettled(limit) {
             Room::Unsettled
@@ -231,22 +236,6 @@ impl StrictShard {
         true
     }
 
-    /// Returns the usage to report. It does not decrease while the limit and the credit stay the same.
-    fn usage(&mut self, limit: &WindowLimit, room: Room) -> u64 {
-        let Some((counter, at)) = self.window_mut(limit.key(), limit.window) else {
-            return (limit.carried + limit.counted).saturating_sub(limit.credit + limit.raised);
-        };
-        if std::mem::replace(&mut counter.credit, limit.credit) < limit.credit {
-            counter.refused_in = None;
-        }
-        if matches!(room, Room::NoPermit | Room::UsedUp) {
-            counter.refused_in = counter.refused_in.max(Some(limit.window.number));
-        }
-        let used = limit.used(&counter.windows[at]);
-        let is_closed = room != Room::Permit || counter.refused_in == Some(limit.window.number);
-        if is_closed { used.max(limit.configured) } else { used }
-    }
-
     /// Returns the channel on which a request waits for a permit, or for its record; `None` if it cannot get one.
     fn await_permit(
         &mut self,
@@ -255,15 +244,15 @@ impl StrictShard {
         outcome: &mut StrictHitOutcome,
     ) -> Option<watch::Receiver<()>> {
         let prospect = self.prospect;
-        let (counter, at) = self.window_mut(limit.key(), limit.window)?;
+        let spent = self.spent_in_cluster(limit, self.permits(limit.key(), limit.window)?.admitted);
+        let counter = self.counters.get_mut(&limit.key())?;
         let may_come = match prospect {
             PermitProspect::None => false,
             PermitProspect::FromPeers => counter.exhausted_in != Some(limit.window.number),
             PermitProspect::FromShare => true,
         };
         // More requests than the limit has left cannot all get a permit.
-        let left =
-            (limit.base_permits() + limit.credit).saturating_sub(counter.windows[at].admitted).min(WAITING_MAX as u64);
+        let left = (limit.base_permits() + limit.credit).saturating_sub(spent).min(WAITING_MAX as u64);
         if !(has_permit || may_come) || counter.waiting_count() >= left {
             return None;
         }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use tidegate_base::lock::Lock;
 use tokio::sync::Notify;
@@ -140,8 +139,7 @@ impl StrictCounter {
 
     /// Returns the lease of a window. It is greater than usual if one reservation, or the waiting requests, need more.
     fn lease_len(&self, permits: &WindowPermits<AnyPeriod>) -> u64 {
-        let awaited = self.reserved.as_ref().map_or(0, |reserved| reserved.awaited.load(Ordering::Relaxed));
-        let needed = self.lease.claim.max(self.waiting_count()).max(awaited).min(permits.spare());
+        let needed = self.lease.claim.max(self.awaited()).min(permits.spare());
         if self.lease.claim == 0 { 0 } else { (permits.limit / LEASE_DIVISOR).max(needed).max(1) }
     }
 }

@@ -33,6 +33,7 @@ mod reservation;
 mod saved;
 mod shard;
 mod shortage;
+mod spent;
 mod succession;
 mod wait;
 
@@ -252,7 +253,7 @@ impl StrictCounters {
         self.shard_by(key, period).waiting(key)
     }
 
-    /// Sets whether no peer has a permit to give in a window. Requests without a permit are then refused at once.
+    /// Sets whether no permit of a window is expected from a peer. Requests without a permit are then refused at once.
     pub fn set_exhausted(&self, key: u64, window: Window<AnyPeriod>, is_exhausted: bool) {
         self.shard_by(key, window.period).set_exhausted(key, window, is_exhausted);
     }

@@ -67,10 +67,6 @@ impl StrictCounters {
                 None if spent == amount => return,
                 None => {}
             }
-            if spent < amount {
-                // Responses show the returned permits as remaining.
-                counter.refused_in.take_if(|number| *number == window.number);
-            }
             counter.wake();
             shard.renew_lease(key, window);
             shard.list_changed(key, window.period, &mut outcome);
@@ -107,8 +103,8 @@ impl StrictShard {
         let permits = self.permits_with(limit.key(), limit.window, limit.subject.family, limit.base_permits());
         let counter = self.counters.get(&limit.key()).and_then(|counter| counter.reserved.as_ref());
         let reserved = counter.map_or(0, |counter| counter.in_window(limit.window));
-        let left =
-            (permits.limit + limit.credit).saturating_sub(permits.admitted.saturating_sub(reserved).max(limit.counted));
+        let spent = self.spent_in_cluster(limit, permits.admitted.saturating_sub(reserved));
+        let left = (permits.limit + limit.credit).saturating_sub(spent);
         [left, permits.spare().min(left.saturating_sub(reserved)), reserved]
     }
 

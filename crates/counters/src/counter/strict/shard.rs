@@ -53,6 +53,8 @@ pub(crate) struct StrictShard {
     /// The counters by key. Keys are keyed hashes already, so clients cannot cause collisions and a fast hasher is
     /// safe.
     pub(super) counters: HashMap<u64, StrictCounter, FixedState>,
+    /// The permits that peers have reported as spent, by key and window. Only windows with transfers have an entry.
+    pub(super) spent_at_peers: HashMap<(u64, AnyWindow), u64, FixedState>,
     /// Counters that changed since they were last drained.
     pub changed: Vec<(u64, AnyPeriod)>,
     /// For each class of periods, the end in Unix seconds of the newest window whose counter was freed. Windows that
@@ -76,11 +78,7 @@ pub(super) struct StrictCounter {
     newest_dropped: Option<u32>,
     /// Whether the counter is in `StrictShard::changed`.
     pub is_listed: bool,
-    /// Number of the latest window in which a request was refused.
-    pub refused_in: Option<u32>,
-    /// The credit that the latest request has found.
-    pub credit: u64,
-    /// Number of the window in which no peer has a permit to give.
+    /// Number of the window in which no permit is expected from a peer.
     pub exhausted_in: Option<u32>,
     /// Wakes the requests that wait for a permit; each of them has a receiver.
     pub waiting: Option<watch::Sender<()>>,
@@ -153,6 +151,7 @@ impl StrictShard {
             suspended: false,
             stats: StrictStats::default(),
             counters: HashMap::default(),
+            spent_at_peers: HashMap::default(),
             changed: Vec::new(),
             dropped_until_s: [0; 6],
             opening: watch::Sender::new(()),
@@ -194,10 +193,7 @@ impl StrictShard {
 
     /// Returns the number of permits of a counter for which requests wait.
     pub fn waiting(&self, key: u64) -> u64 {
-        self.counters.get(&key).map_or(0, |counter| match &counter.reserved {
-            Some(reserved) => reserved.awaited.load(Ordering::Relaxed),
-            None => counter.waiting_count(),
-        })
+        self.counters.get(&key).map_or(0, StrictCounter::awaited)
     }
 
     pub fn set_exhausted(&mut self, key: u64, window: AnyWindow, is_exhausted: bool) {
@@ -265,6 +261,8 @@ impl StrictShard {
 
     /// Frees expired counters. Returns how many of them had a display name.
     pub fn expire(&mut self, now_ms: u64) -> u64 {
+        self.spent_at_peers.retain(|(_, window), _| window.end_s().saturating_add(GRACE_S) > now_ms / 1000);
+
         let dropped_until_s = &mut self.dropped_until_s;
         let mut dropped_names = 0;
         self.counters.retain(|_, counter| {
@@ -320,7 +318,6 @@ impl StrictShard {
         let permits = self.permits_with(key, window, family, limit);
         let (counter, at) = self.window_mut(key, window).ok_or(OpenError::Past)?;
         if limit > counter.windows[at].limit {
-            counter.refused_in = None;
             counter.exhausted_in = None;
         }
         counter.family = family;
@@ -425,6 +422,12 @@ impl StrictCounter {
 
     pub fn waiting_count(&self) -> u64 {
         self.waiting.as_ref().map_or(0, |waiting| waiting.receiver_count() as u64)
+    }
+
+    /// Returns the number of permits for which requests wait. Each waits for one, unless it is a reservation.
+    pub fn awaited(&self) -> u64 {
+        let reserved = self.reserved.as_ref().map_or(0, |reserved| reserved.awaited.load(Ordering::Relaxed));
+        reserved.max(self.waiting_count())
     }
 
     /// Adds a window, which must be newer than the older of two existing ones; that one is removed.

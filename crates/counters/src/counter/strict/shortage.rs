@@ -22,10 +22,6 @@ impl StrictCounters {
                 return;
             }
             shard.shortages = shortages.to_vec();
-            // Responses show permits that have come back as remaining.
-            for counter in shard.counters.values_mut() {
-                counter.refused_in = None;
-            }
         }
     }
 

@@ -45,7 +45,6 @@ impl StrictShard {
             for permits in counter.windows.iter_mut().filter(|permits| !opened.contains(&(*key, permits.window))) {
                 *permits = permits.plus(inherited_permits(shares, permits.window, permits.limit));
             }
-            counter.refused_in = None;
             counter.wake();
         }
         let mut has_all = true;

@@ -150,14 +150,25 @@ fn a_request_needs_a_permit_for_every_limit() {
 }
 
 #[test]
-fn reported_usage_never_decreases() {
+fn usage_shows_the_limit_as_used_only_to_a_refused_request() {
     let counters = counters(&[(0, half())], u64::MAX);
     let limits = [Limit { period: MINUTE, limit: 10.0 }];
     let usage = || counters.hit(5, Consistency::Strict, &limits, NOW_S * 1000).usage[0];
     let mut reported: Vec<u64> = (0..6).map(|_| usage()).collect();
     counters.strict().receive(key(), window(NOW_S), 2);
     reported.extend((0..3).map(|_| usage()));
-    assert_eq!(reported, [0, 1, 2, 3, 4, 10, 10, 10, 10]);
+    assert_eq!(reported, [0, 1, 2, 3, 4, 10, 5, 6, 10]);
+}
+
+#[test]
+fn a_refusal_by_a_used_up_limit_does_not_blame_one_that_only_lacks_a_permit() {
+    let counters = counters(&[(0, half())], u64::MAX);
+    let limits = [Limit { period: MINUTE, limit: 4.0 }, Limit { period: Period::Day, limit: 4.0 }];
+    let usage = || counters.hit(5, Consistency::Strict, &limits, NOW_S * 1000).usage.to_vec();
+    assert_eq!([(); 3].map(|()| usage()), [[0, 0], [1, 1], [4, 4]]);
+
+    counters.strict().set_spent_at_peers(key(), window(NOW_S).any(), 2);
+    assert_eq!(usage(), [4, 2]);
 }
 
 #[test]

@@ -1,5 +1,4 @@
-//! A process that shuts down gives its unspent permits to peers. A permit admits one request in one window of a strict
-//! limit.
+//! A process that shuts down gives its unspent permits to peers.
 //!
 //! The permits of a counter go to a peer whose request for more was denied, else to one that has received some before,
 //! else to any; among several, to the nearest. It is a normal transfer, but the receiver may not have the counter yet.
@@ -11,10 +10,9 @@ use std::collections::BTreeMap;
 use tidegate_proto::frame::RightsGrant;
 
 use crate::counter::AnyWindow;
-use crate::counter::strict::STRICT_LIMIT_MAX;
 use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::limit_field::limit_in;
-use crate::escrow::transfer::{AccountId, PARTNERS_MAX, Peer, PermitTransfers};
+use crate::escrow::transfer::{AccountId, Peer, PermitTransfers};
 
 /// Maximum number of counters whose permits are given away at shutdown.
 const HANDOVERS_MAX: usize = 4_096;
@@ -75,16 +73,7 @@ impl PermitTransfers {
         };
         let best = self.peers.iter().filter(is_candidate).min_by(order);
         let (receiver, incarnation) = best.map(|(name, peer)| (name.clone(), peer.incarnation))?;
-        let process = (receiver.clone(), incarnation);
-        if account.given.len() >= PARTNERS_MAX && !account.given.contains_key(&process) {
-            return None;
-        }
-        let given = self.counters.strict().give(id.0, id.1, limit, STRICT_LIMIT_MAX, 0)?.given;
-        let account = self.accounts.get_mut(&id)?;
-        let total = account.given.entry(process).or_default();
-        *total += given;
-        let total = *total;
-        self.stats.given += given;
+        let (total, _) = self.give(id, (&receiver, incarnation), limit, u64::MAX, u64::MAX, 0)?;
         *receivers.entry(receiver.clone()).or_default() += 1;
         Some(self.grant(id, &receiver, incarnation, total, 0, limit))
     }

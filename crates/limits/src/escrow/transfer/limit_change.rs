@@ -40,9 +40,9 @@ impl PermitTransfers {
             if before > 0 {
                 account.demand.pause(&permits);
             }
-            account.urged.clear();
+            account.ordered.clear();
             account.spare.clear();
-            self.counters.strict().set_exhausted(id.0, id.1, false);
+            account.end_exhaustion(id, &self.counters);
             self.watched.insert(id);
         }
     }

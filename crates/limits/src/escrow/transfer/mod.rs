@@ -1,14 +1,14 @@
-//! Transfers of permits between this process and its peers. A permit admits one request in one window of a strict
-//! limit.
+//! Transfers of permits between this process and its peers.
 //!
 //! 1. A node requests permits before it runs out: when its unspent permits last for less than `LOW_ROUND_TRIPS` round
 //!    trips, it requests enough for `REQUEST_ROUND_TRIPS`. The request goes to the peer that reported most spare
 //!    permits, else to the nearest peer that has not reported any number.
 //! 2. The peer answers with a grant: the permits that it gives, and the number of spare permits that it has left.
 //! 3. A peer without spare permits grants none, and remembers the node. Once it has spare permits, it sends a grant
-//!    that offers them. So a used-up limit costs one request per pair of nodes and window, and permits do not stay with
-//!    a node that has no traffic.
-//! 4. For hits that wait, several peers are asked at once (`waiting`).
+//!    that offers them. So a used-up limit costs a few requests per pair of nodes and window, and permits do not stay
+//!    with a node that has no traffic.
+//! 4. For hits that wait, several peers are asked at once (`waiting`). They give all that their own hits do not wait for,
+//!    and the rest as soon as they get it (`donor`).
 //! 5. Both frames contain the limit, so a raised limit also adds permits on nodes without traffic (`limit_change`).
 //!    `settlement` handles lowered limits.
 //! 6. A reservation is a hit that needs many permits on one node (`waiting`). The frames are the same.
@@ -17,6 +17,7 @@
 //! request therefore gets the same permits again, and a repeated grant adds nothing.
 
 mod demand;
+mod donor;
 pub(super) mod family_field;
 mod frames;
 mod handover;
@@ -32,15 +33,16 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tidegate_proto::frame::{RightsGrant, RightsRequest, extension};
+use tidegate_proto::frame::RightsGrant;
 use uuid::Uuid;
 
 use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::{AnyPeriod, AnyWindow, Counters, Window};
 use crate::escrow::configured::LimitHistory;
 use crate::escrow::events::{EscrowOutput, Now};
-use crate::escrow::transfer::demand::{Demand, available};
-use crate::escrow::transfer::inquiry::{Inquiries, answer_in, inquiry_in};
+use crate::escrow::transfer::demand::Demand;
+use crate::escrow::transfer::frames::spent_in;
+use crate::escrow::transfer::inquiry::{Inquiries, answer_in};
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
 /// has only its base permits.
@@ -104,7 +106,7 @@ pub struct TransferStats {
     /// Permits received from peers.
     pub received: u64,
     pub requests_sent: u64,
-    /// Grants sent only to report spare permits to peers whose request was denied.
+    /// Grants sent only to report spare or spent permits to peers whose request was denied.
     pub offers_sent: u64,
     /// Number of accounts that were not opened because `ACCOUNTS_MAX` accounts existed.
     pub accounts_refused: u64,
@@ -131,10 +133,16 @@ struct Account {
     spare: BTreeMap<String, u64>,
     /// Peers that did not answer, and the time until which they get no request.
     skipped: BTreeMap<String, u64>,
-    /// Peers that were last asked for the sake of waiting hits, so that their spare permits include the last one.
-    urged: BTreeSet<String>,
-    /// Peers to which this node has reported that it has no permits to spare, and the limit of the window at that time.
-    denied: BTreeMap<String, u64>,
+    /// Spent permits that peers reported last.
+    spent: BTreeMap<String, u64>,
+    /// The `wanted_total` of the last request to each peer, if that was an order: a request for waiting hits.
+    ordered: BTreeMap<String, u64>,
+    /// The orders of peers that this node has not filled, the oldest first; at most one per peer.
+    backorders: Vec<Backorder>,
+    /// Time from which the counter is exhausted. Set while permits are lacking and all peers report none.
+    exhausted_ms: Option<u64>,
+    /// Peers to which this node has reported that it has no permits to spare.
+    denied: BTreeMap<String, Denial>,
     /// The next offer to the `denied` peers is due `OFFER_MS` after this time; 0 before the first offer.
     offer_after_ms: u64,
     /// Number of offers since the last denial.
@@ -144,6 +152,20 @@ struct Account {
     inquiries: Inquiries,
     /// The highest limit that the window may get, and the time until which that holds.
     ceiling: Option<(u64, u64)>,
+}
+
+/// The numbers in the last grant that reported no spare permits to a peer.
+#[derive(Clone, Copy)]
+struct Denial {
+    limit: u64,
+    spent: u64,
+}
+
+/// An order of a peer for more permits than this node had.
+struct Backorder {
+    peer: String,
+    wanted_total: u64,
+    until_ms: u64,
 }
 
 impl Peer {
@@ -159,15 +181,39 @@ impl Account {
         !self.requests.is_empty() || !self.skipped.is_empty()
     }
 
-    /// Whether this node may have permits for a peer whose request it has denied.
-    fn may_offer(&self, permits: &WindowPermits<AnyPeriod>) -> bool {
-        self.denied.values().any(|limit| permits.spare() > 0 || permits.limit < *limit)
+    /// Whether a denial may be outdated: this node may have permits now, or has spent further ones.
+    fn has_outdated_denials(&self, permits: &WindowPermits<AnyPeriod>) -> bool {
+        let is_outdated = |denial: &Denial| permits.limit < denial.limit || denial.spent < permits.admitted;
+        self.denied.values().any(|denial| permits.spare() > 0 || is_outdated(denial))
     }
 
     /// Whether a peer has no unanswered request, and has not missed one recently.
     fn may_ask(&self, peer: &str, now: Now) -> bool {
-        !self.requests.iter().any(|(other, _)| other == peer)
-            && self.skipped.get(peer).is_none_or(|until_ms| *until_ms <= now.mono_ms)
+        !self.awaits_answer(peer) && !self.is_skipped(peer, now)
+    }
+
+    fn awaits_answer(&self, peer: &str) -> bool {
+        self.requests.iter().any(|(other, _)| other == peer)
+    }
+
+    fn is_skipped(&self, peer: &str, now: Now) -> bool {
+        self.skipped.get(peer).is_some_and(|until_ms| now.mono_ms < *until_ms)
+    }
+
+    /// Returns the number of permits that a process has given to this one.
+    fn received_from(&self, peer: &str, incarnation: u64) -> u64 {
+        self.received.get(&(peer.to_owned(), incarnation)).copied().unwrap_or(0)
+    }
+
+    /// Lets hits wait again, because permits may be within reach.
+    fn end_exhaustion(&mut self, (key, window): AccountId, counters: &Counters) {
+        self.exhausted_ms = None;
+        counters.strict().set_exhausted(key, window, false);
+    }
+
+    /// Passes the sum of the permits that peers have spent to the counter.
+    fn apply_spent(&self, (key, window): AccountId, counters: &Counters) {
+        counters.strict().set_spent_at_peers(key, window, self.spent.values().copied().fold(0, u64::saturating_add));
     }
 }
 
@@ -217,8 +263,8 @@ impl PermitTransfers {
     /// Records that this node's shares have changed, and probably those of its peers.
     pub fn shares_changed(&mut self) {
         for (id, account) in &mut self.accounts {
-            account.urged.clear();
-            self.counters.strict().set_exhausted(id.0, id.1, false);
+            account.ordered.clear();
+            account.end_exhaustion(*id, &self.counters);
             if !account.denied.is_empty() {
                 self.watched.insert(*id);
             }
@@ -237,70 +283,6 @@ impl PermitTransfers {
         if let Some(peer) = self.peers.get_mut(peer).filter(|_| rtt_ms.is_finite() && rtt_ms >= 0.0) {
             peer.rtt_ms = rtt_ms;
         }
-    }
-
-    /// Answers a peer's request with a grant. Ignores requests to or from another incarnation.
-    pub fn receive_request(&mut self, peer: &str, request: &RightsRequest, now: Now) -> Vec<EscrowOutput> {
-        let is_current = self.peers.get(peer).is_some_and(|peer| peer.incarnation == request.incarnation);
-        let Some(window) =
-            self.open_window(period_field::window_in(request.period, request.window, &request.extensions), now)
-        else {
-            return Vec::new();
-        };
-        let is_valid =
-            request.limit > 0 && request.wanted_total <= STRICT_LIMIT_MAX && self.is_compatible(&request.extensions);
-        if !is_current || request.donor_incarnation != self.incarnation || !is_valid {
-            return Vec::new();
-        }
-        let id = (request.key, window);
-        if let Some(lowering) = inquiry_in(request, window.period) {
-            return self.answer_inquiry(id, (peer, request), lowering, now);
-        }
-        // Without an answer, the peer repeats the request later.
-        let Some(limit) = self.apply_limit(id, request) else { return Vec::new() };
-        // A hit that waits at the peer goes before one that is only expected here.
-        let is_urgent = extension(&request.extensions, WAITING).is_some();
-        let has_last = self.counters.strict().rights(id.0, window).is_none_or(|permits| permits.spare() <= 1);
-        let need = self.own_need(id, now);
-        let need =
-            if is_urgent && has_last { 0 } else { need }.max(self.counters.strict().waiting(id.0, window.period));
-        // No hit here gets a permit before all debts are paid.
-        let is_debt = extension(&request.extensions, DEBT).is_some();
-        let (need, surplus) = match self.surplus_of_reservations(id, is_urgent && peer < self.me.as_str()) {
-            _ if is_debt => (0, u64::MAX),
-            Some(surplus) if is_urgent => (0, surplus),
-            surplus => (need, surplus.unwrap_or(u64::MAX)),
-        };
-        let Some(account) = self.account_mut(id) else { return Vec::new() };
-        let process = (peer.to_owned(), request.incarnation);
-        if account.given.len() >= PARTNERS_MAX && !account.given.contains_key(&process) {
-            return Vec::new();
-        }
-        let given_before = account.given.get(&process).copied().unwrap_or(0);
-        let wanted = request.wanted_total.saturating_sub(given_before).min(surplus);
-        let Some(donation) = self.counters.strict().give(request.key, window, limit, wanted, need) else {
-            return Vec::new();
-        };
-        let total = given_before + donation.given;
-        let Some(account) = self.accounts.get_mut(&id) else { return Vec::new() };
-        account.given.insert(process, total);
-        let spare = if is_urgent && donation.given > 0 { donation.spare } else { available(donation.spare, need) };
-        let spare = spare.min(surplus - donation.given);
-        if spare == 0 {
-            account.denied.insert(peer.to_owned(), limit);
-            account.offers = 0;
-            self.watched.insert(id);
-        } else {
-            account.denied.remove(peer);
-        }
-        self.stats.given += donation.given;
-        if spare == 0 && now.mono_ms < self.in_transit_until_ms && window.period.is_lasting() {
-            // The peer asks again, or gets an offer from the receiver of the rebalance.
-            return Vec::from_iter(
-                (donation.given > 0).then(|| self.grant(id, peer, request.incarnation, total, 1, limit)),
-            );
-        }
-        vec![self.grant(id, peer, request.incarnation, total, spare, limit)]
     }
 
     /// Adds the permits of a grant that this process has not received yet, and records the peer's spare permits.
@@ -324,16 +306,15 @@ impl PermitTransfers {
             return Vec::new();
         };
         let process = (peer.to_owned(), grant.donor_incarnation);
-        let received_before = account.received.get(&process).copied().unwrap_or(0);
+        let received_before = account.received_from(peer, grant.donor_incarnation);
         let is_new = grant.total > received_before && grant.total <= STRICT_LIMIT_MAX;
         let is_partner = account.received.contains_key(&process) || account.received.len() < PARTNERS_MAX;
-        if is_new && is_partner {
-            let more = grant.total - received_before;
-            if self.counters.strict().receive(grant.key, window, more) {
-                account.received.insert(process, grant.total);
-                self.stats.received += more;
-                self.watched.insert(id);
-            }
+        let more = grant.total.saturating_sub(received_before);
+        let is_added = is_new && is_partner && self.counters.strict().receive(grant.key, window, more);
+        if is_added {
+            account.received.insert(process, grant.total);
+            self.stats.received += more;
+            self.watched.insert(id);
         }
         if self.peers.get(peer).is_some_and(|peer| peer.incarnation == grant.donor_incarnation) {
             account.requests.retain(|(other, _)| other != peer);
@@ -341,15 +322,20 @@ impl PermitTransfers {
             if !account.is_outdated(grant) {
                 account.spare.insert(peer.to_owned(), grant.spare);
             }
+            account.spent.extend(spent_in(grant).map(|spent| (peer.to_owned(), spent)));
+            account.apply_spent(id, &self.counters);
         }
-        if grant.spare > 0 {
-            self.counters.strict().set_exhausted(grant.key, window, false);
+        if is_added || grant.spare > 0 {
+            account.end_exhaustion(id, &self.counters);
         }
         if self.leaving {
             // The grant answers an earlier request, or comes from another node that shuts down.
             return self.hand_over(id, Some(peer), &mut BTreeMap::new()).into_iter().collect();
         }
-        self.requests(id, now)
+
+        let mut outputs = if is_added { self.withdraw_orders(id, now) } else { Vec::new() };
+        outputs.extend(self.requests(id, now));
+        outputs
     }
 
     /// Sends the requests and offers that are due, and removes expired accounts.
@@ -460,17 +446,21 @@ impl PermitTransfers {
         self.watched.retain(|id| accounts.contains_key(id));
     }
 
-    /// Removes the pending requests and the reported spare permits of a peer, because a new process of the node may
+    /// Removes the pending requests and the reported numbers of a peer, because a new process of the node may
     /// have other permits. The totals of given and received permits remain.
     fn reset_peer(&mut self, peer: &str) {
         for (id, account) in &mut self.accounts {
-            self.counters.strict().set_exhausted(id.0, id.1, false);
+            account.end_exhaustion(*id, &self.counters);
             account.requests.retain(|(other, _)| other != peer);
-            account.urged.remove(peer);
+            account.ordered.remove(peer);
+            account.backorders.retain(|order| order.peer != peer);
             account.spare.remove(peer);
             account.skipped.remove(peer);
             account.denied.remove(peer);
             account.inquiries.due_ms.remove(peer);
+            if account.spent.remove(peer).is_some() {
+                account.apply_spent(*id, &self.counters);
+            }
         }
     }
 }

@@ -23,7 +23,7 @@ impl PermitTransfers {
         for permits in reading.windows {
             let id = (key, permits.window);
             // A request may have returned permits, which are then offered.
-            if self.accounts.get(&id).is_some_and(|account| account.may_offer(&permits)) {
+            if self.accounts.get(&id).is_some_and(|account| account.has_outdated_denials(&permits)) {
                 self.watched.insert(id);
             }
             let is_low = permits.refused > 0 || permits.spare() * 2 < permits.base + permits.received;
@@ -37,16 +37,19 @@ impl PermitTransfers {
         }
     }
 
-    /// Returns the inquiries after a lowering, and the requests for a debt, for hits that wait, and for expected ones.
+    /// Returns the frames that are due: grants for backorders, inquiries after a lowering, and requests for a debt, for
+    /// hits that wait, and for expected ones.
     pub(super) fn requests(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         self.notice_raise(id);
-        if let Some(mut inquiries) = self.inquire(id, now) {
+        let mut outputs = self.fill_backorders(id, now);
+        if let Some(inquiries) = self.inquire(id, now) {
+            outputs.extend(inquiries);
             if self.has_debt(id) {
-                inquiries.extend(self.request_for_waiting(id, now));
+                outputs.extend(self.request_for_waiting(id, now));
             }
-            return inquiries;
+            return outputs;
         }
-        let mut outputs = self.request_for_waiting(id, now);
+        outputs.extend(self.request_for_waiting(id, now));
         outputs.extend(self.request_if_low(id, now));
         outputs
     }
@@ -94,17 +97,16 @@ impl PermitTransfers {
         let mut request = self.empty_request(id, limit, donor_incarnation);
         request.extensions.extend(self.has_debt(id).then(|| (DEBT, Vec::new())));
         let account = self.accounts.get_mut(&id)?;
+        request.wanted_total = (account.received_from(&donor, donor_incarnation) + more).min(STRICT_LIMIT_MAX);
         if is_urgent {
-            account.urged.insert(donor.clone());
+            account.ordered.insert(donor.clone(), request.wanted_total);
             request.extensions.push((WAITING, Vec::new()));
         } else {
-            account.urged.remove(&donor);
+            account.ordered.remove(&donor);
         }
-        let received = account.received.get(&(donor.clone(), donor_incarnation)).copied().unwrap_or(0);
         account.requests.push((donor.clone(), now.mono_ms));
         self.watched.insert(id);
         self.stats.requests_sent += 1;
-        request.wanted_total = (received + more).min(STRICT_LIMIT_MAX);
         Some(EscrowOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
     }
 

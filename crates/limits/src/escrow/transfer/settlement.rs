@@ -113,7 +113,7 @@ impl PermitTransfers {
         let Some(account) = self.account_mut(id) else { return };
         if account.ceiling.replace((limit, now.mono_ms + CEILING_MS)).is_none() {
             // Peers give more for a debt than they gave for waiting hits.
-            account.urged.clear();
+            account.ordered.clear();
         }
         self.counters.strict().open(id.0, id.1, limit);
         self.counters.strict().set_ceiling(id.0, id.1, Some(limit));

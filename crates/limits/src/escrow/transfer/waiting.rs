@@ -1,66 +1,132 @@
-//! Requests permits for the hits that wait for one, and for a debt, from several peers at once.
+//! Requests permits for the hits that wait for one, and for a debt.
 //!
-//! The first round goes to as many of the nearest peers as are expected to have two base permits. If that was not
-//! enough, the second round goes to all others. When every peer has answered that it has none, hits are refused at once,
-//! until a peer offers permits again. Reservations still wait, because running requests may return permits. They too
-//! are refused if a node's share is missing.
+//! A wait lasts only a few round trips, so the node does not try one peer after the other. It places an *order* for all
+//! that it lacks with several peers at once. A peer gives what it has, keeps the rest as a *backorder*, and fills that
+//! as soon as it gets permits (`donor`). When the node has enough, it withdraws its open orders. If it has received too
+//! much, it fills the backorders of others in turn. So permits that are in transit reach a waiting hit in one more trip.
+//!
+//! For the same reason, answers of "none" from all peers do not prove that the limit is used up. Only the numbers of
+//! spent permits in those answers do, and the counter then refuses its hits at once. Otherwise the missing permits are
+//! in transit, reserved or lost. If none arrives within the timeout of a request, the counter is *exhausted*: hits are
+//! refused provisionally and without a wait, until a peer grants or offers permits. Reservations still wait, because
+//! running requests may return permits, unless a node's share is missing.
 
 use std::cmp::Reverse;
 
+use crate::counter::AnyPeriod;
+use crate::counter::strict::WindowPermits;
 use crate::escrow::events::{EscrowOutput, Now};
-use crate::escrow::transfer::{Account, AccountId, PermitTransfers, REQUEST_MIN_DIVISOR};
+use crate::escrow::transfer::{Account, AccountId, Peer, PermitTransfers, REQUEST_MIN_DIVISOR};
+
+/// Minimum number of peers that get an order. What they last reported may be outdated, and a second try costs a round
+/// trip. A cluster of up to five nodes needs no second try.
+const DONORS_MIN: usize = 4;
 
 impl PermitTransfers {
-    /// Returns the requests for the hits that wait in an account, and for its debt.
+    /// Returns the orders for the hits that wait in an account, and for its debt.
     pub(super) fn request_for_waiting(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         let (key, window) = id;
         let Some(permits) = self.counters.strict().rights(key, window) else { return Vec::new() };
-        let lacking =
-            self.counters.strict().waiting(key, window.period).saturating_sub(permits.spare()) + permits.debt();
+        let lacking = self.lacking(key, &permits);
         if lacking == 0 || window.end_s() * 1000 <= now.cluster_ms {
             return Vec::new();
         }
-        let has_account = (!self.idle || permits.debt() > 0) && self.account_mut(id).is_some();
-        let account = self.accounts.get(&id).filter(|_| has_account);
-        let donors = account.map(|account| self.donors_for(account, lacking, permits.limit, now)).unwrap_or_default();
-        if now.mono_ms < self.in_transit_until_ms && account.is_some() && window.period.is_lasting() {
-            self.watched.insert(id);
-        } else if donors.is_empty() && !account.is_some_and(Account::expects_answers) {
+        if self.idle && permits.debt() == 0 || self.account_mut(id).is_none() {
             self.counters.strict().set_exhausted(key, window, true);
+            return Vec::new();
         }
-        let more = lacking.max(permits.limit / REQUEST_MIN_DIVISOR);
-        donors.into_iter().filter_map(|donor| self.request(id, donor, (permits.limit, more), true, now)).collect()
+
+        self.check_exhaustion(id, now);
+        let Some(account) = self.accounts.get(&id) else { return Vec::new() };
+        let donors = self.donors_for(account, lacking, permits.limit, now);
+        let is_due = |(name, peer): &(&String, &Peer)| account.is_order_due(name, peer, lacking);
+        let order = |(name, _): (&String, &Peer)| (name.clone(), account.order_size(name, lacking, permits.limit));
+        let orders: Vec<_> = donors.into_iter().filter(is_due).map(order).collect();
+        orders
+            .into_iter()
+            .filter_map(|(donor, more)| self.request(id, donor, (permits.limit, more), true, now))
+            .collect()
     }
 
-    /// Returns the most permits that this node gives while its requests reserve permits; `None` if they do not.
-    ///
-    /// It keeps those that they wait for. But if it has too few and `yields`, it gives them all. Otherwise several nodes
-    /// could each hold a part of the last reservation that the limit has room for.
-    pub(super) fn surplus_of_reservations(&self, (key, window): AccountId, yields: bool) -> Option<u64> {
-        let awaited = self.counters.strict().awaited(key, window.period)?;
-        let spare = self.counters.strict().rights(key, window)?.spare();
-        Some(spare.checked_sub(awaited).unwrap_or(if yields { spare } else { 0 }))
+    /// Returns the requests that withdraw the open orders of an account, if it lacks no permits any more.
+    pub(super) fn withdraw_orders(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
+        let permits = self.counters.strict().rights(id.0, id.1).filter(|permits| self.lacking(id.0, permits) == 0);
+        let (Some(permits), Some(account)) = (permits, self.accounts.get(&id)) else { return Vec::new() };
+        let open = self.peers.iter().filter(|(name, peer)| account.on_order(name, peer) > 0);
+        let donors: Vec<String> = open.map(|(name, _)| name.clone()).collect();
+        donors.into_iter().filter_map(|donor| self.request(id, donor, (permits.limit, 0), false, now)).collect()
     }
 
-    /// Returns the peers to ask now for `lacking` permits.
-    fn donors_for(&self, account: &Account, lacking: u64, limit: u64, now: Now) -> Vec<String> {
+    /// Returns the number of permits that the waiting hits and the debt need beyond the unspent ones.
+    fn lacking(&self, key: u64, permits: &WindowPermits<AnyPeriod>) -> u64 {
+        self.counters.strict().waiting(key, permits.window.period).saturating_sub(permits.spare()) + permits.debt()
+    }
+
+    /// Marks a counter that lacks permits as exhausted once no peer has had any for the timeout of a request.
+    fn check_exhaustion(&mut self, id: AccountId, now: Now) {
+        let Some(account) = self.accounts.get_mut(&id) else { return };
+        if !self.peers.keys().all(|peer| account.spare.get(peer) == Some(&0)) {
+            return;
+        }
+
+        let timeout_ms = self.peers.values().map(Peer::timeout_ms).max().unwrap_or(0);
+        let mut exhausted_ms = *account.exhausted_ms.get_or_insert(now.mono_ms + timeout_ms);
+        if id.1.period.is_lasting() {
+            exhausted_ms = exhausted_ms.max(self.in_transit_until_ms);
+        }
+        if now.mono_ms < exhausted_ms {
+            self.watched.insert(id);
+        } else {
+            self.counters.strict().set_exhausted(id.0, id.1, true);
+        }
+    }
+
+    /// Returns the peers that should have an order for `lacking` permits: the richest first, then the nearest.
+    fn donors_for(&self, account: &Account, lacking: u64, limit: u64, now: Now) -> Vec<(&String, &Peer)> {
         let spare = |peer: &String| account.spare.get(peer).copied().unwrap_or(0);
-        let mut available: Vec<_> = self.peers.iter().filter(|(peer, _)| account.may_ask(peer, now)).collect();
-        available.sort_by(|(a, a_peer), (b, b_peer)| {
+        let mut donors: Vec<_> = self.peers.iter().filter(|(peer, _)| !account.is_skipped(peer, now)).collect();
+        donors.sort_by(|(a, a_peer), (b, b_peer)| {
             Reverse(spare(a)).cmp(&Reverse(spare(b))).then(a_peer.rtt_ms.total_cmp(&b_peer.rtt_ms))
         });
-        let is_first_round = account.spare.is_empty() && account.skipped.is_empty();
-        let expected_holders = (2 * (self.peers.len() as u64 + 1)).div_ceil(limit.max(1));
-        let count = if is_first_round { usize::try_from(expected_holders).unwrap_or(usize::MAX) } else { usize::MAX };
-        let mut expected = account.requests.iter().map(|(peer, _)| spare(peer)).fold(0, u64::saturating_add);
-        let mut donors = Vec::new();
-        for (peer, _) in available.into_iter().filter(|(peer, _)| spare(peer) > 0 || !account.urged.contains(*peer)) {
-            if expected >= lacking || donors.len() + account.requests.len() >= count {
-                break;
-            }
-            expected = expected.saturating_add(spare(peer));
-            donors.push(peer.clone());
-        }
+
+        let count = if account.spare.is_empty() {
+            // Before the first answer, as many peers as are expected to have two base permits.
+            (2 * (self.peers.len() as u64 + 1)).div_ceil(limit.max(1)) as usize
+        } else {
+            let mut reported = 0_u64;
+            let suffices = |(peer, _): &(&String, &Peer)| {
+                reported = reported.saturating_add(spare(peer));
+                reported >= lacking
+            };
+            donors.iter().position(suffices).map_or(usize::MAX, |at| at + 1)
+        };
+        donors.truncate(count.max(DONORS_MIN));
         donors
+    }
+}
+
+impl Account {
+    /// Returns the number of permits that were ordered from a peer and have not arrived.
+    fn on_order(&self, name: &str, peer: &Peer) -> u64 {
+        self.ordered.get(name).map_or(0, |total| total.saturating_sub(self.received_from(name, peer.incarnation)))
+    }
+
+    /// Whether a peer needs a new order. Until it answers, it gets one only when the shortfall has doubled, so that a
+    /// flood causes few frames.
+    fn is_order_due(&self, name: &str, peer: &Peer, lacking: u64) -> bool {
+        if self.awaits_answer(name) {
+            return lacking > 2 * self.on_order(name, peer);
+        }
+        lacking > self.on_order(name, peer) || self.spare.get(name).is_some_and(|spare| *spare > 0)
+    }
+
+    /// Returns the number of permits to order from a peer.
+    fn order_size(&self, name: &str, lacking: u64, limit: u64) -> u64 {
+        match self.spare.get(name) {
+            Some(0) => lacking,
+            // Hits that arrive during the round trip compete with the waiting ones, which must not lose again and again.
+            Some(_) => (2 * lacking).max(limit / REQUEST_MIN_DIVISOR),
+            None => lacking.max(limit / REQUEST_MIN_DIVISOR),
+        }
     }
 }

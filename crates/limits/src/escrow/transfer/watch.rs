@@ -2,17 +2,15 @@
 
 use crate::escrow::events::{EscrowOutput, Now};
 use crate::escrow::transfer::demand::available;
-use crate::escrow::transfer::{AccountId, OFFER_MS, Peer, PermitTransfers, SKIP_MS};
+use crate::escrow::transfer::{AccountId, Denial, OFFER_MS, Peer, PermitTransfers, SKIP_MS};
 
 /// Number of times that spare permits are offered to a peer that does not request them.
 const OFFERS_MAX: u8 = 5;
 
 impl PermitTransfers {
-    /// Handles requests that have timed out, and offers spare permits to peers that lack some.
+    /// Handles requests that have timed out, and reports spare or newly spent permits to peers that lack some.
     pub(super) fn check_watched(&mut self, id: AccountId, now: Now, outputs: &mut Vec<EscrowOutput>) {
         let need = self.own_need(id, now);
-        // A reservation that waits at a peer gets even the last permit.
-        let last = self.surplus_of_reservations(id, false).unwrap_or(0).min(1);
         let permits = self.counters.strict().rights(id.0, id.1);
         let (Some(account), Some(permits)) = (self.accounts.get_mut(&id), permits) else {
             self.watched.remove(&id);
@@ -26,33 +24,42 @@ impl PermitTransfers {
         account.requests = pending;
         if account.skipped.values().any(|until_ms| *until_ms <= now.mono_ms) {
             account.skipped.retain(|_, until_ms| *until_ms > now.mono_ms);
-            self.counters.strict().set_exhausted(id.0, id.1, false);
+            account.end_exhaustion(id, &self.counters);
         }
         for (peer, _) in failed {
-            account.urged.remove(&peer);
+            account.ordered.remove(&peer);
             account.skipped.insert(peer, now.mono_ms + SKIP_MS);
         }
-        let spare = available(permits.spare(), need).max(last);
+        // A hit that waits at a peer gets even the last permit.
+        let spare = available(permits.spare(), need).max(permits.spare().min(1));
         let is_due = now.mono_ms >= account.offer_after_ms + OFFER_MS;
-        let gets_offer = |denied_under: u64| is_due && (spare > 0 || permits.limit < denied_under);
-        let receivers: Vec<String> =
-            account.denied.iter().filter(|(_, limit)| gets_offer(**limit)).map(|(peer, _)| peer.clone()).collect();
+        let gets_offer = |denial: &Denial| is_due && (spare > 0 || permits.limit < denial.limit);
+        let offered = account.denied.iter().filter(|(_, denial)| gets_offer(denial));
+        let mut receivers: Vec<(String, u64)> = offered.map(|(peer, _)| (peer.clone(), spare.max(1))).collect();
         if !receivers.is_empty() {
             // An offer may be lost, so it is repeated every second.
             account.offer_after_ms = now.mono_ms + OFFER_MS * 4;
             account.offers = (account.offers + 1) % OFFERS_MAX;
             if account.offers == 0 {
-                account.denied.retain(|_, limit| !gets_offer(*limit));
+                account.denied.retain(|_, denial| !gets_offer(denial));
             }
         }
-        if !account.expects_answers() && !account.may_offer(&permits) {
+        if receivers.is_empty() && spare == 0 {
+            // Permits that were in transit or held at the denial are spent now, so the limit may be used up.
+            let spent = self.counters.spent_permits(id.0, id.1);
+            for (peer, denial) in account.denied.iter_mut().filter(|(_, denial)| denial.spent < spent) {
+                denial.spent = spent;
+                receivers.push((peer.clone(), 0));
+            }
+        }
+        if !account.expects_answers() && !account.has_outdated_denials(&permits) {
             self.watched.remove(&id);
         }
-        for peer in receivers {
+        for (peer, spare) in receivers {
             let Some(incarnation) = self.peers.get(&peer).map(|peer| peer.incarnation) else { continue };
             let given = self.accounts.get(&id).and_then(|account| account.given.get(&(peer.clone(), incarnation)));
             let total = given.copied().unwrap_or(0);
-            outputs.push(self.grant(id, &peer, incarnation, total, spare.max(1), permits.limit));
+            outputs.push(self.grant(id, &peer, incarnation, total, spare, permits.limit));
             self.stats.offers_sent += 1;
         }
         // After a failed request, another peer may be asked.
