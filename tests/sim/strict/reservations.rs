@@ -80,10 +80,10 @@ impl Caller {
         match counters.reserve(&claims, unix_ms) {
             Ok(reservation) => {
                 let mut windows = Vec::new();
-                for limit in limits {
+                for (limit, latest) in limits.iter().zip(&world.greatest_limits[self.subject]) {
                     let window = (self.subject, Window::at(limit.period, unix_ms / 1000));
                     let (sum, greatest) = world.windows.entry(window).or_default();
-                    (*sum, *greatest) = (*sum + self.amount, (*greatest).max(limit.max_requests()));
+                    (*sum, *greatest) = (*sum + self.amount, (*greatest).max(*latest));
                     assert!(*sum <= *greatest, "{sum} reserved or spent in {window:?}, limit {greatest}");
                     windows.push(window);
                 }

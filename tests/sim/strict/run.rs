@@ -67,7 +67,7 @@ pub struct StrictRun {
     pub windows: HashMap<CounterWindow, (u64, u64)>,
     /// The greatest limits that a node has now, by subject. A node without requests has them too, and gives their
     /// permits.
-    greatest_limits: Vec<Vec<u64>>,
+    pub greatest_limits: Vec<Vec<u64>>,
     /// Whether a request is also compared with `greatest_limits`.
     pub holds_latest_limit: bool,
     pub requests: u64,
