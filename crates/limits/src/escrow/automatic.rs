@@ -50,6 +50,19 @@ pub struct WeightsWriter {
     /// The freed shares of the nodes that have left.
     pub(super) freed_shares: Vec<FreedShare>,
     pub(super) reclaimed_s: u64,
+    pub(super) freshness: StoreFreshness,
+}
+
+/// Whether the stored weights are known to be the latest. The embedded store of a restarted node may lack those that have
+/// removed it. Weights derived from it would list its old term again, and it would keep a share that its peers have taken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum StoreFreshness {
+    #[default]
+    Current,
+    /// Too few peers have confirmed the weights. They may be dead, so an operator's removal is still written.
+    Unconfirmed,
+    /// A peer has promised later weights, which have yet to arrive.
+    Stale,
 }
 
 /// Weights that replace the stored ones.
@@ -155,6 +168,14 @@ impl WeightsWriter {
         next.reclaimed_s = next.reclaimed_s.max(self.reclaimed_s);
         let is_outdated = self.is_outdated(current);
         if current == Some(&next) && !is_outdated && !self.can_thaw(&next) {
+            return None;
+        }
+        let may_write = match self.freshness {
+            StoreFreshness::Current => true,
+            StoreFreshness::Unconfirmed => has_removed || is_outdated,
+            StoreFreshness::Stale => false,
+        };
+        if !may_write {
             return None;
         }
         self.freeze_absent(&mut next, current)?;
@@ -315,6 +336,20 @@ mod tests {
         assert!(!roster(&[("a", 1)]).may_depart(&first()) && roster(&[("a", 1), ("b", 1)]).may_depart(&first()));
         let left = roster(&[("a", 1)]).without_me(&first(), 5_000).unwrap();
         assert_eq!((left.nodes, left.from_s, left.floor_s), (terms(&[("b", 1)]), 5_000, 5_000));
+    }
+
+    #[test]
+    fn a_restarted_node_that_may_have_been_removed_does_not_list_itself_again() {
+        let writes = |freshness, roster| {
+            let writer = WeightsWriter { roster, freshness, ..WeightsWriter::default() };
+            writer.next(Some(&first().into())).is_some()
+        };
+        let join = roster(&[("a", 1), ("b", 1), ("c", 1)]);
+        let removal = Roster { removed: terms(&[("b", 7)]), ..roster(&[("a", 1)]) };
+
+        let all = [StoreFreshness::Current, StoreFreshness::Unconfirmed, StoreFreshness::Stale];
+        assert_eq!(all.map(|freshness| writes(freshness, join.clone())), [true, false, false]);
+        assert_eq!(all.map(|freshness| writes(freshness, removal.clone())), [true, true, false]);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use crate::counter::strict::SavedPermits;
 use crate::escrow::Escrow;
-use crate::escrow::automatic::{Roster, WeightsChange, WeightsWriter};
+use crate::escrow::automatic::{Roster, StoreFreshness, WeightsChange, WeightsWriter};
 use crate::escrow::handoff::{FreedShare, Parcel};
 use crate::escrow::peers::EscrowPeer;
 
@@ -39,7 +39,18 @@ impl Escrow {
             grown: settled.map(|(node, settled)| (node, settled.map(|settled| settled.version))).collect(),
             freed_shares: freed_shares.cloned().collect(),
             reclaimed_s: self.shares.reclaimed_s,
+            freshness: self.store_freshness(),
             roster,
+        }
+    }
+
+    fn store_freshness(&self) -> StoreFreshness {
+        if self.has_database || self.shares.is_confirmed() {
+            StoreFreshness::Current
+        } else if self.shares.is_behind_a_peer() {
+            StoreFreshness::Stale
+        } else {
+            StoreFreshness::Unconfirmed
         }
     }
 

@@ -241,6 +241,12 @@ impl ShareProtocol {
         !self.promises.is_empty()
     }
 
+    /// Whether a peer has promised later weights than this node has.
+    pub(super) fn is_behind_a_peer(&self) -> bool {
+        let own = self.persisted.promised.map(|promise| promise.version);
+        self.promises.values().any(|promise| Some(promise.version) > own)
+    }
+
     /// Returns the promise to send to all peers. It is on the disk. That of an earlier term is not sent, because it would
     /// confirm a peer in weights that this node has left.
     pub fn promise(&self) -> Option<Promise> {
