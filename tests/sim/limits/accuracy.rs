@@ -84,6 +84,15 @@ mod large {
         check("flash-even", 3);
     }
 
+    #[test]
+    #[ignore = "a large simulation"]
+    fn the_end_of_a_partition_gives_waiting_requests_no_room_that_the_other_side_has_used() {
+        let result = scenario("partition-10x").run(1);
+        let [mean, worst] = [result.mean_overshoot(), result.worst_overshoot()];
+        println!("overshoot {mean:.4} in the mean and {worst:.4} at worst, {:.4} used", result.mean_utilization());
+        assert!(worst <= 0.268, "{:?}", result.overshoot);
+    }
+
     /// The bound is the overshoot of a cluster in which no request waits for reports.
     #[test]
     #[ignore = "a large simulation"]

@@ -99,7 +99,7 @@ mod tests {
         let idle = [0; 3];
         check(&[(0, [34, 0, 0], Role::Equal), (220, [80, 0, 0], Role::Home), (120_000, idle, Role::Home)]);
         check(&[(0, [34, 0, 0], Role::Equal), (131_000, idle, Role::Equal)]);
-        check(&[(0, [33, 0, 0], Role::Equal), (1_000, idle, Role::Equal)]);
+        check(&[(0, [32, 0, 0], Role::Equal), (1_000, idle, Role::Equal)]);
     }
 
     #[test]

@@ -54,6 +54,8 @@ pub struct SharedCounter {
     /// The role of this node, as of the last update.
     role: Role,
     claims: Claims,
+    /// Number of the last window in which a part of the limit was kept for a peer that did not report.
+    reserved_in: Option<u32>,
     burst_cap: BurstCap,
     quota: Quota,
     pace: Pace,
@@ -137,6 +139,7 @@ impl SharedCounter {
             home: Home::default(),
             role: Role::Equal,
             claims: Claims::default(),
+            reserved_in: None,
             burst_cap: BurstCap::default(),
             quota: Quota::default(),
             pace: Pace::default(),
@@ -260,6 +263,9 @@ impl SharedCounter {
         if self.limit > 0 && self.used_fraction() >= 1.0 {
             self.full_ms = conditions.now_ms;
         }
+        if self.forecast.is_reserving {
+            self.reserved_in = Some(self.window.number);
+        }
     }
 
     /// Updates the claims after the forecast, which then keeps room for those of the peers. `waiting` returns the units
@@ -280,7 +286,9 @@ impl SharedCounter {
     /// Returns how many of the requests that have waited beyond the end of `window` are admitted.
     pub fn overdue_grant(&self, window: AnyWindow, waiting: u64, conditions: &Conditions) -> u64 {
         let at_peers = self.slots.iter().map(|slot| slot.waiting_in(window.number)).sum();
-        let room = if self.forecast.is_reserving { 0 } else { self.limit.saturating_sub(self.total(window.number)) };
+        // A peer that returns after a partition does not send its count of a window that has ended.
+        let lacks_counts = self.reserved_in >= Some(window.number);
+        let room = if lacks_counts { 0 } else { self.limit.saturating_sub(self.total(window.number)) };
         overdue_part(waiting, at_peers, room, conditions)
     }
 
