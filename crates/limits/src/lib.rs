@@ -85,6 +85,7 @@ pub mod escrow;
 pub mod in_flight;
 mod node_name;
 mod pacing;
+mod process;
 pub mod report;
 pub mod sync;
 pub mod usage;

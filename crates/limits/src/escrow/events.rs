@@ -16,15 +16,6 @@ pub struct EscrowIdentity {
     pub standalone: bool,
 }
 
-/// The current time on two clocks.
-#[derive(Clone, Copy, Debug)]
-pub struct Now {
-    /// Monotonic time, for timeouts.
-    pub mono_ms: u64,
-    /// Cluster time in Unix ms, for windows.
-    pub cluster_ms: u64,
-}
-
 /// Event that the caller reports with `Escrow::on`.
 #[derive(Clone, Debug)]
 pub enum EscrowInput {

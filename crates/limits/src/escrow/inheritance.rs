@@ -4,10 +4,10 @@ use crate::counter::strict::share::{SHARE_PLACES, Share};
 use crate::counter::strict::{InheritedShare, LostWindows, SavedPermits};
 use crate::counter::{AnyPeriod, Window};
 use crate::escrow::Escrow;
-use crate::escrow::events::Now;
 use crate::escrow::handoff::{FoundPermits, Handoff, Parcel};
 use crate::escrow::transfer::key_id;
 use crate::escrow::weights::NODES_MAX;
+use crate::process::Now;
 
 /// Maximum number of inherited shares. A node that has as many refuses further handoffs.
 pub(super) const INHERITED_MAX: usize = 1_024;

@@ -11,13 +11,14 @@ use tokio::sync::Notify;
 use crate::counter::Counters;
 use crate::counter::strict::SavedPermits;
 use crate::counter::strict::share::Share;
-use crate::escrow::events::{EscrowIdentity, EscrowOutput, Now};
+use crate::escrow::events::{EscrowIdentity, EscrowOutput};
 use crate::escrow::handoff::{FoundPermits, Handoff};
 use crate::escrow::lease_log::{LeaseOutcome, LeaseWrite, Leases, StoredLeases};
 use crate::escrow::persisted::PersistedShares;
 use crate::escrow::transfer::key_id;
 use crate::escrow::transfer::period_field::window_in;
 use crate::escrow::{Escrow, RETRY_MS};
+use crate::process::Now;
 
 /// Minimum number of records that are appended before the file is rewritten, so that a small one is seldom rewritten.
 const APPENDED_MIN: usize = 16_384;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use crate::counter::AnyPeriod;
 use crate::counter::strict::share::SHARE_PLACES;
 use crate::escrow::Escrow;
-use crate::escrow::events::Now;
 use crate::escrow::peers::{EscrowPeer, EscrowState};
 use crate::escrow::problems::StrictFacts;
+use crate::process::Now;
 
 /// Round trip in ms that is assumed through a third node: about the longest between regions.
 const RELAYED_RTT_MS: f64 = 300.0;

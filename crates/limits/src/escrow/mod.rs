@@ -36,7 +36,7 @@ use tidegate_proto::frame::RightsRequest;
 
 pub use crate::escrow::assignment::{AssignmentVersion, Promise, ShareAssignment};
 pub use crate::escrow::automatic::{LEAD_S, Roster, WeightsChange, WeightsWriter};
-pub use crate::escrow::events::{EscrowIdentity, EscrowInput, EscrowOutput, Now};
+pub use crate::escrow::events::{EscrowIdentity, EscrowInput, EscrowOutput};
 pub use crate::escrow::handoff::{Handoff, Parcel, Receipt};
 pub use crate::escrow::lease_log::{LeaseOutcome, LeaseWrite, StoredLeases};
 pub use crate::escrow::peers::{EscrowPeer, EscrowState};
@@ -45,6 +45,7 @@ pub use crate::escrow::problems::StrictFacts;
 pub use crate::escrow::problems::Surroundings;
 pub use crate::escrow::status::StrictStatus;
 pub use crate::escrow::transfer::TransferStats;
+pub use crate::process::Now;
 
 #[doc(hidden)]
 pub use crate::escrow::rebalance as gifts;

@@ -15,12 +15,12 @@ use crate::counter::strict::{InheritedShare, LostWindows, SavedPermits};
 use crate::counter::{AnyPeriod, Window};
 use crate::escrow::Escrow;
 use crate::escrow::assignment::ShareAssignment;
-use crate::escrow::events::Now;
 use crate::escrow::handoff::{Parcel, RebalanceLabel, Receipt};
 use crate::escrow::inheritance::INHERITED_MAX;
 use crate::escrow::peers::EscrowPeer;
 use crate::escrow::spans::{cut, places_at, spans};
 use crate::escrow::transfer::key_id;
+use crate::process::Now;
 
 /// No share is cut into parts below the weight of the receiver divided by this.
 const REBALANCE_MIN_DIVISOR: u32 = 16;

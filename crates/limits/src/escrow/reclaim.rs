@@ -25,10 +25,10 @@ use crate::counter::{AnyPeriod, AnyWindow, Window};
 use crate::escrow::Escrow;
 use crate::escrow::assignment::ShareAssignment;
 use crate::escrow::automatic::{LEAD_S, Roster, WeightsChange};
-use crate::escrow::events::Now;
 use crate::escrow::spans::{shares_at, spans};
 use crate::escrow::transfer::key_id;
 use crate::escrow::weights::ClusterWeights;
+use crate::process::Now;
 
 /// Time in ms within which a node reports its counts.
 pub const REPORT_MS: u64 = 5_000;

@@ -8,11 +8,11 @@ use crate::counter::{AnyPeriod, Counters, Window};
 use crate::escrow::Escrow;
 use crate::escrow::assignment::ShareAssignment;
 use crate::escrow::automatic::Roster;
-use crate::escrow::events::Now;
 use crate::escrow::lease_log::LeaseOutcome;
 use crate::escrow::problems::{StrictCondition, StrictFacts};
 use crate::escrow::status::StrictStatus;
 use crate::escrow::transfer::TransferStats;
+use crate::process::Now;
 use crate::report::{CounterSummary, MostUsed};
 
 impl Escrow {

@@ -13,11 +13,11 @@
 use crate::counter::strict::InheritedShare;
 use crate::counter::{AnyPeriod, Window};
 use crate::escrow::Escrow;
-use crate::escrow::events::Now;
 use crate::escrow::handoff::{Handoff, Parcel};
 use crate::escrow::inheritance::INHERITED_MAX;
 use crate::escrow::persisted::{SHARES_MAX, is_needed};
 use crate::escrow::transfer::key_id;
+use crate::process::Now;
 
 impl Escrow {
     /// Ends the term of this node, so that it has no share in windows that start after `LEAD_S`; with `has_recipient`, also

@@ -53,6 +53,7 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
+pub use crate::process::SyncIdentity;
 pub use crate::sync::events::{SyncInput, SyncOutput};
 
 use std::collections::{BTreeSet, VecDeque};
@@ -111,14 +112,6 @@ const GUARD_MS: u64 = 1_000;
 /// Maximum age in ms of received counts, in addition to a round trip. If the timestamp of a frame is older, the counts
 /// are treated as if they had this age, because the sender's clock may be wrong.
 const AGE_MAX_MS: u64 = 1_000;
-
-/// Identity of this process.
-#[derive(Clone, Debug)]
-pub struct SyncIdentity {
-    pub node_id: String,
-    /// Number of the process: greater after each restart of the node.
-    pub incarnation: u64,
-}
 
 /// What happens with the part of a limit that peers used before their connection was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use crate::checkpoint::Checkpoint;
 use crate::checkpoint::persister::events::{PersisterTask, StoredCounts};
 use crate::checkpoint::persister::replica::CheckpointReplica;
 use crate::database_poll::DatabasePoll;
-use crate::escrow::Now;
 use crate::pacing::CallLane;
+use crate::process::Now;
 
 /// Interval in ms at which the id of the last row is read, unless the polls of the node bring it.
 const PROBE_INTERVAL_MS: u64 = 5_000;

@@ -34,8 +34,8 @@ use crate::checkpoint::persister::peers::PeerExchange;
 use crate::checkpoint::persister::replica::{CheckpointReplica, processes_of};
 use crate::checkpoint::{Checkpoint, CountingProcess};
 use crate::database_poll::DatabasePoll;
-use crate::escrow::Now;
-use crate::sync::SyncIdentity;
+use crate::process::Now;
+use crate::process::SyncIdentity;
 
 #[doc(hidden)]
 pub use crate::checkpoint::persister::{

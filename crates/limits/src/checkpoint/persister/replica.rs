@@ -11,7 +11,7 @@ use crate::checkpoint::{
     TotalGroup,
 };
 use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
-use crate::escrow::Now;
+use crate::process::Now;
 use tidegate_counters::policies::PolicyPeriods;
 
 /// Time in ms that a process needs, after its start or a long pause, to receive the last totals of processes that have

@@ -2,7 +2,7 @@
 
 use crate::counter::AnyPeriod;
 use crate::counter::strict::WindowPermits;
-use crate::escrow::events::Now;
+use crate::process::Now;
 
 /// Time constant in ms of the average that measures demand.
 const DEMAND_MS: f64 = 1_000.0;

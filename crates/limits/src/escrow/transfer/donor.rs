@@ -3,12 +3,13 @@
 use tidegate_proto::frame::{RightsRequest, extension};
 
 use crate::counter::strict::{Donation, STRICT_LIMIT_MAX};
-use crate::escrow::events::{EscrowOutput, Now};
+use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::demand::available;
 use crate::escrow::transfer::inquiry::inquiry_in;
 use crate::escrow::transfer::{
     AccountId, Backorder, DEBT, Denial, PARTNERS_MAX, PermitTransfers, WAITING, period_field,
 };
+use crate::process::Now;
 
 /// Time in ms for which a backorder is kept: the default wait of a request. Afterwards the peer only gets an offer, so
 /// that no permits are sent to a node that has crashed.

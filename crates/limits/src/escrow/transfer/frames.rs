@@ -4,15 +4,12 @@ use tidegate_proto::frame::{Extensions, Frame, RightsGrant, extension};
 
 use crate::counter::AnyWindow;
 use crate::escrow::events::EscrowOutput;
-use crate::escrow::transfer::{AccountId, PermitTransfers, key_id, limit_field, period_field};
+use crate::escrow::transfer::{AccountId, PermitTransfers, key_id, limit_field, period_field, spent_field};
 
 /// Extension numbers in both frames, each of 8 bytes little-endian: the sender's `key_id`, and in long windows the latest
 /// reclaim that it has applied.
 pub(super) const KEY_ID: u16 = 3;
 const RECLAIMED: u16 = 7;
-/// Extension number in `RightsGrant::extensions`, 8 bytes little-endian: the permits that the sender has spent.
-/// The number is below those of `relay`, because a relaying node appends its extension and the numbers must ascend.
-const SPENT: u16 = 2;
 
 impl PermitTransfers {
     /// Returns a grant frame that reports `spare` permits under this `limit`.
@@ -27,7 +24,7 @@ impl PermitTransfers {
     ) -> EscrowOutput {
         let mut grant = RightsGrant { total, spare, ..self.empty_grant(id, incarnation) };
         grant.extensions.insert(0, limit_field::to_extension(limit));
-        grant.extensions.push((SPENT, self.counters.spent_permits(id.0, id.1).to_le_bytes().to_vec()));
+        grant.extensions.push(spent_field::to_extension(self.counters.spent_permits(id.0, id.1)));
         EscrowOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
     }
 
@@ -58,9 +55,4 @@ impl PermitTransfers {
         let agrees = |number, own: u64| extension(extensions, number).is_none_or(|bytes| bytes == own.to_le_bytes());
         agrees(KEY_ID, key_id(&self.counters)) && agrees(RECLAIMED, self.reclaimed_s)
     }
-}
-
-/// Returns the number of permits that the sender of a grant has spent; `None` if its release does not report that.
-pub(super) fn spent_in(grant: &RightsGrant) -> Option<u64> {
-    Some(u64::from_le_bytes(*extension(&grant.extensions, SPENT)?.first_chunk()?))
 }

@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 use tidegate_proto::frame::RightsGrant;
 
 use crate::counter::AnyWindow;
-use crate::escrow::events::{EscrowOutput, Now};
+use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::limit_field::limit_in;
 use crate::escrow::transfer::{AccountId, Peer, PermitTransfers};
+use crate::process::Now;
 
 /// Maximum number of counters whose permits are given away at shutdown.
 const HANDOVERS_MAX: usize = 4_096;

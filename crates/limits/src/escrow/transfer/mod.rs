@@ -27,6 +27,7 @@ mod limit_field;
 pub(super) mod period_field;
 mod request;
 mod settlement;
+mod spent_field;
 mod waiting;
 mod watch;
 
@@ -39,10 +40,11 @@ use uuid::Uuid;
 use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::{AnyPeriod, AnyWindow, Counters, Window};
 use crate::escrow::configured::LimitHistory;
-use crate::escrow::events::{EscrowOutput, Now};
+use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::demand::Demand;
-use crate::escrow::transfer::frames::spent_in;
 use crate::escrow::transfer::inquiry::{Inquiries, answer_in};
+use crate::escrow::transfer::spent_field::spent_in;
+use crate::process::Now;
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
 /// has only its base permits.

@@ -4,10 +4,11 @@ use tidegate_proto::frame::{Frame, RightsRequest};
 
 use crate::counter::AnyPeriod;
 use crate::counter::strict::STRICT_LIMIT_MAX;
-use crate::escrow::events::{EscrowOutput, Now};
+use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::{
     Account, AccountId, DEBT, PermitTransfers, REQUEST_MIN_DIVISOR, WAITING, family_field, period_field,
 };
+use crate::process::Now;
 
 /// Maximum number of unanswered requests per account.
 const REQUESTS_MAX: usize = 4;

@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest, extension};
 
 use crate::counter::strict::Lowering;
-use crate::escrow::events::{EscrowOutput, Now};
+use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::family_field::family_in;
 use crate::escrow::transfer::frames::KEY_ID;
 use crate::escrow::transfer::inquiry::{DebtAnswer, Inquiries, answer_extension, answer_in, inquiry_extension};
 use crate::escrow::transfer::{AccountId, PermitTransfers, SKIP_MS};
+use crate::process::Now;
 
 /// Time in ms for which a node that has answered accepts no higher limit for the window. Requests of clients and of
 /// peers that are under way with the old limit end within it.

@@ -15,8 +15,9 @@ use std::cmp::Reverse;
 
 use crate::counter::AnyPeriod;
 use crate::counter::strict::WindowPermits;
-use crate::escrow::events::{EscrowOutput, Now};
+use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::{Account, AccountId, Peer, PermitTransfers, REQUEST_MIN_DIVISOR};
+use crate::process::Now;
 
 /// Minimum number of peers that get an order. What they last reported may be outdated, and a second try costs a round
 /// trip. A cluster of up to five nodes needs no second try.

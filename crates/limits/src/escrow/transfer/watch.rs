@@ -1,8 +1,9 @@
 //! The regular check of accounts that have unanswered requests, or peers to offer permits to.
 
-use crate::escrow::events::{EscrowOutput, Now};
+use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::demand::available;
 use crate::escrow::transfer::{AccountId, Denial, OFFER_MS, Peer, PermitTransfers, SKIP_MS};
+use crate::process::Now;
 
 /// Number of times that spare permits are offered to a peer that does not request them.
 const OFFERS_MAX: u8 = 5;

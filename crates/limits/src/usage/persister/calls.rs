@@ -10,8 +10,8 @@ use tidegate_proto::call::CallError;
 
 use crate::checkpoint::persister::{PeerPresence, PersisterPeer};
 use crate::database_poll::DatabasePoll;
-use crate::escrow::Now;
 use crate::pacing::Rounds;
+use crate::process::Now;
 use crate::usage::copies::{PARTS_MAX, UsageCopy, by_span, digest, spans};
 use crate::usage::message::{
     PartVersion, UsageAnswer, UsageFetch, UsageOffer, UsagePiece, UsageQuestion, UsageSurvey, len_of,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::database_poll::DatabasePoll;
-use crate::escrow::Now;
+use crate::process::Now;
 use crate::usage::copies::PARTS_MAX;
 use crate::usage::message::{PIECES_LEN, PartVersion, UsagePiece, len_of};
 use crate::usage::part::{PartHead, PartId};

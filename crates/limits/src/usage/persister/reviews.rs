@@ -8,7 +8,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::counter::Counters;
-use crate::escrow::Now;
+use crate::process::Now;
 use crate::usage::persister::stock::Stock;
 use crate::usage::terms::{PlanSource, TermsReview};
 use tidegate_counters::usage::cuts::QUARTER_S;

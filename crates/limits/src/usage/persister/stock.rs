@@ -1,6 +1,6 @@
 //! The usage that this node can send: the parts in its segment store, and the increments that wait for the disk.
 
-use crate::escrow::Now;
+use crate::process::Now;
 use crate::usage::copies::{UsageCopy, by_span, digest};
 use crate::usage::eviction::UsageEviction;
 use crate::usage::head::PartId;

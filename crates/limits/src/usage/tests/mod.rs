@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::checkpoint::persister::{PeerPresence, PersisterPeer};
 use crate::counter::{CounterOptions, Counters};
-use crate::escrow::Now;
+use crate::process::Now;
 use crate::usage::files::{PartSource, UsageFiles};
 use crate::usage::part::PartId;
 use crate::usage::persister::{UsageOptions, UsagePersister};
