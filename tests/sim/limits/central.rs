@@ -14,8 +14,33 @@ pub struct CentralCounter {
     length_ms: u64,
     /// By the number of the window.
     pub windows: BTreeMap<u64, CentralWindow>,
-    /// The time in µs of the last turn, by the node.
-    last_turns_us: BTreeMap<usize, u64>,
+    /// By the node.
+    queues: BTreeMap<usize, TurnQueue>,
+}
+
+/// The turns that one node has given to refused requests. Times are in µs.
+#[derive(Debug, Default)]
+struct TurnQueue {
+    last_us: u64,
+    /// The time at which the limit has room, as of the last refusal.
+    room_us: u64,
+    is_full: bool,
+}
+
+impl TurnQueue {
+    /// Returns whether a refused request gets a turn.
+    fn join(&mut self, now_us: u64, room_us: u64, pace_us: u64) -> bool {
+        if now_us < self.room_us {
+            // Penalties at other nodes postpone the room, and all turns with it.
+            self.last_us += room_us.saturating_sub(self.room_us);
+        } else if self.is_full {
+            *self = Self::default();
+        }
+        self.room_us = room_us;
+        self.last_us = room_us.max(self.last_us + pace_us);
+        self.is_full |= self.last_us >= room_us + TURNS * pace_us;
+        !self.is_full
+    }
 }
 
 /// The requests of one window, by the true clock.
@@ -29,7 +54,7 @@ pub struct CentralWindow {
 
 impl CentralCounter {
     pub fn new(length_s: u64, has_penalty: bool) -> Self {
-        Self { has_penalty, length_ms: length_s * 1_000, windows: BTreeMap::new(), last_turns_us: BTreeMap::new() }
+        Self { has_penalty, length_ms: length_s * 1_000, windows: BTreeMap::new(), queues: BTreeMap::new() }
     }
 
     /// Decides a request that a node of the cluster has decided too.
@@ -48,12 +73,7 @@ impl CentralCounter {
         };
         let room_us = (unix_ms + counts.wait_ms(limit)) * 1_000;
         let pace_us = self.length_ms * 1_000 / limit.max(TURNS / 2);
-        let last_turn_us = self.last_turns_us.entry(node).or_default();
-        let turn_us = room_us.max(*last_turn_us + pace_us);
-        let gets_turn = !is_admitted && turn_us < room_us + TURNS * pace_us;
-        if gets_turn {
-            *last_turn_us = turn_us;
-        }
+        let gets_turn = !is_admitted && self.queues.entry(node).or_default().join(unix_ms * 1_000, room_us, pace_us);
 
         window.count += u64::from(is_admitted || self.has_penalty && !gets_turn);
         window.admitted += u64::from(is_admitted);

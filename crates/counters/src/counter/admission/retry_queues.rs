@@ -37,7 +37,6 @@ struct RetryQueue {
     room_ms: u64,
     /// Time of the last turn, in µs, because a large limit has many turns per ms.
     last_turn_us: u64,
-    /// Whether the last refusal has found the queue full.
     is_full: bool,
 }
 
@@ -47,7 +46,7 @@ impl RetryQueues {
     pub(crate) fn join(&self, key: u64, limit: &AnyLimit, room_ms: u64, now_ms: u64) -> bool {
         let mut table = self.0.locked();
         let Some(queue) = table.queue(key, now_ms) else { return false };
-        queue.join(room_ms, limit);
+        queue.join(limit, room_ms, now_ms);
         !queue.is_full
     }
 
@@ -59,17 +58,17 @@ impl RetryQueues {
 }
 
 impl RetryQueue {
-    /// Adds a turn, unless the queue is full.
-    fn join(&mut self, room_ms: u64, limit: &AnyLimit) {
-        // A reset, a credit or a higher limit has made the turns pointless.
-        if room_ms + TOLERANCE_MS < self.room_ms {
+    /// Adds a turn, unless the queue is full. A full queue stays so until the client has waited for the limit's room.
+    fn join(&mut self, limit: &AnyLimit, room_ms: u64, now_ms: u64) {
+        // Room comes earlier after a reset, a credit or a raise of the limit.
+        if room_ms + TOLERANCE_MS < self.room_ms || self.is_full && now_ms >= self.room_ms {
             *self = Self::default();
         }
 
         let pace_us = limit.period.length_s() * 1_000_000 / limit.max_requests().max(TURNS_PER_WINDOW_MIN);
         let turn_us = (self.last_turn_us + pace_us).max(room_ms * 1_000);
         self.room_ms = room_ms;
-        self.is_full = turn_us >= room_ms * 1_000 + TURNS_MAX * pace_us;
+        self.is_full |= turn_us >= room_ms * 1_000 + TURNS_MAX * pace_us;
         if !self.is_full {
             self.last_turn_us = turn_us;
         }
@@ -81,7 +80,7 @@ impl QueueTable {
     fn queue(&mut self, key: u64, now_ms: u64) -> Option<&mut RetryQueue> {
         let is_crowded = self.by_key.len() == self.by_key.capacity() || self.by_key.len() == QUEUES_MAX;
         if is_crowded && now_ms.abs_diff(self.searched_ms) >= TOLERANCE_MS {
-            self.by_key.retain(|_, queue| queue.last_turn_us / 1_000 > now_ms);
+            self.by_key.retain(|_, queue| queue.room_ms.max(queue.last_turn_us / 1_000) > now_ms);
             self.searched_ms = now_ms;
         }
         (self.by_key.len() < QUEUES_MAX || self.by_key.contains_key(&key)).then(|| self.by_key.entry(key).or_default())
