@@ -2,6 +2,7 @@
 
 pub mod aws;
 pub mod bounded_map;
+mod compat;
 pub mod decode;
 pub mod fields;
 pub mod identity;

@@ -13,7 +13,7 @@ use tidegate_counters::counter::{AnyPeriod, Consistency, Limit, Period};
 use tidegate_plugin_kit::fields::null_as_default;
 use tidegate_plugin_kit::limiting::checks::SLIDING_LIMIT_MAX;
 use tidegate_plugin_kit::limiting::header_names;
-use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
+use tidegate_plugin_kit::limiting::selector::CounterSelector;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
 use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
 use uuid::Uuid;
@@ -100,7 +100,7 @@ impl BudgetConfig {
         }
         Ok(BudgetRules {
             scope,
-            identifier: SubjectSelector {
+            identifier: CounterSelector {
                 namespace: namespace_id(self.namespace.as_deref(), plugin),
                 attributes: vec![LimitBy::named(&self.identifier, self.header_name.as_deref(), self.path.as_deref())?],
                 ipv6_prefix: self.ipv6_prefix,

@@ -240,10 +240,10 @@ impl Condition {
         let text = || printable(&String::from_utf8_lossy(value));
         match &self.property {
             Property::ConsumerId | Property::Username | Property::CustomId => {
-                (Some("consumer"), LimitBy::Consumer.display_name(exchange, self.ipv6_prefix).1)
+                (Some("consumer"), LimitBy::Consumer.display_name_with(exchange, self.ipv6_prefix).1)
             }
             Property::Header(name) => {
-                (Some("header"), LimitBy::Header(name.clone()).display_name(exchange, self.ipv6_prefix).1)
+                (Some("header"), LimitBy::Header(name.clone()).display_name_with(exchange, self.ipv6_prefix).1)
             }
             Property::ConsumerGroup(_) => (Some("consumer-group"), text()),
             Property::Address(_) => (Some("ip"), text()),

@@ -10,14 +10,14 @@ use tidegate_counters::counter::budget::Budget;
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
 use tidegate_counters::counter::{Consistency, CounterName};
-use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
+use tidegate_plugin_kit::limiting::selector::CounterSelector;
 
 use crate::budget::policy::{CallNames, Partition, Policy, PolicyLimit, Property};
 
 pub(crate) struct BudgetRules {
     pub scope: Scope,
     /// Selects the counters of `llm_providers` and of policies without conditions. Has the namespace of all.
-    pub identifier: SubjectSelector,
+    pub identifier: CounterSelector,
     pub policies: Vec<Policy>,
     pub consistency: Consistency,
     /// Longest wait for rights.

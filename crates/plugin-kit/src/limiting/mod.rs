@@ -4,8 +4,11 @@ pub mod advanced;
 pub mod checks;
 pub mod exposure;
 pub mod header_names;
-pub mod identifier;
+pub mod selector;
 pub mod strict;
 pub mod subject;
 pub mod units;
 pub mod windows;
+
+#[doc(hidden)]
+pub use crate::compat::identifier;

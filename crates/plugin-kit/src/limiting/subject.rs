@@ -34,6 +34,7 @@ pub const IPV6_PREFIX_FIELD: Field = Field::integer("ipv6_prefix").tidegate_only
 pub struct Ipv6Prefix(Option<u8>);
 
 /// The attribute of a request that identifies its subject: the option `limit_by` or `identifier`.
+#[derive(Clone)]
 pub enum LimitBy {
     /// The consumer's id, or else the credential's.
     Consumer,
@@ -112,7 +113,7 @@ impl LimitBy {
     /// Returns the identifier of the request's subject; if the request lacks the attribute, that of the client's
     /// address. The first byte is the kind of the identifier, so that a client cannot send a header value that equals
     /// another client's address or id.
-    pub fn identifier(&self, exchange: &Exchange<'_>, ipv6_prefix: Ipv6Prefix) -> Identifier {
+    pub fn identifier_with(&self, exchange: &Exchange<'_>, ipv6_prefix: Ipv6Prefix) -> Identifier {
         let id = |tag, id: Option<Uuid>| id.map(|id| tagged(tag, id.as_bytes()));
         let credential = || exchange.credential.map(|credential| credential.id);
         let consumer = || exchange.consumer.map(|consumer| consumer.id).or_else(credential).map(consumer_identifier);
@@ -136,7 +137,7 @@ impl LimitBy {
     ///
     /// Header values may be secret. Those of `Authorization`, `Cookie` and `Proxy-Authorization` are not shown, and of
     /// other values only the first characters are.
-    pub fn display_name(&self, exchange: &Exchange<'_>, ipv6_prefix: Ipv6Prefix) -> (&'static str, String) {
+    pub fn display_name_with(&self, exchange: &Exchange<'_>, ipv6_prefix: Ipv6Prefix) -> (&'static str, String) {
         let id = |kind, id: Option<Uuid>| id.map(|id| (kind, id.to_string()));
         let name = |name: Option<&[u8]>| name.map(|name| ("consumer", printable(&String::from_utf8_lossy(name))));
         let credential = || id("credential", exchange.credential.map(|credential| credential.id));
@@ -288,7 +289,7 @@ mod tests {
             (LimitBy::Username, b'a', &[10, 0, 0, 1]),
             (LimitBy::CustomId, b'a', &[10, 0, 0, 1]),
         ] {
-            assert_eq!(limit_by.identifier(&exchange, Ipv6Prefix::default()).split_first(), Some((&tag, bytes)));
+            assert_eq!(limit_by.identifier_with(&exchange, Ipv6Prefix::default()).split_first(), Some((&tag, bytes)));
         }
     }
 }

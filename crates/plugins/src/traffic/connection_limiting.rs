@@ -121,7 +121,7 @@ impl Plugin for ConnectionLimiting {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let rules = &*self.0;
         let slots = rules.open.map(|open| open.places.into());
-        let name = rules.limit_by.display_name(exchange, rules.ipv6_prefix);
+        let name = rules.limit_by.display_name_with(exchange, rules.ipv6_prefix);
         let open = Meter::new(rules.subject(exchange), name, rules.consistency, slots.unwrap_or(0));
         let mut meters = open.for_limits(&rules.rates.limits);
         meters.extend(slots.map(|_| open));
@@ -159,7 +159,7 @@ impl StreamRules {
         self.rates.decide(self, exchange, &hit, move |rules, exchange, ruling| {
             if ruling.verdict.needs_name {
                 exchange.counters.set_name(subject, &rules.rates.limits, || {
-                    let (limit_by, identifier) = rules.limit_by.display_name(exchange, rules.ipv6_prefix);
+                    let (limit_by, identifier) = rules.limit_by.display_name_with(exchange, rules.ipv6_prefix);
                     CounterName { limit_by, identifier, route: rules.scope.route, service: rules.scope.service }
                 });
             }

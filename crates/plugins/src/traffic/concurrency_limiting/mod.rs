@@ -126,7 +126,7 @@ impl ConcurrencyLimiting {
         match &self.limit_by {
             LimitBy::Route => exchange.counters.subject(self.id, exchange.route_id.unwrap_or_default(), &[]),
             limit_by => {
-                exchange.counters.subject(self.id, Uuid::nil(), &limit_by.identifier(exchange, self.ipv6_prefix))
+                exchange.counters.subject(self.id, Uuid::nil(), &limit_by.identifier_with(exchange, self.ipv6_prefix))
             }
         }
     }
@@ -146,7 +146,7 @@ impl Plugin for ConcurrencyLimiting {
     }
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
-        let name = self.limit_by.display_name(exchange, self.ipv6_prefix);
+        let name = self.limit_by.display_name_with(exchange, self.ipv6_prefix);
         let consistency = if self.limit.is_shared { Consistency::Cluster } else { Consistency::Local };
         vec![Meter::new(self.subject(exchange), name, consistency, self.limit.places.into())]
     }

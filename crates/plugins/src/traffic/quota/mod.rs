@@ -92,7 +92,7 @@ impl Plugin for Quota {
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let (_, limits) = self.0.limits_of(exchange);
-        let payer = LimitBy::Consumer.display_name(exchange, self.0.ipv6_prefix);
+        let payer = LimitBy::Consumer.display_name_with(exchange, self.0.ipv6_prefix);
         let meter = |(limit, name): (&QuotaLimit, &str)| Meter {
             unit: Some(name.to_owned()),
             family: limit.family,

@@ -16,7 +16,7 @@ impl QuotaPlan {
     /// Returns the payer of a request, and its limits.
     #[inline]
     pub(super) fn limits_of(&self, exchange: &Exchange<'_>) -> (u64, PayerLimits) {
-        let identifier = LimitBy::Consumer.identifier(exchange, self.ipv6_prefix);
+        let identifier = LimitBy::Consumer.identifier_with(exchange, self.ipv6_prefix);
         let payer = exchange.counters.subject(self.namespace, Uuid::nil(), &identifier);
         let consumer = exchange.consumer.map(|consumer| &consumer.entity);
         (payer, self.limits_at(exchange.counters, (payer, consumer), exchange.now_ms))

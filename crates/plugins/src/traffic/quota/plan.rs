@@ -177,7 +177,7 @@ impl QuotaPlan {
 
     /// Returns the name under which the Admin API shows the counter of the limit at this position.
     pub(super) fn name(&self, exchange: &Exchange<'_>, at: usize) -> CounterName {
-        let (limit_by, payer) = LimitBy::Consumer.display_name(exchange, self.ipv6_prefix);
+        let (limit_by, payer) = LimitBy::Consumer.display_name_with(exchange, self.ipv6_prefix);
         let identifier = format!("{payer} ({})", self.limits[at].name);
         CounterName { limit_by, identifier, route: self.scope.route, service: self.scope.service }
     }

@@ -128,7 +128,7 @@ impl Plugin for RateLimiting {
         let rules = &*self.0;
         let meter = Meter::new(
             rules.subject(exchange),
-            rules.limit_by.display_name(exchange, rules.ipv6_prefix),
+            rules.limit_by.display_name_with(exchange, rules.ipv6_prefix),
             rules.consistency,
             0,
         );
@@ -147,7 +147,7 @@ impl Plugin for RateLimiting {
 impl PeriodRules {
     #[inline]
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
-        exchange.counters.subject(self.route, self.service, &self.limit_by.identifier(exchange, self.ipv6_prefix))
+        exchange.counters.subject(self.route, self.service, &self.limit_by.identifier_with(exchange, self.ipv6_prefix))
     }
 
     fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
@@ -176,7 +176,7 @@ impl PeriodRules {
 
     /// Returns the name under which the Admin API shows the counter: that of the subject, and the scope of the limit.
     fn name(&self, exchange: &Exchange<'_>) -> CounterName {
-        let (limit_by, identifier) = self.limit_by.display_name(exchange, self.ipv6_prefix);
+        let (limit_by, identifier) = self.limit_by.display_name_with(exchange, self.ipv6_prefix);
         let scope = |id: Uuid| Some(id).filter(|id| !id.is_nil());
         CounterName { limit_by, identifier, route: scope(self.route), service: scope(self.service) }
     }

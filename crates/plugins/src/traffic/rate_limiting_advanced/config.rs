@@ -4,7 +4,7 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_base::order::Order;
 use tidegate_counters::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
-use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
+use tidegate_plugin_kit::limiting::selector::CounterSelector;
 use tidegate_plugin_kit::limiting::strict::namespace_id;
 use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
 use uuid::Uuid;
@@ -74,7 +74,7 @@ impl AdvancedConfig {
     }
 
     /// Returns the identifier of the instance with the id `plugin`.
-    pub(crate) fn identifier(&self, plugin: Uuid) -> Result<SubjectSelector, String> {
+    pub(crate) fn identifier(&self, plugin: Uuid) -> Result<CounterSelector, String> {
         let attributes = match (&self.compound_identifier, &self.identifier) {
             (Some(names), _) if !names.is_empty() => {
                 names.iter().map(|name| self.attribute(name)).collect::<Result<_, _>>()?
@@ -86,7 +86,7 @@ impl AdvancedConfig {
         // A shadow runs beside a real limit, and must not count the same request in its counters.
         let shadow =
             self.namespace.as_ref().filter(|_| self.shadow == Some(true)).map(|name| format!("\0shadow {name}"));
-        Ok(SubjectSelector {
+        Ok(CounterSelector {
             namespace: namespace_id(shadow.as_deref().or(self.namespace.as_deref()), plugin),
             attributes,
             ipv6_prefix: self.ipv6_prefix,

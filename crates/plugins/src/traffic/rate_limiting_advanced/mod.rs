@@ -39,7 +39,7 @@ use uuid::Uuid;
 #[doc(hidden)]
 pub use crate::compat::has_shared_queue;
 use tidegate_plugin_kit::limiting::exposure::expose;
-use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
+use tidegate_plugin_kit::limiting::selector::CounterSelector;
 use tidegate_plugin_kit::limiting::strict;
 use tidegate_plugin_kit::limiting::windows::WindowLimits;
 use tidegate_plugin_kit::steps::{refuse, wait_then};
@@ -70,7 +70,7 @@ struct LimitRules {
     windows: WindowLimits,
     /// In the order of the limits.
     headers: Box<[WindowHeaders]>,
-    identifier: SubjectSelector,
+    identifier: CounterSelector,
     consistency: Consistency,
     /// How a request counts when it is decided.
     charge: Charge,

@@ -203,7 +203,7 @@ impl Plugin for ResponseRateLimiting {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let of_unit = |unit: &UnitLimits| {
             let subject = self.subject(exchange, &unit.unit);
-            let name = self.limit_by.display_name(exchange, self.ipv6_prefix);
+            let name = self.limit_by.display_name_with(exchange, self.ipv6_prefix);
             let meter = Meter { unit: Some(unit.unit.to_string()), ..Meter::new(subject, name, self.consistency, 0) };
             meter.for_limits(&unit.limits)
         };
@@ -275,7 +275,7 @@ impl ResponseRateLimiting {
     /// Returns the subject of the counters for one unit. Its first byte differs from those of `rate-limiting`, so the
     /// plugins do not share counters.
     fn subject(&self, exchange: &Exchange<'_>, unit: &str) -> u64 {
-        let identifier = unit_identifier(unit, &self.limit_by.identifier(exchange, self.ipv6_prefix));
+        let identifier = unit_identifier(unit, &self.limit_by.identifier_with(exchange, self.ipv6_prefix));
         exchange.counters.subject(self.route, self.service, &identifier)
     }
 
@@ -326,7 +326,7 @@ impl ResponseRateLimiting {
 
     /// Returns the name under which the Admin API shows the counters of a unit.
     fn name(&self, exchange: &Exchange<'_>, unit: &str) -> CounterName {
-        let (limit_by, identifier) = self.limit_by.display_name(exchange, self.ipv6_prefix);
+        let (limit_by, identifier) = self.limit_by.display_name_with(exchange, self.ipv6_prefix);
         let scope = |id: Uuid| Some(id).filter(|id| !id.is_nil());
         let identifier = format!("{identifier} ({unit})");
         CounterName { limit_by, identifier, route: scope(self.route), service: scope(self.service) }
