@@ -28,7 +28,6 @@ use crate::contract;
 use crate::contract::operation::{ApiOperation, allowed_methods};
 use crate::endpoints::cluster;
 use crate::endpoints::config::ConfigLoader;
-use crate::endpoints::configuration_hash::SecretAccess;
 use crate::endpoints::info;
 use crate::endpoints::info::NodeInfo;
 use crate::endpoints::limits;
@@ -38,9 +37,7 @@ use crate::readiness::Readiness;
 
 /// One row for each method of each path. The dispatch, the header `Allow` and the reference page follow from it.
 pub(super) static TABLE: &[StatusRow] = &[
-    awaited("/status", contract::node::STATUS, |api, query, _| {
-        info::status(&api.handles, &api.loader, SecretAccess::Denied, query).boxed()
-    }),
+    awaited("/status", contract::node::STATUS, |api, query, _| info::status(&api.handles, &api.loader, query).boxed()),
     read("/status/ready", contract::node::READINESS, |api, _, _| api.readiness()),
     StatusRow {
         path: "/status/ready",

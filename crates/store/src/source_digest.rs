@@ -12,8 +12,7 @@ use uuid::Uuid;
 /// The first half of the SHA-256 of a document's content, without its comments and layout. Nodes compare it across
 /// releases, so its definition must not change. Shown as 32 hexadecimal digits.
 ///
-/// Not a digest of the entities, because each load gives those its own timestamps and generated secrets. It covers the
-/// secrets in the document, and so confirms a guess of them: show it only to those who may read them.
+/// Not a digest of the entities, because each load gives those its own timestamps and generated secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SourceDigest(pub(crate) Uuid);
 

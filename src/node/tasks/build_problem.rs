@@ -8,7 +8,7 @@ use tidegate_plugins::bundled;
 use tidegate_snapshot::compiled::BuildError;
 use tidegate_store::ledger::Ledger;
 
-pub(super) const PANICKED: &str = "this node cannot build the latest configuration, because the build has panicked: \
+pub(super) const PANICKED: &str = "the node cannot build the latest configuration, because the build has panicked: \
                                    undo the last change, and report the panic in its log";
 
 /// Returns a sentence that names one of the entities, the same on every node. `None` if there is nothing to report.
@@ -25,7 +25,7 @@ pub(super) fn sentence(errors: &[BuildError], ledger: &Ledger) -> Option<String>
     };
     let others = if errors.len() > 1 { format!(" and {} more", errors.len() - 1) } else { String::new() };
     Some(format!(
-        "this node cannot build {entity}{others}, so the affected requests fail there: correct the cause that its log \
+        "the node cannot build {entity}{others}, so the affected requests fail there: correct the cause that its log \
          names after 'cannot serve', such as a reference to an environment variable that is not set"
     ))
 }

@@ -65,7 +65,7 @@ fn all_nodes_of_a_chain_name_the_one_that_lacks_a_secret() {
     let id = fleet.nodes[0].admin_ok("POST", "/plugins", &plugin)["id"].as_str().unwrap().to_owned();
     expect_everywhere(&fleet, 2, "build_failed");
     let console = fleet.admin(1, "GET", "/console", Value::Null).text();
-    assert!(console.contains(&format!("Reported by node-2: this node cannot build plugins/{id}")), "{console}");
+    assert!(console.contains(&format!("Reported by node-2: the node cannot build plugins/{id}")), "{console}");
     for node in &fleet.nodes {
         assert_eq!(node.get(node.status, "/status/ready").unwrap().status, 200);
     }
@@ -109,13 +109,13 @@ fn hashes(node: &Node) -> [Value; 2] {
 fn nodes_without_a_database_compare_their_documents() {
     let settings = [("database", "off".to_owned()), ("declarative_config_string", document("old").to_string())];
     let mut fleet = Fleet::start(3, |_| settings.clone().map(|(name, value)| (name.to_owned(), value)).into());
-    let [whole, without_secrets] = hashes(&fleet.nodes[0]);
+    let before = hashes(&fleet.nodes[0]);
 
     fleet.nodes[2].admin_ok("POST", "/config", &document("new"));
     until_all(&fleet, "a node is converged", |node| fleet.cluster_view(node)["converged"] == false);
     assert!((0..3).all(|node| problems(&fleet, node, "configurations_differ").is_empty()));
-    assert_ne!(hashes(&fleet.nodes[2])[0], whole);
-    assert_eq!(hashes(&fleet.nodes[2])[1], without_secrets);
+    let [of_admin, of_status] = hashes(&fleet.nodes[2]);
+    assert!(of_admin == of_status && !before.contains(&of_admin));
 
     // A node begins to count the time within a second, so the clock moves until each has the problem itself.
     let mut offset = Duration::ZERO;

@@ -24,7 +24,6 @@ use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::endpoints::config::ConfigLoader;
-use crate::endpoints::configuration_hash::SecretAccess;
 use crate::endpoints::limits;
 use crate::handles::AdminHandles;
 use crate::paths::{children, enabled_kinds, parents};
@@ -126,12 +125,7 @@ pub fn uuid_of_node(node_id: &str) -> Uuid {
 
 /// `GET /status`: connections, memory, database and limits. Has status 200 even if the database is unreachable. As in
 /// Kong, a node without a database shows `configuration_hash` instead of `database`.
-pub(crate) async fn status(
-    handles: &AdminHandles,
-    loader: &ConfigLoader,
-    access: SecretAccess,
-    query: &QueryArguments,
-) -> Reply {
+pub(crate) async fn status(handles: &AdminHandles, loader: &ConfigLoader, query: &QueryArguments) -> Reply {
     let (unit, scale) = match (Unit::parse(query), scale_of(query)) {
         (Ok(unit), Ok(scale)) => (unit, scale),
         (Err(text), _) | (_, Err(text)) => return reply::bad_request(&text),
@@ -161,7 +155,7 @@ pub(crate) async fn status(
     if handles.ledger.store().writable() {
         status["database"] = json!({ "reachable": handles.ledger.reachable() });
     } else {
-        status["configuration_hash"] = loader.shown_hash.show(handles, access).await.into();
+        status["configuration_hash"] = loader.shown_hash.show(handles).await.into();
     }
     for (protocol, sessions) in traffic.streams().by_protocol() {
         status["streams"][protocol] = json!({

@@ -24,7 +24,6 @@ use crate::contract::{
     requests, rollouts as of_rollouts, tokens as of_tokens, usage as of_usage, usage_report,
 };
 use crate::endpoints::config::{self, ConfigLoader};
-use crate::endpoints::configuration_hash::SecretAccess;
 use crate::endpoints::info::{self, NodeInfo};
 use crate::endpoints::of_plugins::cache_purges;
 use crate::endpoints::usage::{self, ConsumptionAction};
@@ -203,8 +202,7 @@ static TABLE: &[FixedEndpoint] = &[
     }),
     direct("/schemas/vaults/{name}", Right::ANY, configuration::VAULT_SCHEMA, |call| schemas::of_vault(call.key())),
     awaited("/status", Right::ANY, &[node::STATUS], |call| {
-        let access = SecretAccess::of(call.entities.caller);
-        async move { info::status(call.handles, call.loader, access, &call.request.query).await }.boxed()
+        async move { info::status(call.handles, call.loader, &call.request.query).await }.boxed()
     }),
     direct("/status/dns", Right::ANY, &[node::DNS_STATUS], |_| info::status_dns()),
     direct("/tags", Right::CLUSTER, configuration::TAGS, all_tags),

@@ -1,7 +1,6 @@
 //! Which nodes without a database have the same configuration, and when a difference needs an operator.
 //!
-//! Such nodes replicate nothing, so each gossips a digest of the document that it has loaded. The digest covers secrets.
-//! Only peers receive it, and the status shows the groups instead.
+//! Such nodes replicate nothing, so each gossips a digest of the document that it has loaded.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +55,6 @@ impl ConfigurationGroups {
             by_digest.entry(digest).or_default().push(node_id);
         }
 
-        // Not in the order of the digests, which would reveal something about them.
         let mut groups = Vec::from_iter(by_digest.into_values());
         groups.sort();
         groups
