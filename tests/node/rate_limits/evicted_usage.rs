@@ -239,7 +239,7 @@ fn check_new_node(traffic: Traffic, days: u32, setting: Option<&str>, room: u64,
     let month = month_of(oldest + 31);
     let statements = csv(&node, &format!("statements?at={}&consumer={first}", month.start_s));
     assert_eq!(sum(&statements, "used"), (month.end_s - month.start_s) / DAY_S * daily.of_first_customer);
-    assert!(statements.ends_with(",true\r\n"), "{statements}");
+    assert!(statements.ends_with(",true,\r\n"), "{statements}");
     println!(
         "{:.0?}: the reports are whole, with a peak of {:.0} MB of memory",
         began.elapsed(),

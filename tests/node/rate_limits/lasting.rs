@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tidegate::cluster::core::count_book::{Checkpoint, MergeRules};
+use tidegate_limits::checkpoint::{Checkpoint, MergeRules};
 
 use crate::harness::fleet::{Fleet, SECRET};
 use crate::harness::postgres::{Database, Server};

@@ -1,7 +1,7 @@
 //! Counts are compared with their other copies, and merged: after a change of policy, a death, a restore, a full table.
 
 use serde_json::json;
-use tidegate::cluster::core::count_book::Checkpoint;
+use tidegate_limits::checkpoint::Checkpoint;
 
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, settings_of};

@@ -55,7 +55,9 @@ fn random_client(seed: u64) -> ClientScenario {
             now_ms += over_ms + random.pick(&[0, 0, 50, 200, 1_500]);
             left -= count;
         }
-        now_ms += rule.window_ms() * if rule.period.is_sliding() { 2 } else { 1 };
+        // A strict limit counts a request when it has its permit, which may be in the next second.
+        let spills = rule.plugin == LimitPlugin::Strict && rule.period.length_s() == 1;
+        now_ms += rule.window_ms() * if rule.period.is_sliding() || spills { 2 } else { 1 };
     }
     table::scripted("random", nodes, rule, &format!("seed{seed}"), script)
 }

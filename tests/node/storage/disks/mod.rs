@@ -105,7 +105,9 @@ fn all_nodes_name_the_one_with_a_full_disk() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let library = build_library(folder.path());
     let mut disk = FaultyDisk::new(Fault::Full, &["declarative.snapshot"], &library);
-    let mut fleet = Fleet::new(2, |_| vec![("database".to_owned(), "off".to_owned())]);
+    let document = json!({"_format_version": "3.0", "consumers": [{"username": "bob"}]}).to_string();
+    let settings = [("database", "off"), ("declarative_config_string", &document)];
+    let mut fleet = Fleet::new(2, |_| settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
     let node = disk.attach(fleet.nodes.remove(1));
     fleet.nodes.push(node);
     let fleet = fleet.started();

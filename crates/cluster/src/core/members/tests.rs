@@ -269,7 +269,7 @@ fn counts_are_forwarded_only_between_established_connections() {
     let request = Heartbeat { extensions: vec![(RELAY_REQUEST, Vec::new()), (UNHEARD, names)], ..heartbeat(1) };
     assert_eq!(members.to_forward("peer-0", &request, 3_000), ["peer-1"]);
     assert!(members.to_forward("new", &request, 3_000).is_empty());
-    assert_eq!(members.to_forward("peer-0", &request, 4_000), ["peer-1", "new"]);
+    assert_eq!(members.to_forward("peer-0", &request, 4_000), ["new", "peer-1"]);
 }
 
 #[test]
