@@ -54,7 +54,7 @@ pub struct SharedCounter {
     /// The role of this node, as of the last update.
     role: Role,
     claims: Claims,
-    /// Number of the last window in which a part of the limit was kept for a peer that did not report.
+    /// Number of the last window in which a part of the limit was kept while a peer that counts was disconnected.
     reserved_in: Option<u32>,
     burst_cap: BurstCap,
     quota: Quota,
@@ -263,7 +263,8 @@ impl SharedCounter {
         if self.limit > 0 && self.used_fraction() >= 1.0 {
             self.full_ms = conditions.now_ms;
         }
-        if self.forecast.is_reserving {
+        let is_disconnected = |slot: &PeerSlot| sources.source(slot.source).is_some_and(|source| !source.connected);
+        if self.forecast.is_reserving && self.slots.iter().any(is_disconnected) {
             self.reserved_in = Some(self.window.number);
         }
     }
@@ -287,7 +288,7 @@ impl SharedCounter {
     pub fn overdue_grant(&self, window: AnyWindow, waiting: u64, conditions: &Conditions) -> u64 {
         let at_peers = self.slots.iter().map(|slot| slot.waiting_in(window.number)).sum();
         // A peer that returns after a partition does not send its count of a window that has ended.
-        let lacks_counts = self.reserved_in >= Some(window.number);
+        let lacks_counts = self.forecast.is_reserving || self.reserved_in >= Some(window.number);
         let room = if lacks_counts { 0 } else { self.limit.saturating_sub(self.total(window.number)) };
         overdue_part(waiting, at_peers, room, conditions)
     }
