@@ -16,7 +16,7 @@ use crate::sync::peer_slot::PeerSlot;
 
 /// The waiting requests of all nodes for one counter, in its current window.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Claims {
+pub(crate) struct Claims {
     /// Units that wait on this node.
     pub waiting: u64,
     /// Whether the limit has room for the units that wait on all nodes.
@@ -28,7 +28,13 @@ pub struct Claims {
 impl Claims {
     /// Returns the units for which this node keeps room. `waiting` is `None` unless this node has refused or delayed a
     /// request. `room` is the limit minus the known counts, and `None` if some are missing.
-    pub fn update(&mut self, waiting: Option<u64>, at_peers: Option<u64>, room: Option<u64>, now_ms: u64) -> u64 {
+    pub(crate) fn update(
+        &mut self,
+        waiting: Option<u64>,
+        at_peers: Option<u64>,
+        room: Option<u64>,
+        now_ms: u64,
+    ) -> u64 {
         self.waiting = waiting.unwrap_or(0);
         self.since_ms = waiting.and(self.since_ms.or(Some(now_ms)));
 
@@ -39,19 +45,19 @@ impl Claims {
 
     /// Whether requests that have waited for a round trip may pass. A request may be older than the first claim, if it
     /// has waited since the previous window.
-    pub fn clears_requests(&self, conditions: &Conditions) -> bool {
+    pub(crate) fn clears_requests(&self, conditions: &Conditions) -> bool {
         self.fit && self.since_ms.is_some_and(|since_ms| conditions.now_ms >= since_ms + conditions.round_interval_ms())
     }
 }
 
 /// Returns the units that wait at the peers. `None` if a peer refuses requests without a claim, as earlier releases do.
-pub fn waiting_at_peers(slots: &[PeerSlot], window: AnyWindow, conditions: &Conditions) -> Option<u64> {
+pub(crate) fn waiting_at_peers(slots: &[PeerSlot], window: AnyWindow, conditions: &Conditions) -> Option<u64> {
     let is_refusing = |slot: &&PeerSlot| slot.stopped && slot.window == window.number && slot.is_recent(conditions);
     slots.iter().filter(is_refusing).map(|slot| slot.claim.map(|_| slot.waiting_in(window.number))).sum()
 }
 
 /// Returns how many of the `waiting` requests of this node are admitted in a window that has ended with this `room`.
-pub fn overdue_part(waiting: u64, at_peers: u64, room: u64, conditions: &Conditions) -> u64 {
+pub(crate) fn overdue_part(waiting: u64, at_peers: u64, room: u64, conditions: &Conditions) -> u64 {
     let part = room as f64 * waiting as f64 / (waiting + at_peers) as f64;
     if waiting + at_peers <= room { waiting } else { conditions.round_by_chance(part) }
 }

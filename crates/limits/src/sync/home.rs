@@ -16,14 +16,14 @@ const HOME_MS: u64 = 130_000;
 
 /// A process that counts requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Counting {
+pub(crate) enum Counting {
     Me,
     Peer(SourceIndex),
 }
 
 /// The role of this node for one client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     /// The client has no home.
     #[default]
     Equal,
@@ -33,7 +33,7 @@ pub enum Role {
 
 /// What one node knows about the home of a client.
 #[derive(Debug, Default)]
-pub struct Home(Option<Residence>);
+pub(crate) struct Home(Option<Residence>);
 
 #[derive(Clone, Copy, Debug)]
 struct Residence {
@@ -43,12 +43,12 @@ struct Residence {
 }
 
 impl Home {
-    pub fn is_known(&self) -> bool {
+    pub(crate) fn is_known(&self) -> bool {
         self.0.is_some()
     }
 
     /// `counts` has the greater count of each process in the current and the previous window.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         counts: impl Iterator<Item = (Counting, u64)>,
         limit: u64,

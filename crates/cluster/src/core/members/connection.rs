@@ -41,9 +41,9 @@ pub struct PeerConnection {
     pub is_one_way: bool,
     /// The routes that the peer requested in its last heartbeat.
     pub route_requests: RouteRequests,
-    /// Ids of the requested nodes whose current route was not sent over this connection.
+    /// Ids of the nodes to which the peer has requested a route, and whose latest route has yet to be sent to it.
     pub unsent_routes: BTreeSet<String>,
-    /// Whether this node has begun to request another route since the last sent heartbeat.
+    /// Whether this node has a new route request that no heartbeat to this peer has carried yet.
     pub lacks_requests: bool,
     /// Ids of nodes that have left, to be reported in the next heartbeat.
     pub departures: Vec<String>,

@@ -18,7 +18,7 @@ const HOP_COST_MS: u64 = 5;
 
 /// What this node knows about the routes to one process. Empty while all links to that process work.
 #[derive(Debug, Default)]
-pub struct Destination {
+pub(crate) struct Destination {
     /// The neighbours that have requested a route.
     pub seekers: BTreeSet<String>,
     /// The latest offer of each neighbour, including the link to that neighbour.
@@ -35,21 +35,21 @@ pub struct Destination {
 
 impl Destination {
     /// Returns the state for a new process of the same node.
-    pub fn restarted(&mut self) -> Self {
+    pub(crate) fn restarted(&mut self) -> Self {
         Self { seekers: std::mem::take(&mut self.seekers), ..Self::default() }
     }
 
     /// Whether no route is requested, offered or used.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.seekers.is_empty() && self.offers.is_empty() && self.via.is_none()
     }
 
     /// Returns the first hop and the route, if the process is reached through a neighbour.
-    pub fn route(&self) -> Option<(&String, &RouteOffer)> {
+    pub(crate) fn route(&self) -> Option<(&String, &RouteOffer)> {
         self.via.as_ref().zip(self.chosen.as_ref())
     }
 
-    pub fn via(&self) -> Option<&str> {
+    pub(crate) fn via(&self) -> Option<&str> {
         self.via.as_deref()
     }
 
@@ -57,12 +57,12 @@ impl Destination {
     ///
     /// A route that has just broken is offered too. This node rejects all offers with an older sign of life, so the
     /// neighbour would otherwise get none for some seconds.
-    pub fn offer_for(&self, neighbour: &str, now_ms: u64) -> Option<RouteOffer> {
+    pub(crate) fn offer_for(&self, neighbour: &str, now_ms: u64) -> Option<RouteOffer> {
         self.chosen.filter(|route| self.via() != Some(neighbour) && route.age_ms(now_ms) <= EXPIRED_MS)
     }
 
     /// Stores the offer of a neighbour. Returns whether it is a new sign of life.
-    pub fn add_offer(&mut self, neighbour: &str, offer: RouteOffer) -> bool {
+    pub(crate) fn add_offer(&mut self, neighbour: &str, offer: RouteOffer) -> bool {
         self.offers.insert(neighbour.to_owned(), offer);
         let is_new = offer.sequence > self.newest_sequence;
         self.newest_sequence = self.newest_sequence.max(offer.sequence);
@@ -70,13 +70,13 @@ impl Destination {
     }
 
     /// Drops all routes through neighbours.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.offers.clear();
         self.via = None;
     }
 
     /// Chooses the direct link, with the latest heartbeat that has arrived over it. Returns whether that is news.
-    pub fn choose_link(&mut self, link: RouteOffer, now_ms: u64) -> bool {
+    pub(crate) fn choose_link(&mut self, link: RouteOffer, now_ms: u64) -> bool {
         let is_news = self.chosen.is_none_or(|chosen| {
             let has_changed = (link.digest, link.draining) != (chosen.digest, chosen.draining);
             link.sequence > chosen.sequence && (has_changed || now_ms >= self.next_renewal_ms)
@@ -89,7 +89,7 @@ impl Destination {
     }
 
     /// Chooses the fastest feasible offer of the neighbours that satisfy `has_link`. Returns whether the choice is news.
-    pub fn choose_offer(&mut self, has_link: impl Fn(&str) -> bool, now_ms: u64) -> bool {
+    pub(crate) fn choose_offer(&mut self, has_link: impl Fn(&str) -> bool, now_ms: u64) -> bool {
         self.offers.retain(|neighbour, offer| offer.age_ms(now_ms) <= EXPIRED_MS && has_link(neighbour));
 
         let feasible = self.offers.iter().filter(|(_, offer)| self.is_feasible(offer));

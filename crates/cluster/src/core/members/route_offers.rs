@@ -8,11 +8,11 @@ use tidegate_proto::frame::{Extensions, extension};
 use crate::core::members::reports::{PeerReport, push_name, take_name};
 
 /// Extension number in `Heartbeat::extensions`: the peers to which the sender has no direct link.
-pub const ROUTE_REQUESTS: u16 = 13;
+pub(crate) const ROUTE_REQUESTS: u16 = 13;
 /// Extension number in `Heartbeat::extensions`: new routes to peers that the receiver named in `ROUTE_REQUESTS`.
-pub const ROUTE_OFFERS: u16 = 14;
+pub(crate) const ROUTE_OFFERS: u16 = 14;
 /// Maximum number of peers in each extension. With the longest node ids, a heartbeat then stays below 16 KiB.
-pub const ROUTES_MAX: usize = 64;
+pub(crate) const ROUTES_MAX: usize = 64;
 
 /// The flags of a request.
 const FIRST_HOP: u8 = 1;
@@ -22,11 +22,11 @@ const DRAINING: u8 = 1;
 const SHARES_DATABASE: u8 = 2;
 
 /// The requests of a node, by the id of their destination.
-pub type RouteRequests = BTreeMap<String, RouteRequest>;
+pub(crate) type RouteRequests = BTreeMap<String, RouteRequest>;
 
 /// A request for routes to one destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RouteRequest {
+pub(crate) struct RouteRequest {
     /// Whether the receiver of the request is the first hop of the current route.
     pub is_first_hop: bool,
     /// Whether the sender receives nothing from the destination. Otherwise only the other direction is cut.
@@ -35,7 +35,7 @@ pub struct RouteRequest {
 
 /// A route to a process, with the latest heartbeat of that process that has travelled along it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RouteOffer {
+pub(crate) struct RouteOffer {
     pub incarnation: u64,
     /// Sequence number of the heartbeat. Only the process itself increases it.
     pub sequence: u64,
@@ -52,12 +52,12 @@ pub struct RouteOffer {
 }
 
 impl RouteOffer {
-    pub fn age_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn age_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.heard_ms)
     }
 
     /// Returns the sign of life in this offer.
-    pub fn to_report(self, node_id: &str, now_ms: u64) -> PeerReport {
+    pub(crate) fn to_report(self, node_id: &str, now_ms: u64) -> PeerReport {
         PeerReport {
             node_id: node_id.to_owned(),
             incarnation: self.incarnation,
@@ -68,7 +68,7 @@ impl RouteOffer {
     }
 
     /// Appends the node id after its length, and then the numbers in little endian.
-    pub fn encode(&self, node_id: &str, now_ms: u64, bytes: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, node_id: &str, now_ms: u64, bytes: &mut Vec<u8>) {
         push_name(bytes, node_id);
         for number in [self.incarnation, self.sequence, self.revision.epoch, self.revision.number, self.digest] {
             bytes.extend(number.to_le_bytes());
@@ -86,21 +86,21 @@ impl RouteOffer {
 
 impl RouteRequest {
     /// Appends the node id after its length, and then the flags.
-    pub fn encode(self, node_id: &str, bytes: &mut Vec<u8>) {
+    pub(crate) fn encode(self, node_id: &str, bytes: &mut Vec<u8>) {
         push_name(bytes, node_id);
         bytes.push((u8::from(self.is_first_hop) * FIRST_HOP) | (u8::from(self.is_silent) * SILENT));
     }
 }
 
 /// Returns the requests in a heartbeat, at most `ROUTES_MAX`.
-pub fn route_requests(extensions: &Extensions) -> RouteRequests {
+pub(crate) fn route_requests(extensions: &Extensions) -> RouteRequests {
     let mut rest = extension(extensions, ROUTE_REQUESTS).unwrap_or_default();
     let next = || Some((take_name(&mut rest)?, take_request(&mut rest)?));
     std::iter::from_fn(next).take(ROUTES_MAX).collect()
 }
 
 /// Returns the offers in a heartbeat that has arrived at `now_ms`, at most `ROUTES_MAX`, each with its destination.
-pub fn route_offers(extensions: &Extensions, now_ms: u64) -> Vec<(String, RouteOffer)> {
+pub(crate) fn route_offers(extensions: &Extensions, now_ms: u64) -> Vec<(String, RouteOffer)> {
     let mut rest = extension(extensions, ROUTE_OFFERS).unwrap_or_default();
     let next = || Some((take_name(&mut rest)?, take_offer(&mut rest, now_ms)?));
     std::iter::from_fn(next).take(ROUTES_MAX).collect()

@@ -2,7 +2,7 @@
 //!
 //! Each node may admit as many requests as it has permits. In each window of a counter it begins with its share of the
 //! limit, and it can give permits to peers and receive some. `tidegate_limits::escrow` moves the permits between nodes;
-//! its module page describes the model and proves the bound. The proof relies on seven properties of this module:
+//! its documentation proves that no limit is exceeded. That proof relies on seven properties of this module:
 //!
 //! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.
 //! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
@@ -303,8 +303,8 @@ impl StrictCounters {
         shares
     }
 
-    /// While suspended, the node refuses all requests with strict limits, because its clock differs too much from those
-    /// of the other nodes. Its permits remain and can be given to peers.
+    /// While suspended, the node refuses all requests with strict limits, because its clock differs too much from the
+    /// cluster's. The node keeps its permits, and can still give them to peers.
     pub fn suspend(&self, suspended: bool) {
         for shard in &self.shards {
             shard.locked().suspended = suspended;

@@ -5,7 +5,7 @@ use super::*;
 /// A time at which the windows of all lengths in these tests begin.
 const START_MS: u64 = 1_795_500_000_000;
 const PENALTY: Charge = Charge { has_penalty: true, ..Charge::ONE };
-/// Number of refusals at one time that get a turn instead of the penalty.
+/// Number of refusals in a burst that have no penalty, because they fit into the retry queue.
 const TURNS: usize = 64;
 
 fn sliding(length_s: u64, limit: f64) -> AnyLimit {

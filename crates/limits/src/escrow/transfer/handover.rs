@@ -29,8 +29,8 @@ impl PermitTransfers {
         self.peers.get_mut(peer).into_iter().for_each(|peer| peer.is_stopping = true);
     }
 
-    /// Gives the unspent permits of all current windows to peers, beginning with the windows that end last. Permits
-    /// beyond the maximum numbers stay here.
+    /// Gives the unspent permits of all current windows to peers, beginning with the windows that end last. The
+    /// number of grants is bounded, and the permits that do not fit stay on this node.
     pub fn leave(&mut self, now: Now) -> Vec<EscrowOutput> {
         self.idle = true;
         self.leaving = true;

@@ -131,7 +131,7 @@ struct Account {
     received: BTreeMap<(String, u64), u64>,
     /// Unanswered requests: (peer, time of the request).
     requests: Vec<(String, u64)>,
-    /// Spare permits that peers reported last.
+    /// By peer: the number of permits that it could still give, as of its last grant.
     spare: BTreeMap<String, u64>,
     /// Peers that did not answer, and the time until which they get no request.
     skipped: BTreeMap<String, u64>,
@@ -202,7 +202,7 @@ impl Account {
         self.skipped.get(peer).is_some_and(|until_ms| now.mono_ms < *until_ms)
     }
 
-    /// Returns the number of permits that a process has given to this one.
+    /// Returns the total number of permits that this process has received from one process of a peer.
     fn received_from(&self, peer: &str, incarnation: u64) -> u64 {
         self.received.get(&(peer.to_owned(), incarnation)).copied().unwrap_or(0)
     }

@@ -12,9 +12,9 @@ use crate::process::Now;
 
 /// Maximum number of unanswered requests per account.
 const REQUESTS_MAX: usize = 4;
-/// Permits are requested when the unspent ones last for fewer round trips than this.
+/// The node asks for more permits when, at its current demand, it would run out within this many round trips.
 const LOW_ROUND_TRIPS: f64 = 1.5;
-/// Number of round trips for which a request asks for permits.
+/// The node then asks for enough permits to cover its demand for this many round trips.
 const REQUEST_ROUND_TRIPS: f64 = 3.0;
 
 impl PermitTransfers {

@@ -38,7 +38,7 @@ impl PermitTransfers {
         let offered = account.denied.iter().filter(|(_, denial)| gets_offer(denial));
         let mut receivers: Vec<(String, u64)> = offered.map(|(peer, _)| (peer.clone(), spare.max(1))).collect();
         if !receivers.is_empty() {
-            // An offer may be lost, so it is repeated every second.
+            // The frame that offers spare permits may be lost, so the offer is repeated every second.
             account.offer_after_ms = now.mono_ms + OFFER_MS * 4;
             account.offers = (account.offers + 1) % OFFERS_MAX;
             if account.offers == 0 {

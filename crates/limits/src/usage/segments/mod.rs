@@ -238,7 +238,7 @@ impl SegmentStore {
             return Ok(None);
         }
 
-        // The part is encoded again, because its bytes as received are not checked.
+        // The received bytes are untrusted, so the part is decoded and encoded again before it is stored.
         let whole = reader.rewritten(change, &self.index.erasures.all)?;
         self.index.read(&mut PartReader::new(Cursor::new(&whole.bytes))?)?;
         self.recent.remove(whole.head.id());
