@@ -52,7 +52,6 @@ impl Node {
     /// Stops accepting connections, and saves everything in the prefix. No step waits for a peer once the proxy pauses.
     pub(super) async fn release(self) -> ReleasedNode {
         let limit = self.settings.restart_drain_timeout;
-        self.strict.announce_successor();
         let _ = timeout(PEERS_MAX, join(self.maps.hand_over(), self.rollouts.hand_over())).await;
 
         held_sockets::set_paused(true);

@@ -156,11 +156,6 @@ impl StrictLimits {
         stop::pass_on(&self.context, last_offer).await;
     }
 
-    /// To be called a round trip before `leave_on_disk`, so that no grant is on its way then.
-    pub fn announce_successor(&self) {
-        self.context.escrow.change(|escrow, _| escrow.announce_successor());
-    }
-
     /// Like `stop`, for a successor on the same disk.
     pub async fn leave_on_disk(&self) {
         stop::leave_on_disk(&self.context).await;

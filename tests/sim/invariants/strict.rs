@@ -31,10 +31,14 @@ pub struct Stopping {
 #[derive(Clone, Copy)]
 enum Step {
     Notice,
-    Departure { can_write: bool },
+    Departure {
+        can_write: bool,
+    },
     FinalHandoff,
     Save,
     Leave,
+    /// The only step before a successor starts.
+    Release,
 }
 
 pub fn weights_entity() -> EntityKey {
@@ -124,6 +128,14 @@ impl LimitCluster {
         process.stopping = Some(Stopping { step: Step::Notice, since_ms: now.mono_ms });
     }
 
+    /// Begins a stop for a successor, which keeps all permits on the disk.
+    pub fn begin_hand_over(&mut self, node: usize) {
+        self.begin_stop(node);
+        let (process, now) = self.enter(node);
+        process.rights.save(now);
+        process.stopping = Some(Stopping { step: Step::Release, since_ms: now.mono_ms });
+    }
+
     /// Takes the next step of a regular stop.
     pub fn continue_stop(&mut self, node: usize) {
         let (process, now) = (self.process(node), self.now(node));
@@ -159,6 +171,10 @@ impl LimitCluster {
                 self.notify_escrow(node, EscrowInput::Leaving);
                 self.world.leave(node);
                 Step::Leave
+            }
+            Step::Release if process.rights.is_saved() || elapsed_ms >= STEP_MS => {
+                self.enter(node).0.persister.save(now);
+                return self.end_process(node, true);
             }
             Step::Leave if elapsed_ms >= NOTICE_MS => {
                 self.enter(node).0.persister.save(now);

@@ -36,6 +36,10 @@ pub enum Fault {
         pause_ms: u64,
         has_recipient: bool,
     },
+    /// A zero-downtime restart: the node saves its permits, and its next process starts at once.
+    HandOver {
+        node: usize,
+    },
     /// An operator removes a node if it does not run.
     Remove {
         node: usize,
@@ -102,7 +106,7 @@ pub fn plan(seed: u64, until_ms: u64) -> Vec<(u64, Fault)> {
                     (at_ms, Fault::Crash { node, pause_ms: 2_000 + 8_000 * parts[0], new_disk: false }),
                     (at_ms + 1_000, Fault::Remove { node }),
                 ]),
-                _ => {}
+                _ => faults.push((at_ms, Fault::HandOver { node })),
             }
         }
         at_ms += quiet_ms;
@@ -129,7 +133,8 @@ fn fault(random: &mut Random) -> Fault {
         10 | 11 => Fault::Weights { node, parts: std::array::from_fn(|_| random.between(0, 5)) },
         12 => Fault::Limit { subject: random.below(SUBJECTS), factor: [0.1, 0.5, 2.0, 5.0][random.below(4)] },
         13 => Fault::Disk { node, fails: random.chance(0.4) },
-        14 | 16 => Fault::Stop { node, pause_ms: random.between(1, 5_000), has_recipient: random.chance(0.4) },
+        16 => Fault::HandOver { node },
+        14 => Fault::Stop { node, pause_ms: random.between(1, 5_000), has_recipient: random.chance(0.4) },
         17 => Fault::Remove { node },
         15 => Fault::ClockCheck { node, skewed: random.chance(0.5) },
         _ => Fault::Traffic { shares: std::array::from_fn(|_| random.between(0, 9).pow(2)) },

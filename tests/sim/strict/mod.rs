@@ -9,6 +9,7 @@
 
 mod answers;
 mod faults;
+mod hand_overs;
 mod operator;
 mod reservations;
 mod run;

@@ -49,6 +49,12 @@ impl StrictRun {
                     self.cluster.begin_stop(node);
                 }
             }
+            Fault::HandOver { node } => {
+                if self.takes_requests(node) {
+                    self.nodes[node].pause_ms = 100;
+                    self.cluster.begin_hand_over(node);
+                }
+            }
             Fault::ClockCheck { node, skewed } if self.cluster.processes[node].is_some() => {
                 self.cluster.notify_escrow(node, EscrowInput::Skewed(skewed));
             }

@@ -105,7 +105,9 @@ impl Escrow {
         let pass = |output: EscrowOutput| {
             let (key, window, total) = match &output {
                 EscrowOutput::Send { frame: Frame::RightsGrant(it), .. } => {
-                    (it.key, window_in(it.period, it.window, &it.extensions)?, it.total)
+                    // The disk has had the grants of an earlier process since that stopped.
+                    let is_own = it.donor_incarnation == self.transfers.incarnation;
+                    (it.key, window_in(it.period, it.window, &it.extensions)?, if is_own { it.total } else { 0 })
                 }
                 EscrowOutput::Send { frame: Frame::RightsRequest(it), .. } => {
                     (it.key, window_in(it.period, it.window, &it.extensions)?, 0)

@@ -75,7 +75,7 @@ const RETRY_MS: u64 = 1_000;
 const SETTLING_MS: u64 = 5_000;
 /// Time in ms for which requests still wait after this node has its share, because those of its peers grow later.
 const PEERS_SETTLING_MS: u64 = 700;
-/// Maximum number of requests of peers that wait for a write to the disk. Further ones may get no answer.
+/// Maximum number of frames of peers that wait for a write to the disk. Further ones may have no effect.
 const DEFERRED_MAX: usize = 1_024;
 
 /// Strict limits of this process: its shares, and the transfers of permits.
@@ -92,8 +92,8 @@ pub struct Escrow {
     promise: Option<Promise>,
     /// Whether the configuration contains strict limits.
     in_use: bool,
-    /// Requests of peers, with their senders, whose families are not on the disk yet.
-    deferred: Vec<(String, RightsRequest)>,
+    /// Requests of peers whose families are not on the disk yet, and grants while the saved permits still are.
+    deferred: Vec<EscrowInput>,
     /// Length of the longest window that a hit needed before it could be opened. Strict limits are then in use as well.
     early_length_s: u64,
     /// Earliest time of the next write to the disk.
@@ -151,10 +151,12 @@ impl Escrow {
         let handoff = state.saved.as_mut().map(std::mem::take);
         let mut freed_shares = std::mem::take(&mut state.freed_shares);
         let mut found = std::mem::take(&mut state.found);
+        let mut accounts = std::mem::take(&mut state.accounts);
         if handoff.is_none() {
             // Only saved permits make the process remove them from the disk first.
             freed_shares.clear();
             found.clear();
+            accounts.clear();
         }
         let mut escrow = Escrow {
             shares: ShareProtocol::new(&me.node_id, me.incarnation, state, has_file, now_s),
@@ -189,6 +191,7 @@ impl Escrow {
             may_report_holdings: false,
         };
         escrow.transfers.reclaimed_s = escrow.shares.reclaimed_s;
+        escrow.transfers.inherited = accounts;
         escrow.apply_schedule();
         escrow
     }
@@ -210,7 +213,10 @@ impl Escrow {
                 self.transfers.connected(&peer, incarnation);
                 self.relays.routes.remove(&peer);
                 self.end_return(&peer);
+                let grants = self.transfers.repeat_grants(&peer, now);
                 self.relays.connected.insert(peer, incarnation);
+                self.update_prospect(now);
+                return self.hold_unrecorded(grants);
             }
             EscrowInput::Disconnected { peer } => {
                 self.relays.connected.remove(&peer);
@@ -219,6 +225,11 @@ impl Escrow {
                 }
             }
             EscrowInput::Rtt { peer, rtt_ms } => self.transfers.set_rtt(&peer, rtt_ms),
+            EscrowInput::RightsGrant { .. }
+                if self.shares.has_saved_permits() && self.deferred.len() < DEFERRED_MAX =>
+            {
+                self.deferred.push(input);
+            }
             EscrowInput::RightsRequest { peer, request } => return self.receive_request(peer, request, now),
             EscrowInput::RightsGrant { peer, grant } => {
                 let outputs = self.transfers.receive_grant(&peer, &grant, now);
@@ -348,7 +359,7 @@ impl Escrow {
             let outputs = self.transfers.receive_request(&peer, &request, now);
             return self.hold_unrecorded(outputs);
         }
-        self.deferred.push((peer, request));
+        self.deferred.push(EscrowInput::RightsRequest { peer, request });
         Vec::new()
     }
 
@@ -371,8 +382,8 @@ impl Escrow {
         if shares != self.shares.persisted().shares {
             self.transfers.shares_changed();
         }
-        for (peer, request) in std::mem::take(&mut self.deferred) {
-            let outputs = self.receive_request(peer, request, now);
+        for frame in std::mem::take(&mut self.deferred) {
+            let outputs = self.apply(frame, now);
             self.unsent.extend(outputs);
         }
     }

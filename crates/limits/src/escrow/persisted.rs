@@ -9,6 +9,7 @@ use crate::counter::strict::{InheritedShare, LostWindows, RecordedFamilies, Shar
 use crate::counter::{Period, Window};
 use crate::escrow::assignment::Promise;
 use crate::escrow::handoff::{FoundPermits, FreedShare, Handoff};
+use crate::escrow::transfer::succession::SavedAccount;
 
 /// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the next
 /// process has base permits only in later windows.
@@ -47,6 +48,9 @@ pub struct PersistedShares {
     pub(super) freed_shares: Vec<FreedShare>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) found: Vec<FoundPermits>,
+    /// The totals of its latest transfers. Written and removed together with `saved`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) accounts: Vec<SavedAccount>,
 }
 
 /// What the processes on this disk have done, besides their promises.

@@ -220,6 +220,8 @@ impl Escrow {
         self.custody.found.clear();
         self.shares.reclaimed_s = reclaimed_s;
         self.transfers.reclaimed_s = reclaimed_s;
+        // What was on its way to or from an earlier process counts as lost, and is issued again.
+        self.transfers.inherited.clear();
         self.may_report_holdings = is_counted && self.is_holding();
         self.rewrite_leases();
 

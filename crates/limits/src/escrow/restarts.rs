@@ -1,6 +1,7 @@
 //! Bridges the moment in which a node passes to another process, and the connections to it are closed.
 //!
 //! No permit moves for that. Requests that lack one wait for the new connection, instead of being refused.
+//! `transfer::succession` completes the transfers that were under way.
 
 use crate::escrow::Escrow;
 use crate::process::Now;
@@ -9,15 +10,11 @@ use crate::process::Now;
 const RETURN_MS: u64 = 5_000;
 
 impl Escrow {
-    /// Ends the requests for permits that no hit waits for, because a grant to an ended process is lost.
-    pub fn announce_successor(&mut self) {
-        self.transfers.has_successor = true;
-    }
-
     /// Records that a peer has closed its connection for a successor.
     pub fn expect_return(&mut self, peer: &str, now: Now) {
         self.returning.retain(|_, until_ms| now.mono_ms < *until_ms);
         self.returning.insert(peer.to_owned(), now.mono_ms + RETURN_MS);
+        self.counters.strict().extend_waits(now.cluster_ms + RETURN_MS);
         self.update_prospect(now);
     }
 

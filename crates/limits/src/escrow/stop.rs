@@ -8,7 +8,7 @@
 //!    then returns all permits for the first recipient that takes them, or else for the database. So they remain if the
 //!    node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to peers. A node without
 //!    a cluster keeps its permits, and leaves `copy_for_new_disk` in the database.
-//! 3. `save` writes the remaining permits to the disk for the next process.
+//! 3. `save` writes the remaining permits, and the totals of the latest transfers, to the disk for the next process.
 
 use crate::counter::strict::InheritedShare;
 use crate::counter::{AnyPeriod, Window};
@@ -108,7 +108,7 @@ impl Escrow {
         let mut handoff = self.bequest(now).or_else(|| self.handoff.take()).unwrap_or_default();
         self.drop_unneeded(&mut handoff.rights.inherited, now);
         let parcel = self.with_custody(handoff);
-        self.shares.save(parcel, self.counters.strict().lost());
+        self.shares.save(parcel, self.transfers.latest_accounts(now), self.counters.strict().lost());
     }
 
     /// Whether the write that `save` began is complete.

@@ -6,8 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
 use crate::commands::command::check;
 use crate::commands::hand_over::shop::{
     LONG_DRAIN, assert_counted, configuration, restart, status_at, upload, websocket,
@@ -51,15 +49,9 @@ fn complete((mut websocket, mut upload): (LineClient, LineClient)) {
     assert_eq!(upload.ask(""), "HTTP/1.1 200 OK");
 }
 
-fn alive_nodes(node: &Node) -> usize {
-    let view = node.admin_ok("GET", "/cluster", &Value::Null);
-    view["nodes"].as_array().into_iter().flatten().filter(|member| member["state"] == "alive").count()
-}
-
 /// Replaces the process by `reload` and `restart` in turn, each time with another number of workers.
 fn replace_under_load(node: &mut Node, size: Size) {
     let proxy = node.proxy;
-    let members = alive_nodes(node);
     let is_over = AtomicBool::new(false);
     let mut processes = Vec::new();
     let mut held = Vec::new();
@@ -79,7 +71,6 @@ fn replace_under_load(node: &mut Node, size: Size) {
                 _ => processes.push(restart(node)),
             }
             assert_eq!(slow_head.ask("Host: shop\r\n\r"), "HTTP/1.1 200 OK");
-            node.wait_for("the successor does not find its peers", START_LIMIT, |node| alive_nodes(node) >= members);
         }
         drop(end);
         clients.join().unwrap()

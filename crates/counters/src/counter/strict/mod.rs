@@ -101,6 +101,8 @@ pub struct StrictCounters {
     early_length_s: AtomicU64,
     /// Number of requests that were refused after they had waited for the whole of their time.
     timed_out: AtomicU64,
+    /// Cluster time in ms until which requests wait longer, because a node restarts.
+    restart_until_ms: AtomicU64,
     /// Number of display names.
     names: AtomicU64,
     wakeup: OnceLock<Arc<dyn Fn() + Send + Sync>>,
@@ -116,6 +118,7 @@ impl StrictCounters {
             sleeping: AtomicBool::new(false),
             early_length_s: AtomicU64::new(0),
             timed_out: AtomicU64::new(0),
+            restart_until_ms: AtomicU64::new(0),
             names: AtomicU64::new(0),
             wakeup: OnceLock::new(),
             carryover: Carryover::default(),

@@ -108,8 +108,8 @@ impl StrictCounters {
         verdict.ok_or_else(|| Box::new(PermitWait { subject, limits: limits.collect(), is_held, unix_ms, changes }))
     }
 
-    /// Decides a waiting request as soon as it has its permits or cannot get them, and after `timeout` at the latest.
-    /// If it has them then, it waits up to `RECORD_WAIT` longer for the disk.
+    /// Decides a waiting request as soon as it has its permits or cannot get them, and after `timeout` at the latest,
+    /// unless `extend_waits` applies. If it has them then, it waits up to `RECORD_WAIT` longer for the disk.
     pub async fn wait(&self, mut wait: Box<PermitWait>, timeout: Duration) -> Verdict {
         let began = Instant::now();
         let arrival_ms = wait.unix_ms;
@@ -119,7 +119,8 @@ impl StrictCounters {
             wait.changes.clear();
             let waited = began.elapsed();
             let unix_ms = arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
-            let is_late = waited >= end;
+            let timeout = timeout.saturating_mul(self.wait_factor(arrival_ms));
+            let is_late = waited >= end.max(timeout);
             end = if waited < timeout { timeout } else { timeout + RECORD_WAIT };
             let attempt = match waited < end {
                 true => self.try_hit(wait.subject, &wait.limits, (waited < timeout, wait.is_held), unix_ms),

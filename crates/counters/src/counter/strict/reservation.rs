@@ -38,8 +38,11 @@ impl StrictCounters {
     ) -> Result<(AnyWindow, bool), Option<ReservationWait>> {
         let limit = self.window_limit(subject, limit.period, limit.max_requests(), unix_ms);
         let mut outcome = StrictHitOutcome::default();
-        let reserved = self.shard_of(subject.hash).reserve(&limit, amount, &mut outcome);
+        let mut reserved = self.shard_of(subject.hash).reserve(&limit, amount, &mut outcome);
         self.report(outcome);
+        if let Err(Some(wait)) = &mut reserved {
+            wait.factor = self.wait_factor(unix_ms);
+        }
         reserved.map(|needs_name| (limit.window, needs_name))
     }
 
@@ -123,6 +126,7 @@ impl StrictShard {
                     change: self.opening.subscribe(),
                     awaited: None,
                     has_permits: false,
+                    factor: 1,
                 }));
             }
             Err(error) => {
@@ -152,7 +156,7 @@ impl StrictShard {
             permits.awaited.fetch_add(amount, Ordering::Relaxed);
             let awaited = Some((Arc::clone(&permits.awaited), amount));
             let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
-            Err(Some(ReservationWait { change, awaited, has_permits }))
+            Err(Some(ReservationWait { change, awaited, has_permits, factor: 1 }))
         } else {
             Err(None)
         };

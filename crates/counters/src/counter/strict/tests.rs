@@ -278,6 +278,8 @@ async fn a_request_waits_until_it_has_a_permit_or_cannot_get_one() {
         (Some((false, 1)), 1),
         "neither a peer nor the disk is slow"
     );
+    assert_eq!(waited(&|| strict.extend_waits(NOW_S * 1000)).await, Some((false, 1)), "a restart that is over");
+    assert_eq!(waited(&|| strict.extend_waits(NOW_S * 1000 + 1)).await, Some((false, 3)));
 }
 
 #[test]

@@ -16,6 +16,7 @@ use crate::escrow::automatic::LEAD_S;
 use crate::escrow::handoff::{FreedShare, Handoff, Parcel};
 use crate::escrow::persisted::{AHEAD_S, PersistedShares};
 use crate::escrow::status::StrictStatus;
+use crate::escrow::transfer::succession::SavedAccount;
 
 /// The file is written again when less than this many seconds of the permitted time remain: every 10 s while strict
 /// limits are in use.
@@ -63,9 +64,8 @@ pub struct ShareProtocol {
     pub(super) gives_up: bool,
     /// The id of the file `leases` that this process writes.
     pub(super) lease_id: Option<u64>,
-    /// Set when the process stops: its permits, the windows in which it has lost its shares, and whether both are on
-    /// the disk.
-    stop: Option<(Parcel, LostWindows, bool)>,
+    /// Set when the process stops.
+    stop: Option<LastContent>,
     /// The latest weights of which a peer reports that all their nodes have promised them.
     settled_by_report: Option<Promise>,
     /// Whether weights were read from the database after the start, and whether they did not list this node.
@@ -77,6 +77,16 @@ pub struct ShareProtocol {
     /// The windows in which the schedule no longer gives permits, and the latest reclaim; also before they are written.
     pub(super) lost: LostWindows,
     pub(super) reclaimed_s: u64,
+}
+
+/// What a process that stops adds to the file.
+#[derive(Debug)]
+struct LastContent {
+    parcel: Parcel,
+    accounts: Vec<SavedAccount>,
+    /// The windows in which it has lost its shares.
+    lost: LostWindows,
+    is_written: bool,
 }
 
 impl ShareProtocol {
@@ -214,13 +224,13 @@ impl ShareProtocol {
     }
 
     /// Writes the permits of the process, which has closed its counters, with the last content of the file.
-    pub fn save(&mut self, parcel: Parcel, lost: LostWindows) {
-        self.stop.get_or_insert((parcel, lost, false));
+    pub fn save(&mut self, parcel: Parcel, accounts: Vec<SavedAccount>, lost: LostWindows) {
+        self.stop.get_or_insert(LastContent { parcel, accounts, lost, is_written: false });
     }
 
     /// Whether the file has its last content.
     pub fn is_saved(&self) -> bool {
-        self.stop.as_ref().is_some_and(|(.., is_written)| *is_written) && self.pending.is_none()
+        self.stop.as_ref().is_some_and(|stop| stop.is_written) && self.pending.is_none()
     }
 
     /// Returns the content of the file.
@@ -332,7 +342,7 @@ impl ShareProtocol {
 
     pub fn write_failed(&mut self) {
         self.pending = None;
-        self.stop.iter_mut().for_each(|(.., is_written)| *is_written = false);
+        self.stop.iter_mut().for_each(|stop| stop.is_written = false);
     }
 
     /// Returns the Unix time in seconds after which `until_s` has to be renewed.
@@ -377,7 +387,7 @@ impl ShareProtocol {
     /// Returns the content with the permits of the stopped process, once. Without a file, no window was opened, and
     /// with the permits of the previous process in it, the file is correct as it is.
     fn last_content(&mut self) -> Option<PersistedShares> {
-        let (parcel, lost, is_written) = self.stop.as_mut()?;
+        let LastContent { parcel, accounts, lost, is_written } = self.stop.as_mut()?;
         if std::mem::replace(is_written, true) || !self.has_file || self.has_saved_permits {
             return None;
         }
@@ -387,7 +397,8 @@ impl ShareProtocol {
         next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
         self.pending = Some(next.clone());
         let Parcel { key_id, permits, freed_shares, found, .. } = parcel.clone();
-        Some(PersistedShares { saved: Some(Handoff { key_id, rights: permits }), freed_shares, found, ..next })
+        let saved = Some(Handoff { key_id, rights: permits });
+        Some(PersistedShares { saved, freed_shares, found, accounts: accounts.clone(), ..next })
     }
 
     /// Records that there was no assignment within `DISCOVERY_S` after the start, so that any later one is new.

@@ -584,3 +584,23 @@ fn the_sample_of_saved_permits_is_read_whole() {
     let admitted = [Period::Minute, Period::Day, Period::Year].map(|period| a.admit_per(period, 100, 1_000, 200));
     assert_eq!(admitted, [0, 40, 75]);
 }
+
+#[test]
+fn the_sample_with_accounts_completes_its_transfers_once() {
+    let key_id = format!("\"key_id\":{}", key_id(&node("a", 1, None, 0, false).counters));
+    let sample = include_str!("../../../../../tests/releases/strict-1-accounts.json").replace("\"key_id\":0", &key_id);
+    assert_eq!(PersistedShares::from_text(&sample).map(|file| file.to_text()).as_deref(), Some(sample.trim()));
+    let mut a = node("a", 2, Some(&sample), 1_000, false);
+
+    let repeated = a.escrow.on(EscrowInput::Connected { peer: "b".to_owned(), incarnation: 7 }, at(1_000));
+    let [EscrowOutput::Send { frame: Frame::RightsGrant(given), .. }] = &repeated[..] else { panic!("{repeated:?}") };
+    assert_eq!((given.donor_incarnation, given.incarnation, given.total), (1, 7, 5));
+
+    // The predecessor had received 25 of these permits, and had 40 left.
+    let missed = RightsGrant { donor_incarnation: 7, incarnation: 1, total: 28, ..given.clone() };
+    let to_stranger = RightsGrant { incarnation: 0, ..missed.clone() };
+    for grant in [missed.clone(), missed, to_stranger] {
+        a.receive_grant("b", grant, 1_000);
+    }
+    assert_eq!(a.admit_per(Period::Day, 100, 1_000, 200), 43);
+}

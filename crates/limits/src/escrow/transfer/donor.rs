@@ -7,7 +7,7 @@ use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::demand::available;
 use crate::escrow::transfer::inquiry::inquiry_in;
 use crate::escrow::transfer::{
-    AccountId, Backorder, DEBT, Denial, PARTNERS_MAX, PermitTransfers, WAITING, period_field,
+    Account, AccountId, Backorder, DEBT, Denial, PARTNERS_MAX, PermitTransfers, WAITING, period_field,
 };
 use crate::process::Now;
 
@@ -131,7 +131,7 @@ impl PermitTransfers {
         need: u64,
     ) -> Option<(u64, Donation)> {
         self.account_mut(id)?;
-        let given = &mut self.accounts.get_mut(&id)?.given;
+        let Account { given, last_exchange, .. } = self.accounts.get_mut(&id)?;
         let process = (peer.to_owned(), incarnation);
         if given.len() >= PARTNERS_MAX && !given.contains_key(&process) {
             return None;
@@ -142,6 +142,10 @@ impl PermitTransfers {
         let donation = self.counters.strict().give(id.0, id.1, limit, wanted, need)?;
         given.insert(process, before + donation.given);
         self.stats.given += donation.given;
+        if donation.given > 0 {
+            self.exchanges += 1;
+            *last_exchange = self.exchanges;
+        }
         Some((before + donation.given, donation))
     }
 }

@@ -12,14 +12,11 @@ use tidegate_proto::frame::RightsGrant;
 use crate::counter::AnyWindow;
 use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::limit_field::limit_in;
-use crate::escrow::transfer::{AccountId, Peer, PermitTransfers};
+use crate::escrow::transfer::{AccountId, GRANTS_PER_PEER_MAX, Peer, PermitTransfers};
 use crate::process::Now;
 
 /// Maximum number of counters whose permits are given away at shutdown.
 const HANDOVERS_MAX: usize = 4_096;
-/// Maximum number of counters whose permits one peer receives at shutdown. A grant takes about 60 bytes, so this many
-/// fit into the receiver's queue.
-const HANDOVERS_PER_PEER_MAX: usize = 400;
 /// Windows that end within this time in ms are skipped, because the receiver could hardly use the permits.
 const REMAINING_MIN_MS: u64 = 1_000;
 
@@ -65,7 +62,7 @@ impl PermitTransfers {
         let is_candidate = |(peer, state): &(&String, &Peer)| {
             !state.is_stopping
                 && Some(peer.as_str()) != from
-                && receivers.get(*peer).is_none_or(|count| *count < HANDOVERS_PER_PEER_MAX)
+                && receivers.get(*peer).is_none_or(|count| *count < GRANTS_PER_PEER_MAX)
         };
         let has_received = |peer: &String| account.given.keys().any(|(receiver, _)| receiver == peer);
         let rank = |peer: &String| (!account.denied.contains_key(peer), !has_received(peer));
@@ -82,7 +79,6 @@ impl PermitTransfers {
     /// Opens the window of a grant that contains the limit, if this node does not have the counter yet.
     pub fn open_for_grant(&mut self, peer: &str, grant: &RightsGrant, id: AccountId) {
         if let Some(limit) = limit_in(grant)
-            && grant.incarnation == self.incarnation
             && self.peers.contains_key(peer)
             && self.account_mut(id).is_some()
         {

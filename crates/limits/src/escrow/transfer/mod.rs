@@ -12,6 +12,7 @@
 //! 5. Both frames contain the limit, so a raised limit also adds permits on nodes without traffic (`limit_change`).
 //!    `settlement` handles lowered limits.
 //! 6. A reservation is a hit that needs many permits on one node (`waiting`). The frames are the same.
+//! 7. A grant that is under way at a regular stop is repeated to the next process, or by it (`succession`).
 //!
 //! `RightsRequest::wanted_total` and `RightsGrant::total` are totals between two processes in one window. A repeated
 //! request therefore gets the same permits again, and a repeated grant adds nothing.
@@ -28,6 +29,7 @@ pub(super) mod period_field;
 mod request;
 mod settlement;
 mod spent_field;
+pub(super) mod succession;
 mod waiting;
 mod watch;
 
@@ -44,6 +46,7 @@ use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::demand::Demand;
 use crate::escrow::transfer::inquiry::{Inquiries, answer_in};
 use crate::escrow::transfer::spent_field::spent_in;
+use crate::escrow::transfer::succession::SavedAccount;
 use crate::process::Now;
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
@@ -53,6 +56,9 @@ const ACCOUNTS_MAX: usize = 65_536;
 const CHANGES_MAX: usize = 4_096;
 /// Maximum number of processes per account that receive permits from this one, and of those that give permits to it.
 const PARTNERS_MAX: usize = 2_000;
+/// Maximum number of grants that a peer gets at once without a request. A grant takes about 60 bytes, so this many fit into
+/// the receiver's queue.
+const GRANTS_PER_PEER_MAX: usize = 400;
 /// Time in ms, in addition to two round trips, after which a request without an answer has failed.
 const REQUEST_TIMEOUT_MS: u64 = 200;
 /// Time in ms for which a peer gets no request after it did not answer one.
@@ -87,6 +93,10 @@ pub struct PermitTransfers {
     pub(super) history: LimitHistory,
     peers: BTreeMap<String, Peer>,
     accounts: BTreeMap<AccountId, Account>,
+    /// The accounts of earlier processes of this node, the latest first.
+    pub(super) inherited: Vec<SavedAccount>,
+    /// Number of requests and donations so far.
+    exchanges: u64,
     /// By class of periods: end in Unix seconds of the latest window whose accounts were removed.
     expired_until_s: [u64; 6],
     /// Accounts that need regular checks: with unanswered requests, or with peers to offer permits to.
@@ -97,8 +107,6 @@ pub struct PermitTransfers {
     idle: bool,
     /// Whether the process shuts down.
     leaving: bool,
-    /// Whether the process is about to hand over. It then requests permits only for hits that wait.
-    pub(super) has_successor: bool,
     pub stats: TransferStats,
 }
 
@@ -131,6 +139,8 @@ struct Account {
     given: BTreeMap<(String, u64), u64>,
     /// Permits received since the start of the window, by process.
     received: BTreeMap<(String, u64), u64>,
+    /// `PermitTransfers::exchanges` after the last request or donation; 0 if there was none.
+    last_exchange: u64,
     /// Unanswered requests: (peer, time of the request).
     requests: Vec<(String, u64)>,
     /// By peer: the number of permits that it could still give, as of its last grant.
@@ -232,13 +242,14 @@ impl PermitTransfers {
             history: LimitHistory::default(),
             peers: BTreeMap::new(),
             accounts: BTreeMap::new(),
+            inherited: Vec::new(),
+            exchanges: 0,
             expired_until_s: [0; 6],
             watched: BTreeSet::new(),
             next_check_ms: 0,
             next_expiry_ms: 0,
             idle: false,
             leaving: false,
-            has_successor: false,
             stats: TransferStats::default(),
         }
     }
@@ -301,15 +312,16 @@ impl PermitTransfers {
         if !self.is_compatible(&grant.extensions) {
             return Vec::new();
         }
+        if grant.incarnation != self.incarnation {
+            return self.receive_for_predecessor(id, peer, grant, now);
+        }
         self.receive_answer(id, peer, grant, now);
         if answer_in(grant).is_some() {
             return self.requests(id, now);
         }
         self.open_for_grant(peer, grant, id);
         self.notice_raise(id);
-        let Some(account) = self.accounts.get_mut(&id).filter(|_| grant.incarnation == self.incarnation) else {
-            return Vec::new();
-        };
+        let Some(account) = self.accounts.get_mut(&id) else { return Vec::new() };
         let process = (peer.to_owned(), grant.donor_incarnation);
         let received_before = account.received_from(peer, grant.donor_incarnation);
         let is_new = grant.total > received_before && grant.total <= STRICT_LIMIT_MAX;

@@ -57,7 +57,7 @@ impl PermitTransfers {
 
     /// Returns a request for permits if the unspent ones will soon be used up.
     fn request_if_low(&mut self, id: AccountId, now: Now) -> Option<EscrowOutput> {
-        if self.idle || self.has_successor || self.peers.is_empty() || self.has_debt(id) {
+        if self.idle || self.peers.is_empty() || self.has_debt(id) {
             return None;
         }
         let (key, window) = id;
@@ -106,6 +106,8 @@ impl PermitTransfers {
             account.ordered.remove(&donor);
         }
         account.requests.push((donor.clone(), now.mono_ms));
+        self.exchanges += 1;
+        account.last_exchange = self.exchanges;
         self.watched.insert(id);
         self.stats.requests_sent += 1;
         Some(EscrowOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })

@@ -84,7 +84,7 @@ impl PermitTransfers {
     /// Records what a grant says about the debt of its sender.
     pub(super) fn receive_answer(&mut self, id: AccountId, peer: &str, grant: &RightsGrant, now: Now) {
         let is_current = self.peers.get(peer).is_some_and(|peer| peer.incarnation == grant.donor_incarnation);
-        let account = self.accounts.get_mut(&id).filter(|_| is_current && grant.incarnation == self.incarnation);
+        let account = self.accounts.get_mut(&id).filter(|_| is_current);
         let Some(Inquiries { lowered_ms, due_ms }) = account.map(|account| &mut account.inquiries) else { return };
         let Some(due) = due_ms.get_mut(peer).filter(|due| due.is_some()) else { return };
         match answer_in(grant).filter(|(_, at_ms)| at_ms == lowered_ms).map(|(answer, _)| answer) {
