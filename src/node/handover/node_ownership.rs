@@ -63,7 +63,7 @@ impl NodeOwnership {
     }
 
     /// Fails if only the predecessor reaches the database.
-    pub async fn check_database(&mut self, settings: &Settings) -> io::Result<()> {
+    pub(crate) async fn check_database(&mut self, settings: &Settings) -> io::Result<()> {
         let Some(predecessor) = &mut self.predecessor else { return Ok(()) };
         if let Some(error) = database_error(settings).await {
             predecessor.send(&SuccessorNews::NoDatabase).await?;
@@ -75,7 +75,7 @@ impl NodeOwnership {
     }
 
     /// Asks the predecessor for its configuration, as `SuccessorNews::Loading` describes.
-    pub async fn borrow_configuration(&mut self, store: StoreIdentity) -> io::Result<(LentState, Option<File>)> {
+    pub(crate) async fn borrow_configuration(&mut self, store: StoreIdentity) -> io::Result<(LentState, Option<File>)> {
         let predecessor = self.predecessor.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         predecessor.send(&SuccessorNews::Loading { store }).await?;
         let (answer, mut files) = predecessor.receive_with_files::<Result<LentState, String>>().await?;

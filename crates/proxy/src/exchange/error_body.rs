@@ -47,7 +47,7 @@ impl ErrorFormat {
     }
 
     /// Returns the format that a `Content-Type` names, if it names one.
-    pub fn stated_by(content_type: &HeaderValue) -> Option<Self> {
+    pub(crate) fn stated_by(content_type: &HeaderValue) -> Option<Self> {
         Self::named(preferred([content_type.as_bytes()].into_iter())?)
     }
 

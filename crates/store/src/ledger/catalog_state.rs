@@ -185,7 +185,7 @@ impl CatalogState {
 }
 
 impl WriteMode {
-    pub fn confirmed_at(confirmed: Revision) -> Self {
+    pub(crate) fn confirmed_at(confirmed: Revision) -> Self {
         Self::SingleLeader(StoreConfirmation { confirmed, unconfirmed: Vec::new() })
     }
 }

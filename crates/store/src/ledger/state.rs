@@ -252,7 +252,7 @@ impl LedgerState {
     }
 
     /// Applies the changes of a ledger that this one is a copy of, in single-leader replication.
-    pub fn copy_changes(&self, changes: &[Change], revision: Revision, confirmed: Revision) {
+    pub(crate) fn copy_changes(&self, changes: &[Change], revision: Revision, confirmed: Revision) {
         self.write(|state| {
             state.apply_changes(changes, revision);
             state.write_mode = WriteMode::confirmed_at(confirmed);
@@ -261,7 +261,7 @@ impl LedgerState {
     }
 
     /// Like `copy_changes`, in multi-leader replication.
-    pub fn copy_commit(&self, commit: &MergeCommit) {
+    pub(crate) fn copy_commit(&self, commit: &MergeCommit) {
         self.write(|state| {
             if let WriteMode::MultiLeader(merge) = &mut state.write_mode {
                 merge.copy(commit);
