@@ -17,11 +17,11 @@ use tidegate_store::embedded::STORE_FILE;
 use tidegate_store::postgres::{PostgresStore, status};
 
 use crate::cli::arguments::GlobalOptions;
-use crate::cli::changed_routes;
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::load_from;
 use crate::cli::terminal::{print, print_error};
+use crate::cli::upgrade_review;
 use crate::node::counting_alone::CountingAlone;
 use crate::node::process::ownership;
 use crate::node::process::pid_file::pid_file;
@@ -40,12 +40,12 @@ pub(crate) fn run(
 ) -> Result<(), CommandFailure> {
     let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);
     let settings = load_from(file, global.prefix.clone()).map_err(failure)?;
-    let checked = report(portable_problems(&settings, |entities| changed_routes::warn_of(&settings, entities)));
+    let checked = report(portable_problems(&settings, |entities| upgrade_review::warn_of_routes(&settings, entities)));
     if !is_offline {
         let problems = local_problems(&settings);
         problems.iter().for_each(|problem| tracing::warn!("{problem}"));
         if problems.is_empty() {
-            changed_routes::warn_of_stored(global, &settings);
+            upgrade_review::warn_of_stored(global, &settings);
         }
     }
     settings.log_warnings();

@@ -2,7 +2,6 @@
 
 mod admin_url;
 mod arguments;
-mod changed_routes;
 mod changes;
 mod check;
 mod client;
@@ -28,6 +27,7 @@ mod tail;
 mod terminal;
 mod top;
 mod traffic_table;
+mod upgrade_review;
 
 use std::path::Path;
 use std::process::ExitCode;

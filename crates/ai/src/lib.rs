@@ -22,6 +22,7 @@ mod model;
 mod model_rules;
 mod provider;
 mod reach;
+pub mod review;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod testing;

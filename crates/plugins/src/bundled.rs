@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use tidegate_ai::review::ModelReview;
 use tidegate_ai::{
     ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_proxy_advanced, ai_rate_limiting_advanced,
     ai_request_transformer, ai_response_transformer,
@@ -189,6 +190,7 @@ pub fn declarations() -> Plugins {
         .with_review(Arc::new(AcmeReview))
         .with_review(Arc::new(CorsReview))
         .with_review(Arc::new(JwtReview))
+        .with_review(Arc::new(ModelReview))
         .with_review(Arc::new(OpenidReview))
         .with_review(Arc::new(session::secret::SessionReview))
         .with_entity_review(Arc::new(StreamReview))

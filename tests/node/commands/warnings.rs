@@ -155,3 +155,16 @@ fn an_error_message_with_quotation_marks_is_valid_json() {
     assert_eq!(node.get(node.proxy, "/").unwrap().status, 200);
     assert_eq!(node.get(node.proxy, "/").unwrap().json().unwrap()["message"], message);
 }
+
+#[test]
+fn check_names_a_stored_path_that_preserve_does_not_use() {
+    let node = Node::started([("database", "embedded")]);
+    let model = json!({"provider": "openai", "options": {"upstream_url": "http://127.0.0.1:9/base/x"}});
+    let auth = json!({"header_name": "Authorization", "header_value": "Bearer key"});
+    let plugin = json!({"name": "ai-proxy", "config": {"route_type": "preserve", "model": model, "auth": auth}});
+    let expected = "ai-proxy does not use the path /base/x of upstream_url";
+
+    let (status, warning) = write(&node, "POST", "/plugins", &plugin);
+    assert!(status == 201 && warning.contains(expected), "{status}: {warning}");
+    check(&node, "check", 0, "is valid", expected);
+}

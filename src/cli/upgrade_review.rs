@@ -1,9 +1,13 @@
-//! The warnings of `tidegate check` about the routes that the router flavor `traditional` orders differently since 0.4.0.
+//! The warnings of `tidegate check` about what works differently since 0.4.0: the order of routes with the router flavor
+//! `traditional`, and the paths that model providers get.
 
 use std::sync::Arc;
 
+use serde_json::Value;
 use tidegate_access::effects::review::files::ReviewedConfig;
+use tidegate_ai::review::ModelReview;
 use tidegate_core::router::flavor::RouteOrder;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_store::embedded::{EmbeddedStore, STORE_FILE};
 use tidegate_store::postgres::PostgresStore;
@@ -19,8 +23,8 @@ use crate::settings::database::Database;
 
 const KINDS: [Kind; 3] = [Kind::SERVICES, Kind::ROUTES, Kind::PLUGINS];
 
-/// Logs the warnings about these entities.
-pub(super) fn warn_of(settings: &Settings, entities: &[Arc<Entity>]) {
+/// Logs the warnings about the routes among these entities.
+pub(super) fn warn_of_routes(settings: &Settings, entities: &[Arc<Entity>]) {
     if settings.node.route_order == RouteOrder::Traditional {
         for warning in ReviewedConfig::of(entities).upgrade_warnings() {
             tracing::warn!("{warning}");
@@ -30,15 +34,29 @@ pub(super) fn warn_of(settings: &Settings, entities: &[Arc<Entity>]) {
 
 /// Logs the warnings about the entities in the database.
 pub(super) fn warn_of_stored(global: &GlobalOptions, settings: &Settings) {
-    if settings.node.route_order != RouteOrder::Traditional {
-        return;
-    }
     match database::block_on(stored_entities(global, settings)) {
-        Ok(entities) => warn_of(settings, &entities),
-        Err(failure) => tracing::warn!(
+        Ok(entities) => {
+            warn_of_routes(settings, &entities);
+            warn_of_models(&entities);
+        }
+        Err(failure) if settings.node.route_order == RouteOrder::Traditional => tracing::warn!(
             "since 0.4.0, router_flavor = traditional orders routes as Kong does, but the routes cannot be compared: {}",
             failure.message
         ),
+        Err(failure) => tracing::info!("the stored plugins are not reviewed: {}", failure.message),
+    }
+}
+
+/// A file gets these warnings when it is loaded.
+fn warn_of_models(entities: &[Arc<Entity>]) {
+    for plugin in entities.iter().filter(|entity| entity.kind() == Kind::PLUGINS) {
+        let doc = plugin.doc();
+        let (Some(Value::String(name)), Some(Value::Object(config))) = (doc.get("name"), doc.get("config")) else {
+            continue;
+        };
+        for warning in ModelReview.warnings(name, config) {
+            tracing::warn!("plugin {}: {warning}", plugin.id());
+        }
     }
 }
 
