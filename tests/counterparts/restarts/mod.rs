@@ -70,8 +70,14 @@ mod benchmark {
         import(&fleet.nodes[0], &configuration(customers, &service));
         fleet.nodes.iter_mut().for_each(Node::start);
         fleet.until_within(10 * START_LIMIT, "the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+        fleet.nodes[0].wait_ready(START_LIMIT);
+        fleet.until("the nodes take no weights", |fleet| {
+            database.is_some() || fleet.admin(0, "POST", "/cluster/strict", Value::Null).status < 300
+        });
         let node = &mut fleet.nodes[0];
-        node.wait_ready(START_LIMIT);
+        node.wait_for("the node has no share", START_LIMIT, |node| {
+            node.get(node.proxy, "/strict?apikey=key-0").unwrap().status == 200
+        });
         visit_with_each_key(node, customers);
 
         let mut script = python::script("restarts/load.py");
@@ -100,12 +106,26 @@ mod benchmark {
     }
 
     #[test]
-    #[ignore = "restarts a node 40 times under load"]
-    fn ten_restarts_fail_no_request() {
-        for store in ["postgres", "embedded"] {
-            for customers in [100, 100_000] {
-                measure(store, customers);
-            }
-        }
+    #[ignore = "restarts a node ten times under load"]
+    fn ten_restarts_fail_no_request_of_few_customers_with_postgres() {
+        measure("postgres", 100);
+    }
+
+    #[test]
+    #[ignore = "restarts a node ten times under load"]
+    fn ten_restarts_fail_no_request_of_many_customers_with_postgres() {
+        measure("postgres", 100_000);
+    }
+
+    #[test]
+    #[ignore = "restarts a node ten times under load"]
+    fn ten_restarts_fail_no_request_of_few_customers_with_the_embedded_store() {
+        measure("embedded", 100);
+    }
+
+    #[test]
+    #[ignore = "restarts a node ten times under load"]
+    fn ten_restarts_fail_no_request_of_many_customers_with_the_embedded_store() {
+        measure("embedded", 100_000);
     }
 }
