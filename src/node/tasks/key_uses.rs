@@ -90,6 +90,13 @@ impl KeyUseMap {
         Arc::new(map)
     }
 
+    /// Merges the file of a running predecessor, so that `open` has few entries to add. It only reads.
+    pub(in crate::node) fn read_ahead(prefix: &Path) {
+        if let Ok(content) = std::fs::read(prefix.join(FILE_NAME)) {
+            merge_file(&content);
+        }
+    }
+
     /// Writes the uses that the database lacks, if there is one. Returns false after a failure.
     async fn store_unstored(&self) -> bool {
         if self.ledger.store().key_use_table().is_none() {
@@ -114,9 +121,7 @@ impl StoredMap for KeyUseMap {
     }
 
     fn decode(&self, content: &[u8]) -> bool {
-        let Some(uses) = decode_file(without_torn_record(content)) else { return false };
-        KEY_USES.merge(&uses, false, now_s());
-        true
+        merge_file(content)
     }
 
     fn encode(&self, file: &mut dyn Write) -> io::Result<()> {
@@ -193,6 +198,13 @@ impl SharedMap for KeyUseMap {
         let unstored = if stores_all { KEY_USES.unstored() } else { own.clone() };
         tokio::join!(report(&*self.cluster, &own), store(&self.ledger, &unstored));
     }
+}
+
+/// Returns false if the file is damaged.
+fn merge_file(content: &[u8]) -> bool {
+    let Some(uses) = decode_file(without_torn_record(content)) else { return false };
+    KEY_USES.merge(&uses, false, now_s());
+    true
 }
 
 /// Sends uses to all peers. Returns whether each has reached at least one.

@@ -298,16 +298,22 @@ impl UsagePersister {
 
     /// Makes the last increments. The connections to the peers must still be open. `poll` has to follow.
     pub fn stop(&mut self, now: Now) {
-        self.collect(now);
-        self.review(now);
-        self.stock.own.next.has_ended = true;
-        self.collect(now);
+        self.retire(now);
         for part in self.stock.own.latest_versions() {
             self.stock.segments.seal(part.id());
         }
         if self.stock.has_parts() {
             self.calls.stop();
         }
+    }
+
+    /// Makes the last increments for a successor on the same disk. That merges them into the blocks, which takes as long as
+    /// there are customers.
+    pub fn retire(&mut self, now: Now) {
+        self.collect(now);
+        self.review(now);
+        self.stock.own.next.has_ended = true;
+        self.collect(now);
     }
 
     /// Whether the process may end: after `stop`, each other copy has all parts of this node, or has failed.
