@@ -20,6 +20,7 @@ mod relay;
 mod report;
 mod restarts;
 mod retirement;
+mod saved_account;
 mod share_protocol;
 mod spans;
 mod status;

@@ -9,7 +9,7 @@ use crate::counter::strict::{InheritedShare, LostWindows, RecordedFamilies, Shar
 use crate::counter::{Period, Window};
 use crate::escrow::assignment::Promise;
 use crate::escrow::handoff::{FoundPermits, FreedShare, Handoff};
-use crate::escrow::transfer::succession::SavedAccount;
+use crate::escrow::saved_account::SavedAccount;
 
 /// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the next
 /// process has base permits only in later windows.

@@ -18,6 +18,9 @@ use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::{PermitWait, RECORD_WAIT};
 
+/// Factor of the time limit while a node restarts. The limit is meant for two round trips, and a new connection takes four.
+const RESTART_FACTOR: u32 = 3;
+
 impl StrictCounters {
     /// Decides a request and spends its permits if it is admitted; see [`crate::counter::Counters::hit_any`].
     pub fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: StrictSubject, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
@@ -135,6 +138,16 @@ impl StrictCounters {
                 Err(next) => wait = next,
             }
         }
+    }
+
+    /// Lets requests wait longer for permits until this cluster time, because a node restarts.
+    pub fn extend_waits(&self, until_ms: u64) {
+        self.restart_until_ms.store(until_ms, Ordering::Relaxed);
+    }
+
+    /// Returns the factor of the time limit of a request that waits at this time.
+    pub(super) fn wait_factor(&self, unix_ms: u64) -> u32 {
+        if self.cluster_ms(unix_ms) < self.restart_until_ms.load(Ordering::Relaxed) { RESTART_FACTOR } else { 1 }
     }
 
     /// Returns the permits that a request under this limit would find, and changes nothing.

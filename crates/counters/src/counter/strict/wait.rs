@@ -8,25 +8,10 @@ use smallvec::SmallVec;
 use tokio::sync::watch;
 
 use crate::counter::limit::AnyLimit;
-use crate::counter::strict::StrictCounters;
 use crate::counter::strict::family::StrictSubject;
 
 /// Time for which a request that has its permits waits for their record, beyond its wait for the permits.
 pub(super) const RECORD_WAIT: Duration = Duration::from_secs(1);
-/// Factor of the time limit while a node restarts. The limit is meant for two round trips, and a new connection takes four.
-const RESTART_FACTOR: u32 = 3;
-
-impl StrictCounters {
-    /// Lets requests wait longer for permits until this cluster time, because a node restarts.
-    pub fn extend_waits(&self, until_ms: u64) {
-        self.restart_until_ms.store(until_ms, Ordering::Relaxed);
-    }
-
-    /// Returns the factor of the time limit of a request that waits at this time.
-    pub(super) fn wait_factor(&self, unix_ms: u64) -> u32 {
-        if self.cluster_ms(unix_ms) < self.restart_until_ms.load(Ordering::Relaxed) { RESTART_FACTOR } else { 1 }
-    }
-}
 
 /// A request that has no permit yet, and was not counted. While this value exists, the node requests a permit for it.
 /// `StrictCounters::wait` decides it.

@@ -15,8 +15,8 @@ use crate::escrow::assignment::{Promise, ShareAssignment};
 use crate::escrow::automatic::LEAD_S;
 use crate::escrow::handoff::{FreedShare, Handoff, Parcel};
 use crate::escrow::persisted::{AHEAD_S, PersistedShares};
+use crate::escrow::saved_account::SavedAccount;
 use crate::escrow::status::StrictStatus;
-use crate::escrow::transfer::succession::SavedAccount;
 
 /// The file is written again when less than this many seconds of the permitted time remain: every 10 s while strict
 /// limits are in use.
@@ -224,7 +224,7 @@ impl ShareProtocol {
     }
 
     /// Writes the permits of the process, which has closed its counters, with the last content of the file.
-    pub fn save(&mut self, parcel: Parcel, accounts: Vec<SavedAccount>, lost: LostWindows) {
+    pub(super) fn save(&mut self, parcel: Parcel, accounts: Vec<SavedAccount>, lost: LostWindows) {
         self.stop.get_or_insert(LastContent { parcel, accounts, lost, is_written: false });
     }
 

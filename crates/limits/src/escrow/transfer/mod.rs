@@ -29,7 +29,7 @@ pub(super) mod period_field;
 mod request;
 mod settlement;
 mod spent_field;
-pub(super) mod succession;
+mod succession;
 mod waiting;
 mod watch;
 
@@ -43,10 +43,10 @@ use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::{AnyPeriod, AnyWindow, Counters, Window};
 use crate::escrow::configured::LimitHistory;
 use crate::escrow::events::EscrowOutput;
+use crate::escrow::saved_account::SavedAccount;
 use crate::escrow::transfer::demand::Demand;
 use crate::escrow::transfer::inquiry::{Inquiries, answer_in};
 use crate::escrow::transfer::spent_field::spent_in;
-use crate::escrow::transfer::succession::SavedAccount;
 use crate::process::Now;
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter

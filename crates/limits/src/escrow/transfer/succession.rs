@@ -4,84 +4,26 @@
 //! of which the giver or the receiver has ended. A successor adds what exceeds the total that its predecessor had received.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use tidegate_proto::frame::{Frame, RightsGrant};
 
 use crate::counter::strict::STRICT_LIMIT_MAX;
-use crate::counter::{AnyPeriod, AnyWindow};
 use crate::escrow::events::EscrowOutput;
-use crate::escrow::transfer::{Account, AccountId, GRANTS_PER_PEER_MAX, PARTNERS_MAX, PermitTransfers};
+use crate::escrow::saved_account::{PartnerTotal, SavedAccount};
+use crate::escrow::transfer::{AccountId, GRANTS_PER_PEER_MAX, PARTNERS_MAX, PermitTransfers};
 use crate::process::Now;
 
 /// Maximum number of accounts that a process saves.
 const SAVED_MAX: usize = 4_096;
 
-/// The totals of an account of one process, as `strict.json` has them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedAccount {
-    incarnation: u64,
-    key: u64,
-    /// `AnyPeriod::code`.
-    period: u32,
-    window: u32,
-    given: Vec<PartnerTotal>,
-    received: Vec<PartnerTotal>,
-}
-
-/// The permits that have moved in one direction between a process and one process of a peer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct PartnerTotal {
-    node_id: String,
-    incarnation: u64,
-    total: u64,
-}
-
-impl SavedAccount {
-    fn new(incarnation: u64, (key, window): AccountId, account: &Account) -> Self {
-        Self {
-            incarnation,
-            key,
-            period: window.period.code(),
-            window: window.number,
-            given: PartnerTotal::list(&account.given),
-            received: PartnerTotal::list(&account.received),
-        }
-    }
-
-    fn id(&self) -> Option<AccountId> {
-        Some((self.key, AnyWindow { period: AnyPeriod::from_code(self.period)?, number: self.window }))
-    }
-
-    /// Returns the total that was received from a process. `None` if there is no room for a further partner.
-    fn received_from(&mut self, peer: &str, incarnation: u64) -> Option<&mut u64> {
-        let is_donor = |partner: &PartnerTotal| partner.node_id == peer && partner.incarnation == incarnation;
-        if !self.received.iter().any(is_donor) && self.received.len() < PARTNERS_MAX {
-            self.received.push(PartnerTotal { node_id: peer.to_owned(), incarnation, total: 0 });
-        }
-        self.received.iter_mut().find(|partner| is_donor(partner)).map(|partner| &mut partner.total)
-    }
-}
-
-impl PartnerTotal {
-    fn list(totals: &BTreeMap<(String, u64), u64>) -> Vec<Self> {
-        let moved = totals.iter().filter(|(_, total)| **total > 0);
-        let partner = |((node_id, incarnation), total): (&(String, u64), &u64)| Self {
-            node_id: node_id.clone(),
-            incarnation: *incarnation,
-            total: *total,
-        };
-        moved.map(partner).collect()
-    }
-}
-
 impl PermitTransfers {
     /// Returns the accounts of this process and its predecessors, beginning with the latest request or donation.
-    pub fn latest_accounts(&self, now: Now) -> Vec<SavedAccount> {
+    pub(in crate::escrow) fn latest_accounts(&self, now: Now) -> Vec<SavedAccount> {
         let mut own = Vec::from_iter(self.accounts.iter().filter(|(_, account)| account.last_exchange > 0));
         own.sort_unstable_by_key(|(_, account)| Reverse(account.last_exchange));
-        let own = own.into_iter().map(|(id, account)| SavedAccount::new(self.incarnation, *id, account));
+        let own = own
+            .into_iter()
+            .map(|(id, account)| SavedAccount::new(self.incarnation, *id, &account.given, &account.received));
 
         let is_current =
             |account: &SavedAccount| account.id().is_some_and(|(_, window)| now.cluster_ms < window.end_s() * 1000);
@@ -117,7 +59,9 @@ impl PermitTransfers {
     ) -> Vec<EscrowOutput> {
         let is_receiver = |it: &&mut SavedAccount| it.incarnation == grant.incarnation && it.id() == Some(id);
         let saved = self.inherited.iter_mut().find(is_receiver);
-        let Some(received) = saved.and_then(|account| account.received_from(peer, grant.donor_incarnation)) else {
+        let Some(received) =
+            saved.and_then(|account| account.received_from(peer, grant.donor_incarnation, PARTNERS_MAX))
+        else {
             return Vec::new();
         };
         let more = grant.total.saturating_sub(*received);

@@ -1,0 +1,69 @@
+//! The transfers of one counter in one window, in the form in which a process leaves them to the next.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::counter::{AnyPeriod, AnyWindow};
+
+/// Permits by the node id and the incarnation of a process.
+type Totals = BTreeMap<(String, u64), u64>;
+
+/// The totals of an account of one process, as `strict.json` has them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SavedAccount {
+    pub incarnation: u64,
+    key: u64,
+    /// `AnyPeriod::code`.
+    period: u32,
+    window: u32,
+    pub given: Vec<PartnerTotal>,
+    received: Vec<PartnerTotal>,
+}
+
+/// The permits that have moved in one direction between a process and one process of a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PartnerTotal {
+    pub node_id: String,
+    pub incarnation: u64,
+    pub total: u64,
+}
+
+impl SavedAccount {
+    pub fn new(incarnation: u64, (key, window): (u64, AnyWindow), given: &Totals, received: &Totals) -> Self {
+        Self {
+            incarnation,
+            key,
+            period: window.period.code(),
+            window: window.number,
+            given: PartnerTotal::list(given),
+            received: PartnerTotal::list(received),
+        }
+    }
+
+    /// Returns the key of the counter and the window.
+    pub fn id(&self) -> Option<(u64, AnyWindow)> {
+        Some((self.key, AnyWindow { period: AnyPeriod::from_code(self.period)?, number: self.window }))
+    }
+
+    /// Returns the total that was received from a process. `None` if it would be one more than `len_max`.
+    pub fn received_from(&mut self, peer: &str, incarnation: u64, len_max: usize) -> Option<&mut u64> {
+        let is_donor = |partner: &PartnerTotal| partner.node_id == peer && partner.incarnation == incarnation;
+        if !self.received.iter().any(is_donor) && self.received.len() < len_max {
+            self.received.push(PartnerTotal { node_id: peer.to_owned(), incarnation, total: 0 });
+        }
+        self.received.iter_mut().find(|partner| is_donor(partner)).map(|partner| &mut partner.total)
+    }
+}
+
+impl PartnerTotal {
+    fn list(totals: &Totals) -> Vec<Self> {
+        let moved = totals.iter().filter(|(_, total)| **total > 0);
+        let partner = |((node_id, incarnation), total): (&(String, u64), &u64)| Self {
+            node_id: node_id.clone(),
+            incarnation: *incarnation,
+            total: *total,
+        };
+        moved.map(partner).collect()
+    }
+}
