@@ -18,6 +18,7 @@ fn answer(request: &[http::Request<Bytes>]) -> Vec<AdminTestResponse> {
         node.create("/services", json!({ "id": ID, "name": "services", "host": "a.test" })).await;
         node.create("/services/services/routes", json!({ "name": "name", "paths": ["/a"] })).await;
         node.create("/consumers", json!({ "username": "name" })).await;
+        node.publish();
         let mut answers = Vec::new();
         for request in request {
             answers.push(node.send(request.clone()).await);
