@@ -47,7 +47,7 @@ pub(super) fn warn_of_stored(global: &GlobalOptions, settings: &Settings) {
     }
 }
 
-/// A file gets these warnings when it is loaded.
+/// Logs the warnings of `ModelReview` for stored plugins. Those of a declarative file are logged when it is loaded.
 fn warn_of_models(entities: &[Arc<Entity>]) {
     for plugin in entities.iter().filter(|entity| entity.kind() == Kind::PLUGINS) {
         let doc = plugin.doc();

@@ -33,7 +33,7 @@ fn unused_path(target: &Doc) -> Option<String> {
     }
 
     let url: Uri = options["upstream_url"].as_str()?.parse().ok()?;
-    // The paths of clients begin with the usual base of an SDK.
+    // SDKs send `/v1` themselves, so nothing is lost if that path is ignored.
     let is_base = matches!(url.path().trim_end_matches('/'), "" | "/v1");
     (!is_base).then(|| url.path().to_owned())
 }

@@ -128,7 +128,7 @@ impl LimitCluster {
         process.stopping = Some(Stopping { step: Step::Notice, since_ms: now.mono_ms });
     }
 
-    /// Begins a stop for a successor, which keeps all permits on the disk.
+    /// Begins a zero-downtime restart: the process saves all its permits on the disk, and gives none to a peer.
     pub fn begin_hand_over(&mut self, node: usize) {
         self.begin_stop(node);
         let (process, now) = self.enter(node);

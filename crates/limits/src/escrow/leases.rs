@@ -105,7 +105,7 @@ impl Escrow {
         let pass = |output: EscrowOutput| {
             let (key, window, total) = match &output {
                 EscrowOutput::Send { frame: Frame::RightsGrant(it), .. } => {
-                    // The disk has had the grants of an earlier process since that stopped.
+                    // A predecessor's grant needs no record: its saved permits already lack what it gave away.
                     let is_own = it.donor_incarnation == self.transfers.incarnation;
                     (it.key, window_in(it.period, it.window, &it.extensions)?, if is_own { it.total } else { 0 })
                 }

@@ -48,7 +48,8 @@ pub struct PersistedShares {
     pub(super) freed_shares: Vec<FreedShare>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) found: Vec<FoundPermits>,
-    /// The totals of its latest transfers. Written and removed together with `saved`.
+    /// How many permits that process gave to each peer and got from it, for the counters that it used last. Written and
+    /// removed together with `saved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) accounts: Vec<SavedAccount>,
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::counter::{AnyPeriod, AnyWindow};
 
-/// Permits by the node id and the incarnation of a process.
+/// For each process of a peer, as (node id, incarnation): the number of permits given to it, or received from it.
 type Totals = BTreeMap<(String, u64), u64>;
 
 /// The totals of an account of one process, as `strict.json` has them.

@@ -18,7 +18,8 @@ use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::{PermitWait, RECORD_WAIT};
 
-/// Factor of the time limit while a node restarts. The limit is meant for two round trips, and a new connection takes four.
+/// While a node restarts, a request waits this many times as long for permits. The usual wait covers two round trips,
+/// and the new connection takes four more.
 const RESTART_FACTOR: u32 = 3;
 
 impl StrictCounters {

@@ -84,7 +84,7 @@ pub struct ShareProtocol {
 struct LastContent {
     parcel: Parcel,
     accounts: Vec<SavedAccount>,
-    /// The windows in which it has lost its shares.
+    /// The windows in which this node's share gives no permits, because they may have been spent already.
     lost: LostWindows,
     is_written: bool,
 }

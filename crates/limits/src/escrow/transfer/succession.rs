@@ -1,4 +1,4 @@
-//! Completes the transfers that were under way when a process stopped regularly.
+//! Recovers the permits that were on the network when their sender or their receiver stopped for a restart.
 //!
 //! The process saves the totals of its latest accounts with its permits. When two nodes connect, each repeats the grants
 //! of which the giver or the receiver has ended. A successor adds what exceeds the total that its predecessor had received.
@@ -49,7 +49,7 @@ impl PermitTransfers {
         interrupted.filter_map(repeat).take(GRANTS_PER_PEER_MAX).collect()
     }
 
-    /// Adds the permits of a grant to an earlier process of this node, as far as that has not received them.
+    /// Takes a grant that is addressed to an earlier process of this node. Adds only the permits that did not reach it.
     pub(super) fn receive_for_predecessor(
         &mut self,
         id: AccountId,

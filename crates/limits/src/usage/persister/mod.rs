@@ -307,8 +307,8 @@ impl UsagePersister {
         }
     }
 
-    /// Makes the last increments for a successor on the same disk. That merges them into the blocks, which takes as long as
-    /// there are customers.
+    /// Appends the last usage to the files, for a successor on the same disk. Unlike `stop`, it does not compact them,
+    /// which is slow with many customers. The successor does that while it serves.
     pub fn retire(&mut self, now: Now) {
         self.collect(now);
         self.review(now);
