@@ -38,7 +38,8 @@ pub fn expose<'n>(exchange: &Exchange<'_>, headers: &mut HeaderMap, names: impl 
 pub fn join_lists(lists: &[&[u8]]) -> Option<HeaderValue> {
     let mut parts = SmallVec::<[&[u8]; 32]>::new();
     for list in lists.iter().filter(|list| !list.is_empty()) {
-        parts.extend([b",".as_slice(), *list]);
+        parts.push(b",");
+        parts.push(list);
     }
     text_of(parts.get(1..)?)
 }

@@ -235,7 +235,7 @@ impl Cors {
         if is_for_page {
             let present = head.fields().lines().map(|line| line.name);
             let pending = exchange.response_headers.iter().map(|(name, _)| name.lower.as_bytes());
-            lists.extend(present.chain(pending).filter(|name| is_limit_header(name)));
+            present.chain(pending).filter(|name| is_limit_header(name)).for_each(|name| lists.push(name));
         }
         if lists.len() == of_service { None } else { join_lists(&lists) }
     }
