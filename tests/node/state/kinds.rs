@@ -205,7 +205,7 @@ fn has_last_use(site: &Site, client: &str) -> bool {
     site.read(&format!("/key-auths/{client}-spare"))["last_used_at"].is_number()
 }
 
-fn mark(site: &Site, client: &str) {
+pub fn mark(site: &Site, client: &str) {
     let path = format!("/upstreams/marked-{client}/targets/{}/unhealthy", site.service.address);
     site.node().admin_ok("PUT", &path, &Value::Null);
 }

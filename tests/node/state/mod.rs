@@ -6,16 +6,20 @@ mod site;
 
 use std::fs;
 use std::path::Path;
+use std::thread;
 use std::time::Duration;
 
 use crate::harness::clock::MINUTE;
 use crate::harness::process::START_LIMIT;
 use crate::harness::relay::Link;
-use crate::state::kinds::{Fate, KINDS, StateKind};
-use crate::state::site::{BARRIER, CLIENTS, Site};
+use crate::scenario::client::Client;
+use crate::state::kinds::{Fate, KINDS, StateKind, mark};
+use crate::state::site::{BARRIER, CLIENTS, PLENTY, Site};
 
 /// The part of a minute that the requests before and after an event need at most.
 const EVENT_TIME: Duration = Duration::from_secs(55);
+/// The pause between two requests of a client that sends during reloads.
+const PACE: Duration = Duration::from_millis(20);
 
 /// Makes the state of each kind for a client, lets `event` happen, and compares what remains with the table.
 fn check(site: &mut Site, client: &str, fate: fn(&StateKind) -> Fate, event: fn(&mut Site)) {
@@ -118,4 +122,38 @@ fn two_nodes_that_reload_at_once_keep_each_count_of_a_minute_once() {
     site.fleet.until("the nodes do not meet again", |fleet| fleet.is_converged(2));
     assert_eq!([0, 1].map(|node| used(&site, node, half_used)), [Some(2); 2]);
     assert_eq!([(); 3].map(|()| site.get(0, "/minute", half_used).status), [200, 200, 429]);
+}
+
+#[test]
+fn two_nodes_that_reload_at_once_keep_each_permit_and_each_mark() {
+    let [client, ..] = CLIENTS;
+    let mut site = Site::new(Link::delayed(50));
+    site.start(0);
+    site.start_peer();
+    site.assign_permits();
+    mark(&site, client);
+    site.fleet.until("the mark does not spread", |_| site.get(1, &format!("/marked-{client}"), client).status == 503);
+
+    // The first node uses up its share, so that permits are on their way during the reloads.
+    let proxies = [0, 1].map(|node| site.fleet.nodes[node].proxy);
+    let is_admitted = |node: usize| {
+        let key = [("apikey".to_owned(), client.to_owned())];
+        let status =
+            Client::new(proxies[node], false).request("GET", "/plenty", &key, b"", START_LIMIT).unwrap().status;
+        assert!([200, 429].contains(&status), "{status}");
+        status == 200
+    };
+    let before = (0..PLENTY / 2).filter(|_| is_admitted(0)).count();
+    let during = thread::scope(|scope| {
+        let send = |node| (0..PLENTY / 8).inspect(|_| thread::sleep(PACE)).filter(|_| is_admitted(node)).count();
+        let clients = [0, 1].map(|node| scope.spawn(move || send(node)));
+        site.reload(&[0, 1]);
+        site.reload(&[0, 1]);
+        clients.map(|client| client.join().unwrap())
+    });
+    assert_eq!([0, 1].map(|node| site.get(node, &format!("/marked-{client}"), client).status), [503; 2]);
+
+    site.fleet.until("the nodes do not meet again", |fleet| fleet.is_converged(2));
+    let after = (0..PLENTY).take_while(|_| is_admitted(0)).count();
+    assert_eq!(before + during[0] + during[1] + after, PLENTY, "{before} + {during:?} + {after}");
 }

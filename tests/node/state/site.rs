@@ -27,6 +27,8 @@ pub const CLIENTS: [&str; 3] = ["crashed", "reloaded", "moved"];
 pub const BARRIER: &str = "barrier";
 /// What the limits on requests allow.
 pub const LIMIT: usize = 4;
+/// What the strict limit of the route `plenty` allows.
+pub const PLENTY: usize = 1_000;
 
 pub struct Site {
     pub fleet: Fleet,
@@ -85,7 +87,7 @@ impl Site {
         self.fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
     }
 
-    /// Gives the first node, which is still alone, all permits of strict limits.
+    /// Divides the permits of strict limits among the running nodes.
     pub fn assign_permits(&self) {
         self.fleet.until("strict limits do not begin", |fleet| {
             fleet.admin(0, "POST", "/cluster/strict", Value::Null).status < 300
@@ -199,7 +201,7 @@ fn configuration(service: &Backend) -> Value {
         window("fixed"),
         window("sliding"),
         strict("strict", LIMIT),
-        strict("plenty", 1_000),
+        strict("plenty", PLENTY),
         keyed("slots", "concurrency-limiting", json!({"limit": 1, "policy": "cluster"})),
         keyed("local-slots", "concurrency-limiting", json!({"limit": 1})),
         keyed("units", "quota", quota),
