@@ -105,13 +105,9 @@ pub(super) struct PersisterDriver<K: Persister> {
 type LazyPersister<K> = LazyLock<K, Box<dyn FnOnce() -> K + Send>>;
 
 impl<K: Persister> PersisterDriver<K> {
-    /// Starts the task. `load` runs on a thread that may block.
-    pub(super) fn start(
-        load: Box<dyn FnOnce() -> K + Send>,
-        context: Arc<PersisterContext>,
-        supervisor: &Supervisor,
-    ) -> Arc<Self> {
-        let driver = Arc::new(Self {
+    /// `load` runs on a thread that may block.
+    pub(super) fn new(load: Box<dyn FnOnce() -> K + Send>, context: Arc<PersisterContext>) -> Arc<Self> {
+        Arc::new(Self {
             context,
             persister: Arc::new(tokio::sync::Mutex::new(LazyLock::new(load))),
             surroundings: Mutex::default(),
@@ -119,9 +115,11 @@ impl<K: Persister> PersisterDriver<K> {
             database_error: Mutex::default(),
             changed: Notify::new(),
             polls: watch::Sender::default(),
-        });
-        supervisor.spawn(K::NAME, driver.clone(), |driver| Box::pin(driver.run()));
-        driver
+        })
+    }
+
+    pub(super) fn start(self: &Arc<Self>, supervisor: &Supervisor) {
+        supervisor.spawn(K::NAME, self.clone(), |driver| Box::pin(driver.run()));
     }
 
     /// Updates the persister, runs `work` on it, and wakes the task. `None` if `work` panics, or if the runtime stops.

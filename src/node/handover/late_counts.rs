@@ -210,6 +210,8 @@ impl LateSender {
 
 impl BatchWriter {
     fn write_all(&mut self) -> io::Result<()> {
+        // Before the counts, so that a request which ends in between is in both, and never in neither.
+        let held = serde_json::to_vec(&self.state.counters.running_amounts())?;
         if !self.has_begun {
             self.has_begun = true;
             self.queue_first()?;
@@ -217,8 +219,6 @@ impl BatchWriter {
         // While a write fails, later counts stay in the counters.
         self.folder.flush()?;
 
-        // Before the counts, so that a request which ends in between is in both, and never in neither.
-        let held = serde_json::to_vec(&self.state.counters.running_amounts())?;
         if let Some(batch) = self.counts.take_batch(unix_ms()) {
             self.folder.queue(batch);
         }

@@ -67,6 +67,7 @@ impl Node {
             plugin_tasks,
             tools,
             publisher,
+            key_uses,
             is_current,
         } = groundwork;
         let telemetry = &process.telemetry;
@@ -104,7 +105,7 @@ impl Node {
         let members = LastingMembers::start(&settings, &ledger, &cluster, &supervisor);
         let departed = members.as_ref().map(|members| members.departed.clone()).unwrap_or_default();
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
-        let counts = LastingCounts::start(counts, is_current, &settings.node, &ledger, &cluster, &live, &supervisor);
+        let counts = LastingCounts::new(counts, is_current, &settings.node, &ledger, &cluster, &live);
         let strict = strict.with_reclaim(&counts, &live, has_moved);
         let in_flight = InFlightExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
@@ -132,7 +133,7 @@ impl Node {
         };
         late.hold_amounts();
         let sessions = SessionMap::open(sessions, &settings, &cluster, &mut handlers, &supervisor);
-        let key_uses = KeyUseMap::open(&prefix, &ledger, &cluster, &mut handlers, &supervisor);
+        let key_uses = KeyUseMap::open(&prefix, key_uses, &ledger, &cluster, &mut handlers, &supervisor);
         let acme_map = (!ledger.store().writable()).then(|| AcmeMap::open(&prefix, &live, &cluster, &mut handlers));
         let anchors = NodeAnchors::open(&prefix, &counters, &ledger, &cluster, &mut handlers);
         let mut maps = SharedMaps(vec![sessions, key_uses, OutboxFile::open(&prefix, &counters)]);
@@ -209,7 +210,7 @@ impl Node {
             first_configuration: None,
             is_joining: false,
             is_loaded: false,
-            is_current,
+            opens_at_once: is_current,
             store_description: opened.description.clone(),
             cluster,
             draining,
@@ -243,9 +244,10 @@ impl Node {
     /// Starts the background tasks that the store needs, and publishes the configuration if it was loaded from the
     /// disk.
     fn start_tasks(&mut self, opened: OpenedStore, admitted: CancellationToken, cache: Arc<ResponseCache>) {
-        if self.is_current {
+        if self.opens_at_once {
             self.gate.skip();
             self.start_publisher();
+            self.opens_at_once = self.live.load().is_some();
         } else if let Some(waiting) =
             cluster::wait_for_configuration(&self.settings, &self.ledger, &self.cluster, admitted)
         {
@@ -260,6 +262,9 @@ impl Node {
             self.start_publisher();
         }
         let supervisor = &self.supervisor;
+        if !self.opens_at_once {
+            self.counts.start(supervisor);
+        }
         let ledger = &self.ledger;
         let cluster = &self.cluster;
         failing_files::start(&self.settings.node.prefix, ledger.problems(), supervisor);

@@ -10,6 +10,7 @@ use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_limits::counter::CounterOptions;
 use tidegate_lua::node::LuaNode;
+use tidegate_proto::call::messages::KeyUse;
 use tidegate_snapshot::live::LiveSnapshot;
 use tokio_util::sync::CancellationToken;
 
@@ -48,6 +49,8 @@ pub(super) struct Groundwork {
     pub plugin_tasks: Supervisor,
     pub tools: Tools,
     pub publisher: Publisher,
+    /// From `KeyUseMap::read_ahead`.
+    pub key_uses: Vec<KeyUse>,
     /// Whether the configuration and the counts are those of a process that was serving a moment ago. The proxy then opens
     /// without waiting for the database or a peer.
     pub is_current: bool,
@@ -101,6 +104,7 @@ impl Groundwork {
             plugin_tasks,
             tools,
             publisher,
+            key_uses: Vec::new(),
             is_current: false,
         })
     }

@@ -58,7 +58,7 @@ impl HeadStart {
         // Once more, so that the changes during the long first round are not left for the pause.
         let (_, pipe) = borrow(ownership, store_of(&groundwork)).await?;
         groundwork.counts.load_rest();
-        KeyUseMap::read_ahead(&settings.node.prefix);
+        groundwork.key_uses = KeyUseMap::read_ahead(&settings.node.prefix);
         // The workers would read these hundreds of files during the pause.
         drop(TrustedCertificates::of_system_and(Vec::new()));
         Ok(Some(Self { groundwork: compile(groundwork, pipe).await?, is_from_saved_file }))

@@ -52,6 +52,7 @@ impl Node {
     /// Stops accepting connections, and saves everything in the prefix. No step waits for a peer once the proxy pauses.
     pub(super) async fn release(self) -> ReleasedNode {
         let limit = self.settings.restart_drain_timeout;
+        self.counts.prepare_retirement().await;
         let _ = timeout(PEERS_MAX, join(self.maps.hand_over(), self.rollouts.hand_over())).await;
 
         held_sockets::set_paused(true);

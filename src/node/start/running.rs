@@ -86,8 +86,8 @@ pub(super) struct Node {
     pub is_joining: bool,
     /// Whether the ledger has a configuration, which is published once `gate` is open.
     pub is_loaded: bool,
-    /// As in `Groundwork`.
-    pub is_current: bool,
+    /// Whether the node continues its predecessor, and has published its first snapshot.
+    pub opens_at_once: bool,
     pub gate: StartGate,
     /// Name of the store for the log.
     pub store_description: String,
@@ -116,9 +116,12 @@ impl Node {
 
     /// Handles events until the proxy is open.
     pub(super) async fn open(&mut self) -> Result<(), String> {
-        if self.is_current && self.live.load().is_some() {
+        if self.opens_at_once {
             self.strict.resume();
-            return self.open_proxy();
+            let opened = self.open_proxy();
+            // Only now, because these tasks would take the processors while clients wait.
+            self.counts.start(&self.supervisor);
+            return opened;
         }
 
         let mut counts_arrived = Fuse::terminated();

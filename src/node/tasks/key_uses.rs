@@ -6,14 +6,15 @@
 
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use tidegate_base::clock::unix_ms;
+use tidegate_base::lock::Lock;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::databases::ReadStatus;
@@ -52,6 +53,8 @@ pub(in crate::node) struct KeyUseMap {
     ledger: Arc<Ledger>,
     cluster: Arc<dyn Cluster>,
     file: MapFile,
+    /// The result of `read_ahead`, until the file is read again.
+    read_ahead: Mutex<Vec<KeyUse>>,
     /// Whether there are uses that only this node has, so that it has to connect to the database itself.
     has_only_copy: AtomicBool,
     /// The value of `KeyUses::changes` up to which the database has all uses.
@@ -63,6 +66,7 @@ pub(in crate::node) struct KeyUseMap {
 impl KeyUseMap {
     pub(in crate::node) fn open(
         prefix: &Path,
+        read_ahead: Vec<KeyUse>,
         ledger: &Arc<Ledger>,
         cluster: &Arc<dyn Cluster>,
         handlers: &mut Handlers,
@@ -72,6 +76,7 @@ impl KeyUseMap {
             ledger: ledger.clone(),
             cluster: cluster.clone(),
             file: MapFile::new(prefix, FILE_NAME),
+            read_ahead: Mutex::new(read_ahead),
             has_only_copy: AtomicBool::default(),
             stored_changes: AtomicU64::default(),
             peer_count: AtomicU64::default(),
@@ -90,11 +95,10 @@ impl KeyUseMap {
         Arc::new(map)
     }
 
-    /// Merges the file of a running predecessor, so that `open` has few entries to add. It only reads.
-    pub(in crate::node) fn read_ahead(prefix: &Path) {
-        if let Ok(content) = std::fs::read(prefix.join(FILE_NAME)) {
-            merge_file(&content);
-        }
+    /// Merges the file of a running predecessor and returns its uses, so that `open` has few to add. It only reads.
+    pub(in crate::node) fn read_ahead(prefix: &Path) -> Vec<KeyUse> {
+        let content = std::fs::read(prefix.join(FILE_NAME)).unwrap_or_default();
+        merge_file(&content, &[]).unwrap_or_default()
     }
 
     /// Writes the uses that the database lacks, if there is one. Returns false after a failure.
@@ -121,7 +125,8 @@ impl StoredMap for KeyUseMap {
     }
 
     fn decode(&self, content: &[u8]) -> bool {
-        merge_file(content)
+        let merged = std::mem::take(&mut *self.read_ahead.locked());
+        merge_file(content, &merged).is_some()
     }
 
     fn encode(&self, file: &mut dyn Write) -> io::Result<()> {
@@ -200,11 +205,11 @@ impl SharedMap for KeyUseMap {
     }
 }
 
-/// Returns false if the file is damaged.
-fn merge_file(content: &[u8]) -> bool {
-    let Some(uses) = decode_file(without_torn_record(content)) else { return false };
-    KEY_USES.merge(&uses, false, now_s());
-    true
+/// Merges the uses of a file, except a beginning that equals `merged`. Returns all uses; `None` if the file is damaged.
+fn merge_file(content: &[u8], merged: &[KeyUse]) -> Option<Vec<KeyUse>> {
+    let uses = decode_file(without_torn_record(content))?;
+    KEY_USES.merge(uses.strip_prefix(merged).unwrap_or(&uses), false, now_s());
+    Some(uses)
 }
 
 /// Sends uses to all peers. Returns whether each has reached at least one.

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_base::clock::until_next;
@@ -309,7 +310,11 @@ impl LimitSyncTask {
 
     /// Sends all counts to the peers, and hands over the permits of strict limits.
     fn drain(&mut self, drained: oneshot::Sender<()>) {
-        self.step_sync(SyncInput::Drain);
+        if self.handle.has_successor.load(Ordering::SeqCst) {
+            self.limit_sync.with_sync(|sync| sync.drain_for_successor(self.limit_sync.now_ms()));
+        } else {
+            self.step_sync(SyncInput::Drain);
+        }
         self.poll();
         self.step_escrow(escrow::EscrowInput::Leaving);
         let _ = drained.send(());

@@ -179,6 +179,8 @@ pub struct CounterSync {
     is_draining: bool,
     /// Whether the next round has to begin at once, and send all that peers lack.
     is_last_round_due: bool,
+    /// Whether a successor gets the totals of this process, so that the peers need not get those that were withheld.
+    has_successor: bool,
     /// Until this time, the process admits only a share of the limit in windows that began before its start.
     guard_until_ms: u64,
     /// Time of the start of this process; 0 if it continues its predecessor without a gap.
@@ -226,6 +228,7 @@ impl CounterSync {
             received_from: ProcessTable::default(),
             is_draining: false,
             is_last_round_due: false,
+            has_successor: false,
             guard_until_ms: now_ms + GUARD_MS,
             started_ms: now_ms,
             relays_until_ms: 0,

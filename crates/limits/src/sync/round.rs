@@ -28,7 +28,7 @@ impl CounterSync {
 
     pub(super) fn round(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         let mut batch = Batch::default();
-        if std::mem::take(&mut self.is_last_round_due) {
+        if std::mem::take(&mut self.is_last_round_due) && !self.has_successor {
             self.collect_withheld(now_ms, &mut batch.to_all);
         }
         let slots_max = self.slots_max(peers);

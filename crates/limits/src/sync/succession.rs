@@ -5,8 +5,8 @@
 
 use crate::checkpoint::{Checkpoint, CounterId, CountingProcess, ProcessTable, Total};
 use crate::counter::{AnyWindow, ReceivedCount, Sender, StoredCount};
-use crate::sync::CounterSync;
 use crate::sync::peer_slot::{SlotChange, SlotReport};
+use crate::sync::{CounterSync, SyncInput};
 
 /// Time in ms after the end of the predecessor within which its totals count as complete, and for which peers get them.
 const SUCCESSION_MS: u64 = 10_000;
@@ -14,6 +14,12 @@ const SUCCESSION_MS: u64 = 10_000;
 const HOT_DIVISOR: u64 = 4;
 
 impl CounterSync {
+    /// Like `SyncInput::Drain`, but the last round has only changes. It does not read all counters while clients wait.
+    pub fn drain_for_successor(&mut self, now_ms: u64) {
+        self.has_successor = true;
+        self.on(SyncInput::Drain, now_ms);
+    }
+
     /// Returns the totals that other processes have in short windows, with these processes.
     pub fn short_totals(&self) -> (ProcessTable, Vec<Total>) {
         let mut processes = ProcessTable::default();

@@ -129,6 +129,21 @@ fn no_part_of_a_quota_stays_reserved_for_a_peer_that_has_left_or_died() {
 }
 
 #[test]
+fn withheld_totals_are_sent_at_a_stop_and_left_to_a_successor() {
+    let received_after = |drain: fn(&mut CounterSync, u64)| {
+        let mut pair = Pair::new();
+        pair.run(1_500, |_| {});
+        assert!(pair.hit(0, Period::Minute, 1e6));
+        pair.run(5_000, |_| {});
+        drain(&mut pair.nodes[0].0, pair.now_ms);
+        pair.run(50, |_| {});
+        pair.nodes[1].1.received().len()
+    };
+    assert_eq!(received_after(|sync, now_ms| sync.on(SyncInput::Drain, now_ms)), 1);
+    assert_eq!(received_after(CounterSync::drain_for_successor), 0);
+}
+
+#[test]
 fn an_idle_node_has_nothing_to_poll_for() {
     let mut pair = Pair::new();
     pair.run(2_000, |_| {});

@@ -16,35 +16,26 @@ pub struct LateCounts {
     marks: ChangeMarks,
     /// The counts that earlier batches or the peers have, by key and window.
     passed: HashMap<(u64, AnyWindow), u64>,
-    /// The final totals of this process in shared short windows, until a batch has them. Peers may have them too.
-    pub(crate) short_totals: Vec<Total>,
+    /// Whether peers may have the shared counts of short windows.
+    has_mesh: bool,
+    /// The result of `take_short_totals`, until it moves into `passed`. That is slow, so it waits for the successor's start.
+    short_totals: Vec<Total>,
+    /// Whether no increments were taken since `short_totals`.
+    are_totals_fresh: bool,
 }
 
 impl LateCounts {
-    pub(super) fn after(replica: &mut CheckpointReplica, has_mesh: bool, now_ms: u64) -> Self {
+    pub(super) fn after(replica: &mut CheckpointReplica, has_mesh: bool) -> Self {
         replica.counters.trust_clock();
-        let mut short_totals = Vec::new();
-        let process = replica.me.id();
-        if has_mesh {
-            replica.counters.visit_short(now_ms, |reading| {
-                short_totals.extend(totals_of(reading, process).filter(|total| !total.counter.is_local));
-            });
-        }
-
-        let passed =
-            short_totals.iter().map(|total| ((total.counter.key, total.counter.window), total.count)).collect();
         Self {
-            counters: replica.counters.clone(),
-            me: replica.me.clone(),
             stored: replica.checkpoint.clone(),
             marks: std::mem::take(&mut replica.marks),
-            passed,
-            short_totals,
+            has_mesh,
+            ..Self::new(replica.counters.clone(), replica.me.clone())
         }
     }
 
-    /// Returns the collector of a process that has stored nothing.
-    #[cfg(test)]
+    /// Returns the collector of a process that has stored nothing, and has no mesh.
     pub(crate) fn new(counters: Arc<Counters>, me: CountingProcess) -> Self {
         Self {
             counters,
@@ -52,16 +43,40 @@ impl LateCounts {
             stored: Arc::default(),
             marks: ChangeMarks::default(),
             passed: HashMap::default(),
+            has_mesh: false,
             short_totals: Vec::new(),
+            are_totals_fresh: false,
         }
     }
 
-    /// Returns by how much each total has grown since the last call.
+    /// Returns the final totals of this process in shared short windows, if peers may have them too. To be called once,
+    /// before any increments are taken.
+    pub(crate) fn take_short_totals(&mut self, now_ms: u64) -> &[Total] {
+        if self.has_mesh {
+            let me = self.me.id();
+            self.counters.visit_short(now_ms, |reading| {
+                self.short_totals.extend(totals_of(reading, me).filter(|total| !total.counter.is_local));
+            });
+            self.are_totals_fresh = true;
+        }
+        &self.short_totals
+    }
+
+    /// Returns by how much each total has grown since the last call. The call after `take_short_totals` leaves the
+    /// counters of these to the next one.
     pub(crate) fn take_increments(&mut self, now_ms: u64) -> Vec<Total> {
+        let skips_shared = std::mem::take(&mut self.are_totals_fresh);
+        if !skips_shared {
+            let totals = std::mem::take(&mut self.short_totals).into_iter();
+            self.passed.extend(totals.map(|total| ((total.counter.key, total.counter.window), total.count)));
+        }
+
         let me = self.me.id();
         let mut totals = Vec::new();
         self.counters.lasting_changes(&mut self.marks, now_ms, |reading| totals.extend(totals_of(reading, me)));
-        self.counters.visit_short(now_ms, |reading| totals.extend(totals_of(reading, me)));
+        self.counters.visit_short(now_ms, |reading| {
+            totals.extend(totals_of(reading, me).filter(|total| total.counter.is_local || !skips_shared));
+        });
 
         totals.retain_mut(|Total { counter, count, .. }| {
             let passed = self.passed.entry((counter.key, counter.window)).or_insert_with(|| {
@@ -74,5 +89,32 @@ impl LateCounts {
             *count > 0
         });
         totals
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::counter::{Consistency, Limit, Period};
+
+    #[test]
+    fn each_hit_is_either_in_the_totals_or_in_one_increment() {
+        const NOW_MS: u64 = 1_800_001_200_000;
+        let counters = Arc::new(Counters::default());
+        let mut late =
+            LateCounts { has_mesh: true, ..LateCounts::new(counters.clone(), CountingProcess::new("a", 1, NOW_MS)) };
+        let hit_both = || {
+            for (subject, consistency) in [(1 << 40, Consistency::Local), (2 << 40, Consistency::Cluster)] {
+                let _ = counters.hit(subject, consistency, &[Limit { period: Period::Minute, limit: 1e6 }], NOW_MS);
+            }
+        };
+        let counts = |totals: &[Total]| Vec::from_iter(totals.iter().map(|it| (it.counter.is_local, it.count)));
+
+        hit_both();
+        assert_eq!(counts(late.take_short_totals(NOW_MS)), [(false, 1)]);
+        hit_both();
+        assert_eq!(counts(&late.take_increments(NOW_MS)), [(true, 2)]);
+        assert_eq!(counts(&late.take_increments(NOW_MS)), [(false, 1)]);
+        assert_eq!(late.take_increments(NOW_MS), []);
     }
 }

@@ -320,7 +320,7 @@ impl CountPersister {
     /// as totals of this process (`LateCounts::take_totals`), and otherwise as increments.
     pub fn retire(&mut self, has_mesh: bool, now: Now) -> LateCounts {
         self.stop(now);
-        LateCounts::after(&mut self.replica, has_mesh, now.cluster_ms)
+        LateCounts::after(&mut self.replica, has_mesh)
     }
 
     fn on_answer(&mut self, node_id: &str, incarnation: u64, answer: Result<Vec<u8>, CallError>, now: Now) {

@@ -20,11 +20,11 @@ const HEADER: &[u8] = b"tidegate late counts 1\n";
 pub const TOTALS_HEADER: &[u8] = b"tidegate short totals 1\n";
 
 impl LateCounts {
-    /// Returns the batch of totals. The argument is from `CounterSync::short_totals`.
+    /// Returns the batch of totals, which has to be the first. The argument is from `CounterSync::short_totals`.
     pub fn take_totals(&mut self, (mut processes, mut totals): (ProcessTable, Vec<Total>), unix_ms: u64) -> Vec<u8> {
         let now_ms = self.counters.cluster_ms(unix_ms);
         processes.insert(self.me.clone());
-        totals.extend(std::mem::take(&mut self.short_totals));
+        totals.extend_from_slice(self.take_short_totals(now_ms));
         totals.retain(|total| total.count > 0 && !total.counter.has_expired(now_ms));
         [TOTALS_HEADER, &Checkpoint::new(None, processes, totals).encode()].concat()
     }

@@ -307,11 +307,16 @@ impl UsagePersister {
         }
     }
 
+    /// Appends the usage and the notes that are due to the files. Before `retire`, this leaves it only the later changes.
+    pub fn save_with_notes(&mut self, now: Now) {
+        self.collect(now);
+        self.review(now);
+    }
+
     /// Appends the last usage to the files, for a successor on the same disk. Unlike `stop`, it does not compact them,
     /// which is slow with many customers. The successor does that while it serves.
     pub fn retire(&mut self, now: Now) {
-        self.collect(now);
-        self.review(now);
+        self.save_with_notes(now);
         self.stock.own.next.has_ended = true;
         self.collect(now);
     }
