@@ -52,6 +52,7 @@ def write(seed, count):
         sent = "".join(certificate.pem for certificate in chain.sent)
         trusted = [certificate.pem for certificate in chain.trusted]
         Path(f"{number}.pem").write_text(chain.leaf.pem + sent + chain.leaf.key_pem)
+        Path(f"{number}.leaf").write_text(chain.leaf.pem)
         Path(f"{number}.trusted").write_text("".join(trusted))
         Path(f"{number}.bundle").write_text("".join(trusted) + sent)
         cases.append({"titles": titles, "host": chain.host, "depth": chain.depth, "trusted": trusted})
@@ -61,6 +62,10 @@ def write(seed, count):
 
 def openssl(number, trusted, *options):
     files = ["-trusted", f"{number}.{trusted}", "-untrusted", f"{number}.pem", f"{number}.pem"]
+    # A chain ends at its first trusted certificate. If that is the leaf, OpenSSL would still check the issuers it finds.
+    leaf = Path(f"{number}.leaf")
+    if "-partial_chain" in options and leaf.read_text() in Path(f"{number}.{trusted}").read_text():
+        files = ["-trusted", leaf, leaf]
     return subprocess.run(["openssl", "verify", *options, *files], capture_output=True, check=False).returncode == 0
 
 

@@ -324,6 +324,7 @@ FIRST = [
     "root: expired",
     "root: path length 0",
     "root: authority by key usage",
+    "middle: authority by key usage",
     "middle: only signs",
     "middle: critical policy",
     "leaf: other issuer key",

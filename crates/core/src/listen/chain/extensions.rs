@@ -54,27 +54,38 @@ pub(super) fn check_leaf(leaf: &X509Certificate<'_>, purpose: Option<ChainPurpos
     }
 }
 
-/// Checks a further certificate of a path. `is_root`: whether it is its own issuer.
+/// Where an issuer stands in its path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IssuerPlace {
+    Middle,
+    /// The path ends with it, although it has another issuer.
+    End,
+    /// It is its own issuer.
+    Root,
+}
+
+/// Checks a further certificate of a path.
 pub(super) fn check_issuer(
     issuer: &X509Certificate<'_>,
     purpose: Option<ChainPurpose>,
     authorities_below: u32,
-    is_root: bool,
+    place: IssuerPlace,
 ) -> Result<(), &'static str> {
     check_any(issuer, purpose)?;
     let usage = issuer.key_usage().map_err(|_| UNREADABLE_EXTENSION)?;
     if usage.as_ref().is_some_and(|usage| !usage.value.key_cert_sign()) {
         return Err("an issuer lacks the key usage keyCertSign");
     }
+    let is_old_authority = || usage.is_some() || netscape_type(issuer).is_some_and(|kind| kind.ssl_ca());
     match issuer.basic_constraints().map_err(|_| UNREADABLE_EXTENSION)?.map(|found| found.value) {
         Some(basic) if basic.ca && basic.path_len_constraint.is_some_and(|len_max| authorities_below > len_max) => {
             Err("the chain is longer than the path length of an issuer allows")
         }
         Some(basic) if basic.ca => Ok(()),
         // A root of version 1 cannot state that it is an authority.
-        None if is_root && issuer.version() == X509Version::V1 => Ok(()),
-        // Old roots state it by other extensions.
-        None if is_root && (usage.is_some() || netscape_type(issuer).is_some_and(|kind| kind.ssl_ca())) => Ok(()),
+        None if place == IssuerPlace::Root && issuer.version() == X509Version::V1 => Ok(()),
+        // Old authorities state it by other extensions, which suffices only for a trusted one.
+        None if place != IssuerPlace::Middle && is_old_authority() => Ok(()),
         Some(_) | None => Err("an issuer may not issue certificates"),
     }
 }

@@ -10,7 +10,7 @@ use x509_parser::prelude::X509Certificate;
 
 #[doc(hidden)]
 pub use crate::compat::{PathRules, UNKNOWN_ISSUER, UNREADABLE};
-use crate::listen::chain::extensions::{self, ChainPurpose};
+use crate::listen::chain::extensions::{self, ChainPurpose, IssuerPlace};
 use crate::listen::chain::fault::ChainFault;
 use crate::listen::chain::link::ChainLink;
 use crate::listen::chain::name_constraints::{self, IssuableNames};
@@ -135,7 +135,12 @@ impl<'r> ChainRules<'r> {
                 continue;
             }
 
-            extensions::check_issuer(&link.certificate, self.purpose, authorities_below, link.is_root())
+            let place = match (link.is_root(), at + 1 == path.len()) {
+                (true, _) => IssuerPlace::Root,
+                (false, true) => IssuerPlace::End,
+                (false, false) => IssuerPlace::Middle,
+            };
+            extensions::check_issuer(&link.certificate, self.purpose, authorities_below, place)
                 .map_err(ChainFault::Other)?;
             // A certificate that only replaces the key of an authority is exempt (RFC 5280 §6.1.3 b, §6.1.4 l).
             if !link.is_self_issued() {

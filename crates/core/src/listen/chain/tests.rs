@@ -7,7 +7,7 @@ use proptest::sample::Index;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, IsCa, KeyPair};
 use rustls::pki_types::CertificateDer;
 
-use crate::listen::chain::extensions::{ChainPurpose, check_issuer};
+use crate::listen::chain::extensions::{ChainPurpose, IssuerPlace, check_issuer};
 use crate::listen::chain::fault::ChainFault;
 use crate::listen::chain::laws;
 use crate::listen::chain::link::ChainLink;
@@ -86,7 +86,12 @@ fn the_roots_of_the_system_can_end_a_chain() {
         let link = ChainLink::read(&der, true).unwrap();
         if link.is_self_issued() && link.certificate.is_ca() {
             assert!(link.is_root(), "{}", link.certificate.subject());
-            assert_eq!(check_issuer(&link.certificate, None, 0, true), Ok(()), "{}", link.certificate.subject());
+            assert_eq!(
+                check_issuer(&link.certificate, None, 0, IssuerPlace::Root),
+                Ok(()),
+                "{}",
+                link.certificate.subject()
+            );
         }
     }
 }
