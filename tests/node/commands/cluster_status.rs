@@ -188,7 +188,10 @@ fn a_silent_seed_is_a_problem_and_a_second_address_of_a_member_is_not() {
     }
     for node in 0..2 {
         expect(&fleet, node, "alive alive seeds_missing");
-        assert_eq!(fleet.cluster_view(node)["limits"]["reason"], format!("the seed {silent} does not answer"));
+        // The problem may have come from the peer, which has started earlier.
+        fleet.until("the mode of the limits does not name the seed", |fleet| {
+            fleet.cluster_view(node)["limits"]["reason"] == format!("the seed {silent} does not answer")
+        });
     }
     check(&fleet.nodes[0], &format!("cluster remove {silent}"), 0, "was removed", "");
     expect(&fleet, 1, "alive alive");
