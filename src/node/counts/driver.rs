@@ -15,14 +15,14 @@ use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::escrow::Now;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, JoinSet, spawn_blocking};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::node::counts::context::{ConfiguredLimits, PersisterContext};
 use crate::node::counts::plans::SnapshotPlans;
 
 /// Time after which the start, the stop and the removal of a node continue without a persister whose disk hangs.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for the last calls to the peers and the database. A node on another continent needs some 20 round trips.
+/// Least time for the last calls to the peers and the database. A node on another continent needs some 20 round trips.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A state machine that keeps the totals of processes on the disk, at the peers and in the database.
@@ -158,8 +158,9 @@ impl<K: Persister> PersisterDriver<K> {
         look(&persister)
     }
 
-    /// Hands the totals over after the last request. The connections to the peers must still be open.
-    pub(super) async fn stop(self: &Arc<Self>) {
+    /// Hands the totals over after the last request. The connections to the peers must still be open. Calls that
+    /// are slow and do not fail may continue until `deadline`.
+    pub(super) async fn stop(self: &Arc<Self>, deadline: Instant) {
         if timeout(DISK_TIMEOUT, self.change(K::begin_handover)).await.is_err() {
             tracing::warn!("cannot save {} before the stop: the disk does not respond", K::TOTALS);
             return;
@@ -169,7 +170,7 @@ impl<K: Persister> PersisterDriver<K> {
             self.wait_for(K::is_handover_done).await;
             self.read(K::waits_for_database).await
         };
-        let error = match timeout(HANDOVER_TIMEOUT, has_failed).await {
+        let error = match timeout_at(deadline.max(Instant::now() + HANDOVER_TIMEOUT), has_failed).await {
             Ok(false) => return,
             Ok(true) => self.database_error.locked().clone(),
             Err(_) => "timeout".to_owned(),

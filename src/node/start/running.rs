@@ -227,7 +227,7 @@ impl Node {
             }
         };
         let began = tokio::time::Instant::now();
-        // Whoever stops the node allows for the whole drain, so strict limits may use the time that requests have left.
+        // Whoever stops the node allows for the whole drain, so the last calls may use the time that requests have left.
         let patience = tokio::select! {
             () = wind_down => delay + limit,
             () = signals.next_stop() => {
@@ -235,8 +235,9 @@ impl Node {
                 Duration::ZERO
             }
         };
+        let deadline = began + patience;
         let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.maps.hand_over(), self.rollouts.hand_over()));
-        let _ = tokio::join!(self.strict.stop(began + patience), self.counts.save_last(), handed_over);
+        let _ = tokio::join!(self.strict.stop(deadline), self.counts.save_last(deadline), handed_over);
         let stored = OptionFuture::from(self.members.as_ref().map(|members| members.store_departure(disk_timeout())));
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;
         let _ = tokio::time::timeout(disk_timeout(), self.counts.save_received()).await;

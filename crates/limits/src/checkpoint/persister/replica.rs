@@ -142,6 +142,8 @@ impl CheckpointReplica {
         self.disk_retry_ms = self.disk_retry_ms.map(|_| 0);
         self.collect(true, now);
         self.write(false, now);
+        // Far from the database, each insertion takes seconds.
+        self.merge_unsent(2, now);
     }
 
     /// Brings `checkpoint` up to date.
@@ -247,13 +249,19 @@ impl CheckpointReplica {
 
     /// Queues a checkpoint for the database.
     pub(super) fn queue(&mut self, checkpoint: Checkpoint, now: Now) {
+        self.merge_unsent(UNSENT_MAX, now);
+        if let Some(unsent) = &mut self.unsent {
+            unsent.push_back(Arc::new(checkpoint));
+        }
+    }
+
+    /// Merges the checkpoints that wait for the database into one, if there are at least `len_min`.
+    fn merge_unsent(&mut self, len_min: usize, now: Now) {
         // These checkpoints are only a part of the counts, so they are no basis for folding.
         let rules = MergeRules { is_informed: false, ..self.rules(now) };
-        let Some(unsent) = &mut self.unsent else { return };
-        if unsent.len() >= UNSENT_MAX {
+        if let Some(unsent) = self.unsent.as_mut().filter(|unsent| unsent.len() >= len_min) {
             *unsent = [Arc::new(Checkpoint::merge(unsent.iter().map(|checkpoint| &**checkpoint), rules))].into();
         }
-        unsent.push_back(Arc::new(checkpoint));
     }
 
     pub(super) fn rules(&self, now: Now) -> MergeRules {
