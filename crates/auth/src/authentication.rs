@@ -147,9 +147,15 @@ pub fn continue_as_anonymous(exchange: &mut Exchange<'_>, id_or_username: &str) 
     Step::Continue
 }
 
-/// Sets the headers that identify the consumer to the upstream, or removes them without a consumer.
+/// Sets the headers that identify the consumer to the upstream, or removes them without a consumer. Those of the
+/// client must be removed already.
 fn set_consumer_headers(headers: &mut HeaderEdits, consumer: Option<&Principal>) {
+    let custom_id = consumer.and_then(|consumer| consumer.custom_id_header.clone());
+    // Most consumers have none, and without edits there is no earlier one to remove.
+    let has_custom_id_edit = custom_id.is_some() || headers.bloom_filter() != 0;
     headers.set_trusted_spelled(&CONSUMER_ID, consumer.map(|consumer| consumer.id_header.clone()));
-    headers.set_trusted_spelled(&CONSUMER_CUSTOM_ID, consumer.and_then(|consumer| consumer.custom_id_header.clone()));
+    if has_custom_id_edit {
+        headers.set_trusted_spelled(&CONSUMER_CUSTOM_ID, custom_id);
+    }
     headers.set_trusted_spelled(&CONSUMER_USERNAME, consumer.and_then(|consumer| consumer.username_header.clone()));
 }

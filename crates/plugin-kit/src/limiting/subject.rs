@@ -163,7 +163,10 @@ impl LimitBy {
 
 /// Returns the identifier that `LimitBy::Consumer` gives the requests of a consumer.
 pub fn consumer_identifier(id: Uuid) -> Identifier {
-    tagged(b'i', id.as_bytes())
+    // Not `tagged`, which takes four times the instructions.
+    let mut bytes = [b'i'; 64];
+    bytes[1..17].copy_from_slice(id.as_bytes());
+    Identifier::from_buf_and_len(bytes, 17)
 }
 
 /// Returns the identifier that `LimitBy::Address` gives the requests of a client, without `ipv6_prefix`.

@@ -41,6 +41,7 @@ impl<'a> ParameterValue<'a> {
     }
 
     /// Returns `self`, or the result of `other` if `self` is `Missing`.
+    #[inline(always)]
     pub fn or_else(self, other: impl FnOnce() -> ParameterValue<'a>) -> Self {
         match self {
             ParameterValue::Missing => other(),
@@ -75,10 +76,20 @@ pub fn cookie_value<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h [u8]> 
 
 /// Returns the value of the argument `name` in a query string or form body.
 pub fn form_value<'a>(form: &'a [u8], name: &str) -> ParameterValue<'a> {
-    let named = raw_arguments(form).filter(|(found, _)| decode(found).as_ref() == name.as_bytes());
-    ParameterValue::from_occurrences(
-        named.map(|(_, value)| value.map_or(ParameterValue::NotText, |value| ParameterValue::Text(decode(value)))),
-    )
+    let mut found = ParameterValue::Missing;
+    for argument in form.split(|byte| *byte == b'&') {
+        // The first byte rules out most arguments, before they are split and decoded.
+        if !matches!(argument.first(), Some(b'%' | b'+')) && argument.first() != name.as_bytes().first() {
+            continue;
+        }
+        for (_, value) in raw_arguments(argument).filter(|(other, _)| *decode(other) == *name.as_bytes()) {
+            if found != ParameterValue::Missing {
+                return ParameterValue::Multiple;
+            }
+            found = value.map_or(ParameterValue::NotText, |value| ParameterValue::Text(decode(value)));
+        }
+    }
+    found
 }
 
 /// Returns the form without the argument `name`. The other arguments keep their order and are re-encoded: `a=%20b&c`
@@ -146,6 +157,7 @@ mod tests {
         check("k", ParameterValue::NotText);
         check("a=1&k=v&b", text("v"));
         check("%6b=a%20b+c%zz%4", text("a b c%zz%4"));
+        assert_eq!(form_value(b"a&+k=v", " k"), text("v"));
         check("k=a=b", text("a=b"));
         check("k=1&k=1", ParameterValue::Multiple);
         check("k&k=1", ParameterValue::Multiple);

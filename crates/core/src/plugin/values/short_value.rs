@@ -40,7 +40,7 @@ pub fn number(number: u64) -> HeaderValue {
     let len = 1 + usize::from(number >= 10) + usize::from(number >= 100) + usize::from(number >= 1_000);
     match known.and_then(|small| DIGITS.get(small * 4..small * 4 + len)) {
         Some(digits) => HeaderValue::from_static(digits),
-        None => after_text(b"", number),
+        None => text_of(&[itoa::Buffer::new().format(number).as_bytes()]).unwrap_or_else(|| number.into()),
     }
 }
 

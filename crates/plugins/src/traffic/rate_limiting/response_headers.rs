@@ -35,7 +35,8 @@ pub(crate) fn add(
 ) {
     headers.reserve(2 * limits.len() + 4);
     let mut tightest: Option<PeriodLimit> = None;
-    for ((limit, limit_header), usage) in limits.iter().zip(limit_headers).zip(&verdict.usage) {
+    for (at, limit) in limits.iter().enumerate() {
+        let (Some(limit_header), Some(usage)) = (limit_headers.get(at), verdict.usage.get(at)) else { break };
         let unused = limit.limit - *usage as f64;
         let remaining = if verdict.admitted { unused - 1.0 } else { unused }.max(0.0);
         let [limit_name, remaining_name] = names(limit.period);
