@@ -151,7 +151,7 @@ pub fn continue_as_anonymous(exchange: &mut Exchange<'_>, id_or_username: &str) 
 /// client must be removed already.
 fn set_consumer_headers(headers: &mut HeaderEdits, consumer: Option<&Principal>) {
     let custom_id = consumer.and_then(|consumer| consumer.custom_id_header.clone());
-    // Most consumers have none, and without edits there is no earlier one to remove.
+    // Without a custom id, the edit only removes a value that an earlier plugin has set. Skip it if none has.
     let has_custom_id_edit = custom_id.is_some() || headers.bloom_filter() != 0;
     headers.set_trusted_spelled(&CONSUMER_ID, consumer.map(|consumer| consumer.id_header.clone()));
     if has_custom_id_edit {

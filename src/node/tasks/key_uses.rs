@@ -53,7 +53,7 @@ pub(in crate::node) struct KeyUseMap {
     ledger: Arc<Ledger>,
     cluster: Arc<dyn Cluster>,
     file: MapFile,
-    /// The result of `read_ahead`, until the file is read again.
+    /// The uses that were merged while the old process served. `decode` skips them, and empties this list.
     read_ahead: Mutex<Vec<KeyUse>>,
     /// Whether there are uses that only this node has, so that it has to connect to the database itself.
     has_only_copy: AtomicBool,

@@ -54,13 +54,13 @@ pub(super) fn check_leaf(leaf: &X509Certificate<'_>, purpose: Option<ChainPurpos
     }
 }
 
-/// Where an issuer stands in its path.
+/// The position of an issuer's certificate in the chain from the leaf to the trusted certificate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum IssuerPlace {
     Middle,
-    /// The path ends with it, although it has another issuer.
+    /// A trusted intermediate certificate, which ends the chain.
     End,
-    /// It is its own issuer.
+    /// A self-signed certificate.
     Root,
 }
 

@@ -78,7 +78,7 @@ pub fn cookie_value<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h [u8]> 
 pub fn form_value<'a>(form: &'a [u8], name: &str) -> ParameterValue<'a> {
     let mut found = ParameterValue::Missing;
     for argument in form.split(|byte| *byte == b'&') {
-        // The first byte rules out most arguments, before they are split and decoded.
+        // A matching argument begins with the first byte of the name, or with an escape. Skip the others undecoded.
         if !matches!(argument.first(), Some(b'%' | b'+')) && argument.first() != name.as_bytes().first() {
             continue;
         }

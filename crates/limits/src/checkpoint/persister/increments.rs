@@ -18,7 +18,7 @@ pub struct LateCounts {
     passed: HashMap<(u64, AnyWindow), u64>,
     /// Whether peers may have the shared counts of short windows.
     has_mesh: bool,
-    /// The result of `take_short_totals`, until it moves into `passed`. That is slow, so it waits for the successor's start.
+    /// The result of `take_short_totals`. Moving it into `passed` is slow, so the second `take_increments` does that.
     short_totals: Vec<Total>,
     /// Whether no increments were taken since `short_totals`.
     are_totals_fresh: bool,
@@ -62,8 +62,8 @@ impl LateCounts {
         &self.short_totals
     }
 
-    /// Returns by how much each total has grown since the last call. The call after `take_short_totals` leaves the
-    /// counters of these to the next one.
+    /// Returns by how much each total has grown since the last call. The first call after `take_short_totals` skips
+    /// the shared counters of short windows, because clients are waiting. The second call includes their growth.
     pub(crate) fn take_increments(&mut self, now_ms: u64) -> Vec<Total> {
         let skips_shared = std::mem::take(&mut self.are_totals_fresh);
         if !skips_shared {

@@ -142,7 +142,7 @@ impl CheckpointReplica {
         self.disk_retry_ms = self.disk_retry_ms.map(|_| 0);
         self.collect(true, now);
         self.write(false, now);
-        // Far from the database, each insertion takes seconds.
+        // Store the queue as one row: far from the database, each insertion takes seconds, and the stop has a deadline.
         self.merge_unsent(2, now);
     }
 

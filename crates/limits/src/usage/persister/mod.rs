@@ -307,7 +307,7 @@ impl UsagePersister {
         }
     }
 
-    /// Appends the usage and the notes that are due to the files. Before `retire`, this leaves it only the later changes.
+    /// Saves the usage, and the notes about changed plans. A later `retire` then has only the newer changes to save.
     pub fn save_with_notes(&mut self, now: Now) {
         self.collect(now);
         self.review(now);
