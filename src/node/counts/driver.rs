@@ -7,6 +7,7 @@
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join;
 use tidegate_base::lock::Lock;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
@@ -15,7 +16,8 @@ use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::escrow::Now;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, JoinSet, spawn_blocking};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::node::counts::context::{ConfiguredLimits, PersisterContext};
 use crate::node::counts::plans::SnapshotPlans;
@@ -159,8 +161,8 @@ impl<K: Persister> PersisterDriver<K> {
     }
 
     /// Hands the totals over after the last request. The connections to the peers must still be open. Calls that
-    /// are slow and do not fail may continue until `deadline`.
-    pub(super) async fn stop(self: &Arc<Self>, deadline: Instant) {
+    /// are slow and do not fail may continue until `no_time_left` is cancelled.
+    pub(super) async fn stop(self: &Arc<Self>, no_time_left: &CancellationToken) {
         if timeout(DISK_TIMEOUT, self.change(K::begin_handover)).await.is_err() {
             tracing::warn!("cannot save {} before the stop: the disk does not respond", K::TOTALS);
             return;
@@ -170,10 +172,12 @@ impl<K: Persister> PersisterDriver<K> {
             self.wait_for(K::is_handover_done).await;
             self.read(K::waits_for_database).await
         };
-        let error = match timeout_at(deadline.max(Instant::now() + HANDOVER_TIMEOUT), has_failed).await {
-            Ok(false) => return,
-            Ok(true) => self.database_error.locked().clone(),
-            Err(_) => "timeout".to_owned(),
+        let error = tokio::select! {
+            has_failed = has_failed => match has_failed {
+                false => return,
+                true => self.database_error.locked().clone(),
+            },
+            _ = join(sleep(HANDOVER_TIMEOUT), no_time_left.cancelled()) => "timeout".to_owned(),
         };
         tracing::warn!(error, "cannot hand over {} to the peers or the database: keep this node's disk", K::TOTALS);
     }

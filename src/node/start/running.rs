@@ -1,11 +1,12 @@
 //! An assembled node: it opens the proxy when all conditions hold, and stops its parts in order.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{Fuse, FusedFuture, OptionFuture, join};
+use futures_util::future::{Fuse, FusedFuture, OptionFuture, join, join3};
 use tidegate_admin::Admin;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::version::split_build;
@@ -21,6 +22,7 @@ use tidegate_proxy::Proxy;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::acme::task::AcmeTask;
@@ -226,18 +228,21 @@ impl Node {
                 let _ = join(proxy.drain(limit), tokio::time::timeout(limit, predecessors_ended.cancelled())).await;
             }
         };
-        let began = tokio::time::Instant::now();
         // Whoever stops the node allows for the whole drain, so the last calls may use the time that requests have left.
-        let patience = tokio::select! {
-            () = wind_down => delay + limit,
+        let deadline = Instant::now() + delay + limit;
+        let no_time_left = CancellationToken::new();
+        tokio::select! {
+            () = wind_down => {}
             () = signals.next_stop() => {
                 tracing::warn!("second stop signal: stopping without waiting for running requests");
-                Duration::ZERO
+                no_time_left.cancel();
             }
-        };
-        let deadline = began + patience;
+        }
         let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.maps.hand_over(), self.rollouts.hand_over()));
-        let _ = tokio::join!(self.strict.stop(deadline), self.counts.save_last(deadline), handed_over);
+        tokio::select! {
+            _ = join3(self.strict.stop(&no_time_left), self.counts.save_last(&no_time_left), handed_over) => {}
+            never = cancel_at(deadline, signals, &no_time_left) => match never {},
+        }
         let stored = OptionFuture::from(self.members.as_ref().map(|members| members.store_departure(disk_timeout())));
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;
         let _ = tokio::time::timeout(disk_timeout(), self.counts.save_received()).await;
@@ -246,6 +251,15 @@ impl Node {
         let _ = tokio::time::timeout(disk_timeout(), join(self.supervisor.wait(), self.plugin_tasks.wait())).await;
         tracing::info!("stopped");
     }
+}
+
+/// Cancels `no_time_left` at `deadline`, or at an earlier stop signal. Never completes.
+async fn cancel_at(deadline: Instant, signals: &mut Signals, no_time_left: &CancellationToken) -> Infallible {
+    if tokio::time::timeout_at(deadline, signals.next_stop()).await.is_ok() {
+        tracing::warn!("second stop signal: shortening the wait for the peers and the database");
+    }
+    no_time_left.cancel();
+    std::future::pending().await
 }
 
 /// Returns the time limit for one of the last steps that may wait for the disk. With the full limit for each of them, a

@@ -27,7 +27,7 @@ use tidegate_proto::call::topics::STRICT_BEQUEST;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::node::counts::LastingCounts;
 use crate::node::strict::context::StrictContext;
@@ -150,10 +150,10 @@ impl StrictLimits {
         handlers.on(reclaim::HOLDINGS, &self.context, reclaim::holdings);
     }
 
-    /// Passes the permits on to a peer, the database or the next process. If no peer answers, tries again until the
-    /// time `last_offer`. To be called when the proxy is closed, and before the node leaves the cluster.
-    pub async fn stop(&self, last_offer: Instant) {
-        stop::pass_on(&self.context, last_offer).await;
+    /// Passes the permits on to a peer, the database or the next process. If no peer answers, tries again until
+    /// `no_time_left` is cancelled. To be called when the proxy is closed, and before the node leaves the cluster.
+    pub async fn stop(&self, no_time_left: &CancellationToken) {
+        stop::pass_on(&self.context, no_time_left).await;
     }
 
     /// Like `stop`, for a successor on the same disk.

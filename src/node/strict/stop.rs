@@ -6,7 +6,8 @@ use std::time::Duration;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_limits::escrow::{Escrow, Receipt, StrictFacts};
 use tidegate_store::DepositTable;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use crate::node::strict::context::StrictContext;
 use crate::node::strict::{deposits, handoff, peers, weights};
@@ -21,13 +22,13 @@ const NOTICE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of times that the permits are offered to all recipients.
 const OFFERS_MAX: usize = 8;
 
-/// Recipients that do not answer are asked again until `last_offer`.
-pub(super) async fn pass_on(context: &StrictContext, last_offer: Instant) {
+/// Recipients that do not answer are asked again until `no_time_left` is cancelled.
+pub(super) async fn pass_on(context: &StrictContext, no_time_left: &CancellationToken) {
     context.is_stopping.store(true, Ordering::Relaxed);
     if *context.is_needed.borrow() {
         let (_permit, ()) = tokio::join!(timeout(TRANSIT_TIMEOUT, context.transit.acquire()), depart(context));
         context.transit.close();
-        give_away(context, last_offer).await;
+        give_away(context, no_time_left).await;
     }
     save(context).await;
 }
@@ -85,7 +86,7 @@ async fn is_store_reachable(context: &StrictContext) -> bool {
 
 /// Gives all permits to the first recipient that takes them, or else to the database. Otherwise they stay with this
 /// node.
-async fn give_away(context: &StrictContext, last_offer: Instant) {
+async fn give_away(context: &StrictContext, no_time_left: &CancellationToken) {
     if !context.has_mesh {
         return leave_copy(context).await;
     }
@@ -101,7 +102,7 @@ async fn give_away(context: &StrictContext, last_offer: Instant) {
 
     let Some(parcel) = context.until(WRITE_TIMEOUT, Escrow::last_parcel).await else { return };
     if let Some(packed) = parcel.to_bytes()
-        && offer(context, &packed, table, last_offer).await
+        && offer(context, &packed, table, no_time_left).await
     {
         return;
     }
@@ -120,7 +121,12 @@ async fn leave_copy(context: &StrictContext) {
 
 /// Returns whether a recipient or the database may have taken the parcel. `table`: the result of an earlier
 /// `deposits::open`.
-async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn DepositTable>, last_offer: Instant) -> bool {
+async fn offer(
+    context: &StrictContext,
+    packed: &[u8],
+    table: Option<&dyn DepositTable>,
+    no_time_left: &CancellationToken,
+) -> bool {
     for offers in 1.. {
         if handoff::send(context, packed, &recipients(context)).await != Receipt::Refused {
             return true;
@@ -130,7 +136,7 @@ async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn Deposi
             deposits::leave(table, packed).await;
             return true;
         }
-        if offers == OFFERS_MAX || last_offer <= Instant::now() || recipients(context).is_empty() {
+        if offers == OFFERS_MAX || no_time_left.is_cancelled() || recipients(context).is_empty() {
             break;
         }
         tracing::info!("no peer has taken the permits of strict limits yet: offering them again");

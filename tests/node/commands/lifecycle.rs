@@ -9,7 +9,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::postgres::Server;
+use crate::harness::distance::{Break, Distance};
+use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, free_address, settings_of};
 use crate::harness::signal::{self, Signal};
 
@@ -114,6 +115,32 @@ fn a_second_signal_ends_the_node_at_once() {
         Some(0),
         "the second signal must end the node although a request is running"
     );
+}
+
+#[test]
+fn a_second_signal_ends_the_wait_for_a_database_that_hangs() {
+    let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
+    let distance = Distance::to(database.port, Duration::ZERO);
+    let mut node = Node::started(settings_of(&Database { port: distance.port, name: database.name.clone() }));
+    add_route(&node, &backend.url());
+    node.admin_ok("POST", "/plugins", &json!({"name": "rate-limiting", "config": {"day": 9, "policy": "cluster"}}));
+    assert_eq!(node.stop(WAIT_MAX), Some(0));
+
+    // The node waits for these counts, and cannot store its own before it has them.
+    distance.break_at(&["SELECT id, book FROM counts"], Break::Silence);
+    node.change_setting("pg_timeout", "600000");
+    node.change_setting("drain_timeout", "600");
+    node.start();
+    node.wait_for("the node does not read the counts", WAIT_MAX, |_| distance.has_broken());
+    node.wait_ready(WAIT_MAX);
+    assert_eq!(status(&node, node.proxy, "/r"), Some(200));
+
+    node.signal(Signal::TERM);
+    wait_until_proxy_closed(&mut node);
+    node.signal(Signal::INT);
+    assert_eq!(node.wait_for_exit(WAIT_MAX), Some(0));
+    node.wait_for_log("second stop signal");
+    node.wait_for_log("keep this node's disk");
 }
 
 #[test]
