@@ -432,3 +432,59 @@ pub(super) fn totals_of(reading: &AnyReading, process: ProcessId) -> impl Iterat
 pub(super) fn processes_of(checkpoint: &Checkpoint, is_selected: impl Fn(&str) -> bool) -> BTreeSet<ProcessId> {
     checkpoint.processes.iter().filter(|(_, process)| is_selected(&process.node_id)).map(|(id, _)| id).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::counter::{Charge, Limit, Period};
+
+    const START_MS: u64 = 1_795_519_399_000;
+
+    struct WithoutPeers;
+
+    impl PersisterHost for WithoutPeers {
+        fn take_received(&mut self) -> Checkpoint {
+            Checkpoint::default()
+        }
+
+        fn use_book(&mut self, _: Arc<Checkpoint>, _: &Checkpoint) {}
+
+        fn has_peer_slots(&self) -> bool {
+            false
+        }
+
+        fn is_file_full(&self) -> bool {
+            false
+        }
+
+        fn append(&mut self, _: &[Checkpoint]) -> bool {
+            true
+        }
+
+        fn rewrite(&mut self, _: &Checkpoint) -> bool {
+            true
+        }
+    }
+
+    #[test]
+    fn the_last_save_leaves_one_checkpoint_with_all_counts_that_the_database_lacks() {
+        let at = |second: u64| Now { mono_ms: second * 1_000, cluster_ms: START_MS + second * 1_000 };
+        for saves in [1, 5, 2 * UNSENT_MAX as u64] {
+            let loaded = LoadedCounts::new(Vec::new(), CounterOptions { capacity: 1_000, key: [7; 16] }, START_MS);
+            let me = CountingProcess::new("me", START_MS, START_MS);
+            let mut replica = CheckpointReplica::new(loaded, me, Box::new(WithoutPeers), at(0));
+            replica.unsent = Some(VecDeque::new());
+            for second in 1..=saves {
+                let limits = [Limit { period: Period::Year, limit: 1e6 }];
+                for subject in [0, second] {
+                    replica.counters.charge(subject, Consistency::Cluster, &limits, Charge::ONE, at(second).cluster_ms);
+                }
+                replica.save(&[], at(second));
+            }
+
+            replica.save_last(at(saves + 1));
+            let sum = |checkpoint: &Arc<Checkpoint>| checkpoint.iter().map(|total| total.count).sum::<u64>();
+            assert_eq!(Vec::from_iter(replica.unsent.iter().flatten().map(sum)), [2 * saves]);
+        }
+    }
+}
