@@ -39,6 +39,9 @@ use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
 use crate::delivery::queue::options::QueueOptions;
 use crate::old_fields::before_queue;
 
+/// Maximum expected size in bytes of a request body. The first entry of a batch can be much larger than the others.
+const RESERVED_LEN_MAX: usize = 16 << 20;
+
 /// The definition of `http-log`.
 pub static PLUGIN: PluginDefinition =
     PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
@@ -212,13 +215,17 @@ impl Sink<Arc<LogEntry>> for HttpSink {
 
 /// Returns the request body for a batch. It makes no intermediate copies: every retry serializes the batch again, and
 /// the allocator holds freed memory for a second, so copies would pile up.
-fn body(batch: &[Arc<LogEntry>], sends_list: bool) -> String {
+fn body(batch: &[Arc<LogEntry>], sends_list: bool) -> Vec<u8> {
     let entries: Vec<&LogEntry> = batch.iter().map(Arc::as_ref).collect();
-    match entries[..] {
-        [entry] if !sends_list => entry.to_json(),
-        // Serializing cannot fail, because log entries have only string keys.
-        _ => serde_json::to_string(&entries).unwrap_or_default(),
-    }
+    let expected_len = match entries[..] {
+        [entry] if !sends_list => return entry.to_json().into_bytes(),
+        [first, _, ..] => first.to_json().len().saturating_mul(entries.len()).min(RESERVED_LEN_MAX),
+        _ => 0,
+    };
+    let mut body = Vec::with_capacity(expected_len + expected_len / 8);
+    // Serializing cannot fail, because log entries have only string keys.
+    let _ = serde_json::to_writer(&mut body, &entries);
+    body
 }
 
 /// Returns the outcome for the response of the log server to `call`.
