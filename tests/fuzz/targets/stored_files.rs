@@ -13,9 +13,9 @@ use tidegate_core::traffic::key_uses::{decode_file, encode_file};
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_fuzz::{file, files, select, tagged};
 use tidegate_limits::checkpoint::{Checkpoint, MergeRules};
+use tidegate_limits::escrow::{LeaseWrite, PersistedShares, StoredLeases};
 use tidegate_limits::usage::part::{PartReader, PartWriter};
 use tidegate_limits::usage::record::PartIncrement;
-use tidegate_limits::escrow::{LeaseWrite, PersistedShares, StoredLeases};
 use tidegate_proto::Snapshot;
 use uuid::Uuid;
 
