@@ -4,6 +4,7 @@
 //! so that a long merge of counts delays no usage. Whoever waits for a persister needs a time limit, because a disk can
 //! hang.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
@@ -98,6 +99,7 @@ pub(super) struct PersisterDriver<K: Persister> {
     requests: Mutex<K::Requests>,
     /// Why the last call to the database has failed.
     database_error: Mutex<String>,
+    is_stopping: AtomicBool,
     /// Wakes the task, so that it polls the persister.
     changed: Notify,
     /// Announces each poll.
@@ -115,6 +117,7 @@ impl<K: Persister> PersisterDriver<K> {
             surroundings: Mutex::default(),
             requests: Mutex::default(),
             database_error: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
             changed: Notify::new(),
             polls: watch::Sender::default(),
         })
@@ -163,6 +166,7 @@ impl<K: Persister> PersisterDriver<K> {
     /// Hands the totals over after the last request. The connections to the peers must still be open. Calls that
     /// are slow and do not fail may continue until `no_time_left` is cancelled.
     pub(super) async fn stop(self: &Arc<Self>, no_time_left: &CancellationToken) {
+        self.is_stopping.store(true, Ordering::Relaxed);
         if timeout(DISK_TIMEOUT, self.change(K::begin_handover)).await.is_err() {
             tracing::warn!("cannot save {} before the stop: the disk does not respond", K::TOTALS);
             return;
@@ -179,7 +183,7 @@ impl<K: Persister> PersisterDriver<K> {
             },
             _ = join(sleep(HANDOVER_TIMEOUT), no_time_left.cancelled()) => "timeout".to_owned(),
         };
-        tracing::warn!(error, "cannot hand over {} to the peers or the database: keep this node's disk", K::TOTALS);
+        tracing::warn!(error, "cannot store {} in the database: keep this node's disk, or a peer running", K::TOTALS);
     }
 
     /// Waits for the work in progress, and blocks all later work, because the files now belong to another persister.
@@ -291,8 +295,10 @@ impl<K: Persister> PersisterDriver<K> {
             )
         };
         let problems = self.context.ledger.problems();
-        let code = K::DATABASE_PROBLEM;
-        problems.update(code, persister.waits_for_database().then(sentence));
+        // The last attempt forgets the earlier failures, which would look like the end of the problem.
+        if !self.is_stopping.load(Ordering::Relaxed) {
+            problems.update(K::DATABASE_PROBLEM, persister.waits_for_database().then(sentence));
+        }
         persister.report(problems);
     }
 }
