@@ -46,6 +46,8 @@ pub(crate) fn run(
         problems.iter().for_each(|problem| tracing::warn!("{problem}"));
         if problems.is_empty() {
             upgrade_review::warn_of_stored(global, &settings);
+        } else if !matches!(settings.database, Database::Off(_)) {
+            tracing::warn!("the stored routes and plugins are not reviewed: fix the cause above, and check again");
         }
     }
     settings.log_warnings();
