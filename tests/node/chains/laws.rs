@@ -89,7 +89,7 @@ fn refusals_hold(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violati
 /// A response from the cache has the status, the headers and the content that the chain gives without the cache, when
 /// the service succeeds. It is compressed only for a client that accepts that.
 ///
-/// A cache may ignore conditions, and may send a requested range of that response.
+/// A cache may ignore conditions, or obey those that a gRPC service ignores. It may send a requested range of that response.
 fn hits_equal_fresh_answers(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violation> {
     let is_hit = |response: &&Response| response.header("x-cache-status") == Some("Hit");
     let Some(hit) = case.exchange.response.as_ref().ok().filter(is_hit) else { return Ok(false) };
@@ -205,9 +205,10 @@ fn without_removed_parts(chain: &Chain, guard: usize, request: &Request) -> Requ
 
 /// Names the first difference between a response from the cache and a fresh one.
 fn difference(request: &Request, hit: &Response, fresh: &Response) -> Option<String> {
-    let has_asked = request.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("range"));
-    let is_range = has_asked && (hit.status, fresh.status) == (206, 200);
-    if hit.status != fresh.status && !is_range {
+    let has_header = |wanted: &str| request.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted));
+    let is_range = has_header("range") && (hit.status, fresh.status) == (206, 200);
+    let is_unmodified = has_header("if-none-match") && (hit.status, fresh.status) == (304, 200);
+    if hit.status != fresh.status && !is_range && !is_unmodified {
         return Some(format!("its status: {} for {}", hit.status, fresh.status));
     }
     let is_compressed = |response: &Response| response.header("content-encoding").is_some();

@@ -12,9 +12,13 @@ pub(super) fn is_without_result(headers: &HeaderMap) -> bool {
     has_failed(headers) || headers.contains_key("fly-replay") || headers.get_all(CONTENT_TYPE).iter().any(is_replay)
 }
 
+/// Whether a `Content-Type` is that of a gRPC call, whose status is in its trailers.
+pub(super) fn is_call(content_type: &HeaderValue) -> bool {
+    has_type(content_type, b"application/grpc") && !has_type(content_type, b"application/grpc-web")
+}
+
 /// Whether a response has ended well. That of a gRPC call needs whole messages, at least one, and the status 0.
 pub(super) fn is_complete(headers: &[(HeaderName, HeaderValue)], body: &[u8], trailers: Option<&HeaderMap>) -> bool {
-    let is_call = |value| has_type(value, b"application/grpc") && !has_type(value, b"application/grpc-web");
     if headers.iter().any(|(name, value)| *name == CONTENT_TYPE && is_call(value)) {
         let has_succeeded = trailers.is_some_and(|fields| fields.contains_key(GRPC_STATUS) && !has_failed(fields));
         return has_succeeded && !body.is_empty() && has_whole_frames(body);

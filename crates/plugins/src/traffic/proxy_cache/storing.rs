@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::header::{
-    ACCEPT_ENCODING, AGE, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderName,
-    HeaderValue, IF_RANGE, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, RANGE, SET_COOKIE, TE, TRANSFER_ENCODING, UPGRADE,
-    VARY,
+    ACCEPT_ENCODING, AGE, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HeaderMap,
+    HeaderName, HeaderValue, IF_RANGE, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, RANGE, SET_COOKIE, TE,
+    TRANSFER_ENCODING, UPGRADE, VARY,
 };
 use http::{Method, StatusCode};
 use tidegate_core::http1::parse_decimal;
@@ -29,7 +29,7 @@ use tidegate_plugin_kit::unfiltered_headers::UnfilteredHeaders;
 
 use crate::traffic::proxy_cache::directives::{CacheDirectives, arrives_stale, lifetime_s, received_age_s};
 use crate::traffic::proxy_cache::key_rules::{derived_key, variant};
-use crate::traffic::proxy_cache::outcome::{is_complete, is_without_result};
+use crate::traffic::proxy_cache::outcome::{is_call, is_complete, is_without_result};
 use crate::traffic::proxy_cache::pending::PendingResponse;
 use crate::traffic::proxy_cache::personal::{WHOLE_REQUEST, has_session, is_personal};
 use crate::traffic::proxy_cache::rules::{CACHE_KEY, CACHE_STATUS};
@@ -174,6 +174,10 @@ fn check(pending: &PendingResponse, head: &ResponseHead, exchange: &Exchange<'_>
 /// Gives the client the 304 that the service would have sent, had it received the client's conditions.
 fn answer_conditions(pending: &PendingResponse, head: &mut ResponseHead) {
     let (Some(copy), Some((status, headers))) = (&pending.withheld, &pending.unfiltered) else { return };
+    // A call may still fail, and one that ends before its trailers counts as cancelled, which is free.
+    if headers.get(CONTENT_TYPE).is_some_and(is_call) {
+        return;
+    }
     if head.status == *status && copy.is_current(*status, |name| headers.get(name)) {
         head.status = StatusCode::NOT_MODIFIED;
         head.reason = Bytes::new();
