@@ -83,9 +83,35 @@ fn matches_all_paths(pattern: &str) -> bool {
 
 fn new_exemption(old: ConfigView<'_>, new: ConfigView<'_>) -> Option<Weakening> {
     let known: HashSet<&str> = exemptions(old).into_iter().collect();
-    let pattern = exemptions(new).into_iter().find(|pattern| !known.contains(pattern))?;
+    let added = exemptions(new).into_iter().filter(|pattern| !known.contains(pattern));
+    let pattern = added.min_by_key(|pattern| !matches_all_paths(pattern))?;
     let field = if old["filters"] == new["filters"] { "ignore_auth_filters" } else { "filters" };
     let how = format!("paths with {} pass without authentication", shown(pattern));
-    // An old pattern may include the new one.
-    Some(Weakening::certain(field, how).certain_if(known.is_empty()))
+    // Otherwise an old pattern may include the new one.
+    let opens_all = matches_all_paths(pattern) && !known.iter().copied().any(matches_all_paths);
+    Some(Weakening::certain(field, how).certain_if(known.is_empty() || opens_all))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_new_filter_is_a_certain_loss_unless_an_old_one_may_include_it() {
+        for (old, new, is_certain) in [
+            ("", "^/lists", true),
+            ("^/lists", "^/lists/1", false),
+            ("^/lists", "/", true),
+            ("^/lists", "^/items,.*", true),
+            ("/", ".*", false),
+        ] {
+            let [old_config, new_config] = [old, new].map(|filters| json!({ "filters": filters }));
+            let view = |config| ConfigView(serde_json::Value::as_object(config).unwrap());
+            let found = new_exemption(view(&old_config), view(&new_config)).unwrap();
+            assert_eq!(found.is_certain, is_certain, "from {old} to {new}");
+        }
+    }
 }
