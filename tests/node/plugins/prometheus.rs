@@ -177,11 +177,12 @@ fn backend_with_statuses() -> Backend {
 
 #[test]
 fn many_series_are_read_with_little_memory() {
-    read_many_series(200);
+    assert_eq!(read_many_series(200).0, 200 * STATUSES);
 }
 
-/// Checks the number of series and the memory for their page. Returns the time that reading the page took.
-fn read_many_series(routes: usize) -> Duration {
+/// Checks that the page has all requests, and the memory for it. Returns the number of series, which have limited room,
+/// and the time that reading the page took.
+fn read_many_series(routes: usize) -> (usize, Duration) {
     const CLIENTS: usize = 8;
     let backend = backend_with_statuses();
     let flags = json!({ "per_consumer": true, "status_code_metrics": true });
@@ -213,11 +214,14 @@ fn read_many_series(routes: usize) -> Duration {
     let (memory_before, start) = (node.memory_mb("VmRSS:"), Instant::now());
     let page = node.get(node.status, "/metrics").unwrap();
     let (took, grown) = (start.elapsed(), node.memory_mb("VmHWM:") - memory_before);
-    let series = page.text().lines().filter(|line| line.starts_with("kong_http_requests_total{")).count();
+    let text = page.text();
+    let samples = text.lines().filter(|line| line.starts_with("kong_http_requests_total{"));
+    let counts = Vec::from_iter(samples.map(|line| line.rsplit(' ').next().unwrap().parse::<usize>().unwrap()));
+    let series = counts.len();
     println!("{series} series, {} bytes, {took:?}, {grown:.0} MB more", page.body.len());
-    assert_eq!(series, routes * STATUSES);
+    assert_eq!(counts.iter().sum::<usize>(), routes * STATUSES);
     assert!(grown <= 40.0, "{grown} MB more");
-    took
+    (series, took)
 }
 
 mod interop {
@@ -280,7 +284,7 @@ mod benchmark {
     #[test]
     #[ignore = "measures a duration of the release program"]
     fn the_series_of_10_000_routes_are_read_within_300_ms() {
-        let took = read_many_series(10_000);
+        let (_, took) = read_many_series(10_000);
         assert!(took <= Duration::from_millis(300), "{took:?}");
     }
 }

@@ -86,16 +86,18 @@ fn generate(prefix: &Path, consumers: usize, today: u32, days: u32) -> (usize, u
 /// Returns the time of a CSV of the last month, and the sum of its requests.
 fn export(node: &Node, today: u32, by: &str) -> (Duration, u64) {
     let [from, to] = [today - MONTH_DAYS, today].map(|day| u64::from(day) * DAY_S);
-    download(node, &format!("report?format=csv&from={from}&to={to}&by={by}"), 5)
+    download(node, &format!("report?format=csv&from={from}&to={to}&by={by}"), "requests")
 }
 
-/// Returns the time of a CSV, and the sum of a column, which is counted from the last.
-fn download(node: &Node, target: &str, column: usize) -> (Duration, u64) {
+/// Returns the time of a CSV, and the sum of a column.
+fn download(node: &Node, target: &str, column: &str) -> (Duration, u64) {
     let (url, started) = (format!("http://{}/usage/{target}", node.admin), Instant::now());
     let output = Command::new(tools::program("curl")).args(["-sSf", &url]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let (elapsed, text) = (started.elapsed(), String::from_utf8(output.stdout).unwrap());
-    (elapsed, text.lines().skip(1).map(|line| line.rsplit(',').nth(column).unwrap().parse::<u64>().unwrap()).sum())
+    let mut lines = text.lines();
+    let index = lines.next().unwrap().split(',').position(|name| name == column).unwrap();
+    (elapsed, lines.map(|line| line.split(',').nth(index).unwrap().parse::<u64>().unwrap()).sum())
 }
 
 #[test]
@@ -161,10 +163,10 @@ mod benchmark {
             generate(node.prefix(), customers, (to / DAY_S) as u32, 31);
             let node = node.into_ready();
             let before_mb = node.memory_mb("VmHWM:");
-            let (time, used) = download(&node, &format!("statements?format=csv&at={from}"), 2);
+            let (time, used) = download(&node, &format!("statements?format=csv&at={from}"), "used");
             let growth_mb = node.memory_mb("VmHWM:") - before_mb;
             println!("the statements of {customers} customers in {time:.1?}, with {growth_mb:.0} MB more memory");
-            assert_eq!(used, download(&node, &format!("report?format=csv&from={from}&to={to}&by="), 3).1);
+            assert_eq!(used, download(&node, &format!("report?format=csv&from={from}&to={to}&by="), "units").1);
             assert!(used > 0 && growth_mb <= 64.0);
         }
     }
