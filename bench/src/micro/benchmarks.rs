@@ -92,7 +92,8 @@ pub static MICROBENCHMARKS: &[Microbenchmark] = &[
     Microbenchmark { name: "request head forwarded", rounds: 10, operations: REPEATS, prepare: prepare_forwarding },
     Microbenchmark { name: "snapshot of 100,000 routes", rounds: 1, operations: 1, prepare: prepare_snapshot },
     Microbenchmark { name: "snapshot after one change", rounds: 5, operations: 1, prepare: prepare_next_snapshot },
-    Microbenchmark { name: "snapshot after a new key", rounds: 50, operations: 1, prepare: prepare_new_keys },
+    // With fewer rounds, the random seeds of the hash tables in the preparation would decide the result.
+    Microbenchmark { name: "snapshot after a new key", rounds: 4_000, operations: 1, prepare: prepare_new_keys },
 ];
 
 /// Number of requests per round, spread evenly over all routes.
