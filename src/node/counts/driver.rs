@@ -295,9 +295,10 @@ impl<K: Persister> PersisterDriver<K> {
             )
         };
         let problems = self.context.ledger.problems();
+        let code = K::DATABASE_PROBLEM;
         // The last attempt forgets the earlier failures, which would look like the end of the problem.
         if !self.is_stopping.load(Ordering::Relaxed) {
-            problems.update(K::DATABASE_PROBLEM, persister.waits_for_database().then(sentence));
+            problems.update(code, persister.waits_for_database().then(sentence));
         }
         persister.report(problems);
     }
