@@ -8,7 +8,7 @@ use crate::chains::chain::{Chain, Route};
 use crate::chains::codings::{allows_gzip, are_grpc_frames, gunzip};
 use crate::chains::gateway::{Exchange, Gateway};
 use crate::chains::promises::{Part, Promise};
-use crate::chains::requests::Request;
+use crate::chains::requests::{Protocol, Request};
 use crate::chains::service::{FRAME, Outcome, digest_in};
 use crate::scenario::client::Response;
 
@@ -93,6 +93,10 @@ fn refusals_hold(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violati
 fn hits_equal_fresh_answers(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violation> {
     let is_hit = |response: &&Response| response.header("x-cache-status") == Some("Hit");
     let Some(hit) = case.exchange.response.as_ref().ok().filter(is_hit) else { return Ok(false) };
+    // `grpc-web` keeps the method, and no response to HEAD has the trailers with the status of a call.
+    if case.request.protocol == Protocol::GrpcWeb && case.request.method == "HEAD" {
+        return Ok(false);
+    }
     let mut request = Request { outcome: Outcome::Success, ..case.request.clone() };
     let is_ignorable = |name: &str| ["range", "if-none-match"].contains(&name.to_lowercase().as_str());
     if request.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("if-none-match")) {
