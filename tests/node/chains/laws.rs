@@ -93,7 +93,8 @@ fn refusals_hold(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violati
 fn hits_equal_fresh_answers(case: &Case<'_>, gateway: &mut Gateway) -> Result<bool, Violation> {
     let is_hit = |response: &&Response| response.header("x-cache-status") == Some("Hit");
     let Some(hit) = case.exchange.response.as_ref().ok().filter(is_hit) else { return Ok(false) };
-    // `grpc-web` keeps the method, and no response to HEAD has the trailers with the status of a call.
+    // There is nothing to compare with: `grpc-web` forwards HEAD as it is, and the service's response to HEAD cannot
+    // have the trailer `grpc-status`.
     if case.request.protocol == Protocol::GrpcWeb && case.request.method == "HEAD" {
         return Ok(false);
     }
@@ -211,7 +212,8 @@ fn without_removed_parts(chain: &Chain, guard: usize, request: &Request) -> Requ
 fn difference(request: &Request, hit: &Response, fresh: &Response) -> Option<String> {
     let has_header = |wanted: &str| request.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted));
     let is_range = has_header("range") && (hit.status, fresh.status) == (206, 200);
-    let is_unmodified = has_header("if-none-match") && (hit.status, fresh.status) == (304, 200);
+    let is_grpc = matches!(request.protocol, Protocol::GrpcWeb | Protocol::GrpcGateway);
+    let is_unmodified = is_grpc && has_header("if-none-match") && (hit.status, fresh.status) == (304, 200);
     if hit.status != fresh.status && !is_range && !is_unmodified {
         return Some(format!("its status: {} for {}", hit.status, fresh.status));
     }

@@ -180,8 +180,8 @@ fn many_series_are_read_with_little_memory() {
     assert_eq!(read_many_series(200).0, 200 * STATUSES);
 }
 
-/// Checks that the page has all requests, and the memory for it. Returns the number of series, which have limited room,
-/// and the time that reading the page took.
+/// Checks that `/metrics` counts every request, and that reading it takes little memory. Returns the number of series
+/// and the duration of the read. With many routes, the node merges series to bound the size of the page.
 fn read_many_series(routes: usize) -> (usize, Duration) {
     const CLIENTS: usize = 8;
     let backend = backend_with_statuses();
