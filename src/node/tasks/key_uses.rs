@@ -53,7 +53,7 @@ pub(in crate::node) struct KeyUseMap {
     ledger: Arc<Ledger>,
     cluster: Arc<dyn Cluster>,
     file: MapFile,
-    /// The uses that were merged while the old process served. `decode` skips them, and empties this list.
+    /// The key uses that this process read from the file before it took over, so that `decode` need not merge them again.
     read_ahead: Mutex<Vec<KeyUse>>,
     /// Whether there are uses that only this node has, so that it has to connect to the database itself.
     has_only_copy: AtomicBool,

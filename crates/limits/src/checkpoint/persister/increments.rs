@@ -18,7 +18,7 @@ pub struct LateCounts {
     passed: HashMap<(u64, AnyWindow), u64>,
     /// Whether peers may have the shared counts of short windows.
     has_mesh: bool,
-    /// The result of `take_short_totals`. Moving it into `passed` is slow, so the second `take_increments` does that.
+    /// The result of `take_short_totals`, until it is added to `passed`. That is too slow for the pause of a restart.
     short_totals: Vec<Total>,
     /// Whether no increments were taken since `short_totals`.
     are_totals_fresh: bool,
@@ -62,8 +62,8 @@ impl LateCounts {
         &self.short_totals
     }
 
-    /// Returns by how much each total has grown since the last call. The first call after `take_short_totals` skips
-    /// the shared counters of short windows, because clients are waiting. The second call includes their growth.
+    /// Returns by how much each total has grown since the last call. The first call after `take_short_totals` falls
+    /// into the pause of a restart, so it leaves the shared counters of short windows to the next call.
     pub(crate) fn take_increments(&mut self, now_ms: u64) -> Vec<Total> {
         let skips_shared = std::mem::take(&mut self.are_totals_fresh);
         if !skips_shared {

@@ -307,7 +307,7 @@ impl UsagePersister {
         }
     }
 
-    /// Saves the usage, and the notes about changed plans. A later `retire` then has only the newer changes to save.
+    /// Saves the usage, and records which customers have changed their plan. A later `retire` saves only what is newer.
     pub fn save_with_notes(&mut self, now: Now) {
         self.collect(now);
         self.review(now);
