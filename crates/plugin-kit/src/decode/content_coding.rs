@@ -52,6 +52,17 @@ impl ContentCoding {
         Self::named(first.as_bytes()).filter(|_| values.next().is_none())
     }
 
+    /// Whether a body begins as one in this coding does (RFC 1952 §2.3.1, RFC 1950 §2.2).
+    pub fn fits_start(self, body: &[u8]) -> bool {
+        match (self, body) {
+            (Self::Identity, _) | (Self::Gzip, [0x1f, 0x8b, ..]) => true,
+            (Self::Deflate, &[method, flags, ..]) => {
+                method & 0x0f == 8 && u16::from_be_bytes([method, flags]) % 31 == 0
+            }
+            _ => false,
+        }
+    }
+
     /// Returns the decompressed body, which may have at most `bytes_max` bytes; `None` if `body` is not compressed.
     pub fn decode(self, body: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>, DecodingError> {
         let mut decoded = Vec::new();

@@ -89,6 +89,21 @@ fn a_later_plugin_does_not_displace_the_new_body() {
 }
 
 #[test]
+fn a_later_plugin_can_replace_a_compressed_body_in_its_coding_or_in_none() {
+    let plugin = build_validated(NAME, json!({"remove": {"json": ["a"]}})).unwrap();
+    let plain = br#"{"a":1}"#.to_vec();
+    let deflated = b"\x78\x9c\xab\x56\x4a\x54\xb2\x32\xac\x05\x00\x08\x2a\x02\x09".to_vec();
+    for (coding, body) in [("gzip", &plain), ("gzip", &gzip(&plain)), ("deflate", &plain), ("deflate", &deflated)] {
+        let (mut fixture, mut out) = (ExchangeFixture::get("/"), Vec::new());
+        let mut response = head(&[JSON, ("content-encoding", coding)]);
+        plugin.header_filter(&mut fixture.exchange(), &mut response);
+        fixture.exchange().extensions.insert(ResponseOverride::Body(body.clone().into()));
+        plugin.body_filter(&mut fixture.exchange(), &response).unwrap().filter(body, true, &mut out);
+        assert_eq!(out, b"{}", "{coding}: {body:?}");
+    }
+}
+
+#[test]
 fn paths_and_allow_lists_reach_nested_members() {
     let body = r#"{"customers":[{"info":{"phone":1,"city":2}}],"x":1}"#;
     for (mut config, expected) in [

@@ -143,6 +143,10 @@ impl<const IS_ADVANCED: bool> Plugin for ResponseTransformer<IS_ADVANCED> {
             Some(HeadOutcome(earlier, treatment)) => (set.union(earlier), treatment),
             None => (set, None),
         };
+        let treatment = treatment.map(|treatment| match exchange.extensions.find() {
+            Some(ResponseOverride::Body(body)) => treatment.for_replacement(body),
+            Some(ResponseOverride::Abort) | None => treatment,
+        });
         let body = self.json_filter(set, treatment, head);
         if self.headers.restricts() && !is_bodiless(head.status) && may_get_trailers(exchange) {
             return Some(Box::new(TrailerFilter { headers: Arc::clone(&self.headers), set, body }));

@@ -64,6 +64,17 @@ impl BodyTreatment {
             treatment => treatment,
         })
     }
+
+    /// Adapts the treatment to a body that a later plugin has put in place of the service's. That of `ai-proxy` may have
+    /// the service's coding, and that of `kong.response.exit` has none.
+    pub(super) fn for_replacement(self, body: &[u8]) -> Self {
+        match self {
+            Self::Edit(plan) if !plan.coding.fits_start(body) => {
+                Self::Edit(JsonPlan { coding: ContentCoding::Identity, ..plan })
+            }
+            treatment => treatment,
+        }
+    }
 }
 
 /// Limits `Accept-Encoding` of the request to the codings that can be decoded.
