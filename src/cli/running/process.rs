@@ -13,7 +13,7 @@ use crate::node;
 use crate::node::handover::node_ownership::NodeOrigin;
 use crate::node::process::listeners::LocalListeners;
 use crate::node::process::pid_file::{self, PrefixLock};
-use crate::node::process::{ownership, ports, systemd};
+use crate::node::process::{ownership, ports, systemd, unfinished_files};
 use crate::settings::Settings;
 
 /// Runs a node in this process until it stops.
@@ -54,9 +54,10 @@ pub(super) fn run_node(origin: NodeOrigin, settings: Settings) -> Result<u8, Str
         .map_err(|error| ownership::explain(&prefix, error))
 }
 
-/// Locks the prefix for the node of this process, and records its listeners there.
+/// Locks the prefix for the node of this process, removes what a crash has left, and records its listeners there.
 pub(crate) fn occupy_prefix(settings: &Settings) -> Result<PrefixLock, String> {
     let lock = pid_file::lock(&settings.node.prefix)?;
+    unfinished_files::remove(&settings.node.prefix);
     // Without the record, commands use the settings. The node reports a prefix that it cannot write.
     let _ = LocalListeners::record(settings);
     Ok(lock)

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use tidegate_base::write_watch;
 use uuid::Uuid;
 
-const FOLDER: &str = "late-counts";
+pub(in crate::node) const FOLDER: &str = "late-counts";
 const HELD: &str = "held";
 
 /// The end of a draining process.

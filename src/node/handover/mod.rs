@@ -14,7 +14,7 @@
 //! 5. The old process ends. If a supervisor would take that for the end of the node, it stays as a `stand_in`.
 
 pub(super) mod late_counts;
-mod late_folder;
+pub(super) mod late_folder;
 pub(super) mod lender;
 pub(crate) mod node_ownership;
 pub(crate) mod protocol;

@@ -1,34 +1,20 @@
 //! Access rights of the files under `prefix`. They contain credentials of consumers, keys and logs, so only the user
 //! that the node runs as may read them.
 //!
-//! New files are private from their creation. Existing ones may come from a backup, and are recognized by their names,
-//! because the prefix may also be Kong's, or the folder of a project.
+//! New files are private from their creation. Existing ones may come from a backup.
 
-use std::fs::{self, Metadata, Permissions};
+use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::fs::Mode;
-use rustix::process::geteuid;
-use tidegate_base::node_files::NodeFile;
 
-/// Maximum number of entries of a folder that are examined at a start.
-const ENTRIES_MAX: usize = 100_000;
+use crate::node::process::prefix_survey::PrefixSurvey;
+
 /// Mode bits of the group and of other users.
 const OTHERS: u32 = 0o077;
-/// Bit of directories such as `/tmp`, where all users create files.
-const STICKY: u32 = 0o1000;
 const WRITABLE_BY_ALL: u32 = 0o002;
-
-/// The entries of a prefix, by whose they are.
-#[derive(Default)]
-struct PrefixSurvey {
-    files: Vec<PathBuf>,
-    /// Kong has folders and logs of the same names, so these are the node's only in a prefix that is not shared.
-    folders_and_logs: Vec<PathBuf>,
-    is_shared: bool,
-}
 
 /// Lets only the user of this process access the files and directories that it creates from now on.
 pub fn restrict_new_files() {
@@ -41,9 +27,8 @@ pub fn restrict_existing_files(prefix: &Path, logs: &[&Path]) -> Result<(), Stri
     let failed = |path: &Path, error: io::Error| {
         format!("cannot restrict the permissions of {}: {error}: other users may be able to read it", path.display())
     };
-    let mut survey = PrefixSurvey::default();
     let root = fs::metadata(prefix).map_err(|error| failed(prefix, error))?;
-    survey.add_folder(prefix, &root, prefix, logs);
+    let mut survey = PrefixSurvey::of(prefix, &root, logs);
     if !survey.is_shared {
         survey.files.append(&mut survey.folders_and_logs);
     }
@@ -62,34 +47,6 @@ pub fn restrict_existing_files(prefix: &Path, logs: &[&Path]) -> Result<(), Stri
         ));
     }
     result
-}
-
-impl PrefixSurvey {
-    fn add_folder(&mut self, folder: &Path, metadata: &Metadata, prefix: &Path, logs: &[&Path]) {
-        let listed = fs::read_dir(folder);
-        self.is_shared |= listed.is_err() || metadata.uid() != geteuid().as_raw() || metadata.mode() & STICKY != 0;
-        self.folders_and_logs.push(folder.to_owned());
-
-        let mut entries = listed.into_iter().flatten().flatten();
-        for entry in entries.by_ref().take(ENTRIES_MAX) {
-            let Ok(found) = entry.metadata() else { continue };
-            let path = entry.path();
-            let name = path.strip_prefix(prefix).unwrap_or(&path).to_string_lossy().into_owned();
-
-            if found.is_dir() && (NodeFile::in_folder(&name).is_some() || logs.iter().any(|log| log.starts_with(&path)))
-            {
-                self.add_folder(&path, &found, prefix, logs);
-            } else if found.is_file() && NodeFile::named(&name).is_some() {
-                self.files.push(path);
-            } else if found.is_file() && logs.contains(&path.as_path()) {
-                self.folders_and_logs.push(path);
-            } else {
-                // The file system of a volume creates this directory.
-                self.is_shared |= name != "lost+found";
-            }
-        }
-        self.is_shared |= entries.next().is_some();
-    }
 }
 
 fn restrict(path: &Path) -> io::Result<()> {

@@ -14,6 +14,7 @@ which [problem code](problems.md) the node reports if it cannot write the file. 
 
 In a file name, `*` stands for an id or a time. You may also see three suffixes: `NAME.new` is a file that is being written,
 `NAME.previous` is the snapshot before the current snapshot, and `NAME.damaged` is a damaged file that the node has set aside.
+A start removes the files `NAME.new` that a crash has left.
 
 ";
 

@@ -2,7 +2,7 @@
 
 mod search;
 
-use std::slice;
+use std::{fs, slice};
 
 use serde_json::{Value, json};
 
@@ -101,6 +101,8 @@ fn names_vanish_from_a_cluster(database: Option<&Database>, stored: &[&str]) {
     let before = sums(first);
 
     fleet.nodes[2].kill();
+    // As if it had been writing a file that no erasure replaces.
+    fs::write(fleet.nodes[2].prefix().join("postgres.changes.new"), MARK).unwrap();
     fleet.relay.cut(0, 1);
     let path = format!("/consumers/{}", ids[0].as_str().unwrap());
     fleet.nodes[1].admin_ok("PATCH", &path, &json!({"custom_id": "zelda-meanwhile"}));

@@ -1,0 +1,58 @@
+//! Finds the node's files in its prefix. They are recognized by their names, because the prefix may also be Kong's, or
+//! the folder of a project.
+
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::process::geteuid;
+use tidegate_base::node_files::NodeFile;
+
+/// Maximum number of entries of a folder that are examined at a start.
+const ENTRIES_MAX: usize = 100_000;
+/// Bit of directories such as `/tmp`, where all users create files.
+const STICKY: u32 = 0o1000;
+
+/// The entries of a prefix, by whose they are.
+#[derive(Default)]
+pub(super) struct PrefixSurvey {
+    pub files: Vec<PathBuf>,
+    /// Kong has folders and logs of the same names, so these are the node's only in a prefix that is not shared.
+    pub folders_and_logs: Vec<PathBuf>,
+    pub is_shared: bool,
+}
+
+impl PrefixSurvey {
+    /// `root` is the metadata of `prefix`. Symbolic links are not followed.
+    pub(super) fn of(prefix: &Path, root: &Metadata, logs: &[&Path]) -> Self {
+        let mut survey = Self::default();
+        survey.add_folder(prefix, root, prefix, logs);
+        survey
+    }
+
+    fn add_folder(&mut self, folder: &Path, metadata: &Metadata, prefix: &Path, logs: &[&Path]) {
+        let listed = fs::read_dir(folder);
+        self.is_shared |= listed.is_err() || metadata.uid() != geteuid().as_raw() || metadata.mode() & STICKY != 0;
+        self.folders_and_logs.push(folder.to_owned());
+
+        let mut entries = listed.into_iter().flatten().flatten();
+        for entry in entries.by_ref().take(ENTRIES_MAX) {
+            let Ok(found) = entry.metadata() else { continue };
+            let path = entry.path();
+            let name = path.strip_prefix(prefix).unwrap_or(&path).to_string_lossy().into_owned();
+
+            if found.is_dir() && (NodeFile::in_folder(&name).is_some() || logs.iter().any(|log| log.starts_with(&path)))
+            {
+                self.add_folder(&path, &found, prefix, logs);
+            } else if found.is_file() && NodeFile::named(&name).is_some() {
+                self.files.push(path);
+            } else if found.is_file() && logs.contains(&path.as_path()) {
+                self.folders_and_logs.push(path);
+            } else {
+                // The file system of a volume creates this directory.
+                self.is_shared |= name != "lost+found";
+            }
+        }
+        self.is_shared |= entries.next().is_some();
+    }
+}
