@@ -1,6 +1,6 @@
 //! The facts about `oidc`.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 use tidegate_entity::kind::plugin_facts::config_view::{ConfigView, listed, shown};
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
@@ -11,6 +11,9 @@ use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse
 
 use crate::facts::server_of;
 use crate::openid_connect::community::NO_DISCOVERY;
+
+/// Maximum number of old patterns with which a new one is compared. More can only cause a needless warning.
+const COMPARED_MAX: usize = 100;
 
 /// The facts about `oidc`.
 pub static FACTS: PluginFacts = PluginFacts {
@@ -81,15 +84,21 @@ fn matches_all_paths(pattern: &str) -> bool {
     matches!(pattern.trim_start_matches('^').trim_end_matches(".*"), "" | "/" | ".")
 }
 
+/// Whether the pattern `old` may match all paths that `new` matches.
+fn may_include(old: &str, new: &str) -> bool {
+    let text = old.trim_end_matches(".*");
+    let is_literal = !text.contains(['%', '[', '.', '*', '+', '?', '-']);
+    matches_all_paths(old) || (!matches_all_paths(new) && (new.contains(text) || !is_literal))
+}
+
 fn new_exemption(old: ConfigView<'_>, new: ConfigView<'_>) -> Option<Weakening> {
-    let known: HashSet<&str> = exemptions(old).into_iter().collect();
+    let known = BTreeSet::from_iter(exemptions(old));
+    let is_wider = |pattern: &str| !known.iter().take(COMPARED_MAX).any(|old| may_include(old, pattern));
     let added = exemptions(new).into_iter().filter(|pattern| !known.contains(pattern));
-    let pattern = added.min_by_key(|pattern| !matches_all_paths(pattern))?;
+    let pattern = added.min_by_key(|pattern| !is_wider(pattern))?;
     let field = if old["filters"] == new["filters"] { "ignore_auth_filters" } else { "filters" };
     let how = format!("paths with {} pass without authentication", shown(pattern));
-    // Otherwise an old pattern may include the new one.
-    let opens_all = matches_all_paths(pattern) && !known.iter().copied().any(matches_all_paths);
-    Some(Weakening::certain(field, how).certain_if(known.is_empty() || opens_all))
+    Some(Weakening::certain(field, how).certain_if(is_wider(pattern)))
 }
 
 #[cfg(test)]
@@ -104,7 +113,11 @@ mod tests {
         for (old, new, is_certain) in [
             ("", "^/lists", true),
             ("^/lists", "^/lists/1", false),
-            ("^/lists", "/", true),
+            ("^/lists.*", "^/lists/1", false),
+            ("^/v%d/lists", "^/v1/lists", false),
+            ("^/v%d/lists", "/", true),
+            ("^/v1/lists", "/v1", true),
+            ("^/lists", "^/lists,^/lists/1,^/items", true),
             ("^/lists", "^/items,.*", true),
             ("/", ".*", false),
         ] {
