@@ -183,14 +183,18 @@ impl<'a> Draft<'a> {
     }
 
     pub fn by_key(&self, kind: Kind, field: &str, value: &str) -> Option<Arc<Entity>> {
-        let key = index_text(kind, key_text(field, value));
-        self.key_owner(kind, &key).filter(|entity| !self.is_expired(entity)).cloned()
+        self.by_index_text(kind, &index_text(kind, key_text(field, value))).cloned()
     }
 
     /// Returns the entity of `kind` whose fields that are unique together have these values. `members` must have all of
     /// them, in the order of the declaration.
     pub fn by_unique_together(&self, kind: Kind, members: &Doc) -> Option<Arc<Entity>> {
-        self.key_owner(kind, &together_text(members)).filter(|entity| !self.is_expired(entity)).cloned()
+        self.by_index_text(kind, &together_text(members)).cloned()
+    }
+
+    /// Returns the entity that has a unique key, unless it has expired.
+    pub(crate) fn by_index_text(&self, kind: Kind, key: &str) -> Option<&Arc<Entity>> {
+        self.key_owner(kind, key).filter(|entity| !self.is_expired(entity))
     }
 
     /// Returns the entities of `kind` whose foreign key `field` refers to `parent`, in ascending order of id.

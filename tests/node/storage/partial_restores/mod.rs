@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 use crate::counterparts::clients::program::certificate;
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
+use crate::rate_limits::usage::WAIT_MAX;
+use crate::scenario::client::Client;
 use crate::storage::going_back::{get, go_back, newest, protect, run, works, write};
 
 fn status(node: &Node, path: &str) -> u16 {
@@ -165,6 +167,20 @@ fn a_selection_leaves_no_route_without_its_login() {
         restore(&node, &protected, query);
         assert_eq!(status(&node, "/guarded"), expected, "{query}");
     }
+}
+
+#[test]
+fn a_restore_by_actor_leaves_out_an_entity_whose_name_is_back_with_its_first_owner() {
+    let node = Node::started([("database", "embedded")]);
+    let point = write(&node, "POST", "/consumer_groups", json!({"name": "gold"}));
+    write(&node, "DELETE", "/consumer_groups/gold", Value::Null);
+    write(&node, "POST", "/consumer_groups", json!({"name": "gold"}));
+    let actor = [("X-Consumer-Username".to_owned(), "ci".to_owned())];
+    let deletion = Client::new(node.admin, false).request("DELETE", "/consumer_groups/gold", &actor, b"", WAIT_MAX);
+    assert_eq!(deletion.unwrap().status, 204);
+    assert_eq!(restore(&node, &point, ""), [""; 0]);
+
+    assert_eq!(restore(&node, &point, "actor=ci"), ["conflict consumer_groups"]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! So a partial restore deletes nothing by a cascade that was to stay, and leaves no route without its login.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::catalog::draft::Draft;
 use crate::catalog::keys::index_keys;
@@ -39,14 +40,18 @@ pub(super) fn keep_dependents(plan: &mut ReturnPlan) {
 }
 
 /// The states without the changes of some actors are of different times. Leaves out those that refer to an entity that will
-/// not exist, or that have the same unique key.
+/// not exist, or that have the unique key of another such state or of an unchanged entity.
 pub(super) fn keep_contradictory(plan: &mut ReturnPlan, draft: &Draft<'_>) {
     let owners = former_owners(plan.iter().filter(|(_, planned)| planned.stays.is_none()));
     leave_out(plan, |plan, _, planned| {
         let earlier = planned.earlier.as_deref()?;
         let is_missing =
             |key: PlanKey| plan.get(&key).map_or_else(|| draft.get(key.0, key.1).is_none(), |it| it.deletes());
-        let is_contested = |unique| owners.get(&unique).is_some_and(|owners| owners.len() > 1);
+        let is_unchanged = |owner: &Arc<Entity>| !plan.contains_key(&(owner.kind(), owner.id()));
+        let is_contested = |unique: (Kind, String)| {
+            owners.get(&unique).is_some_and(|owners| owners.len() > 1)
+                || draft.by_index_text(unique.0, &unique.1).is_some_and(is_unchanged)
+        };
         (parents(earlier).any(is_missing) || unique_keys(earlier).any(is_contested)).then_some(StayReason::Conflict)
     });
 }
