@@ -171,9 +171,10 @@ fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
     (prices, record)
 }
 
-/// Whether a response is the error of a plugin whose call of a function has failed.
+/// Whether a response is the error of a plugin whose call of a function has failed. One of the Lua functions turns
+/// its status into 503, which the service never sends.
 fn is_failed_call(response: &Response) -> bool {
-    response.status == 500 || response.header("grpc-status") == Some("13")
+    [500, 503].contains(&response.status) || response.header("grpc-status") == Some("13")
 }
 
 /// A client of gRPC-Web gets `UNAVAILABLE` in place of status 502. The service sends neither.
