@@ -30,6 +30,7 @@ pub(crate) mod stores;
 mod strict;
 mod tasks;
 pub(crate) mod telemetry;
+pub(crate) mod unfinished_files;
 
 // Paths of earlier releases.
 #[doc(hidden)]

@@ -13,7 +13,8 @@ use crate::node;
 use crate::node::handover::node_ownership::NodeOrigin;
 use crate::node::process::listeners::LocalListeners;
 use crate::node::process::pid_file::{self, PrefixLock};
-use crate::node::process::{ownership, ports, systemd, unfinished_files};
+use crate::node::process::{ownership, ports, systemd};
+use crate::node::unfinished_files;
 use crate::settings::Settings;
 
 /// Runs a node in this process until it stops.

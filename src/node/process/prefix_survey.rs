@@ -15,7 +15,7 @@ const STICKY: u32 = 0o1000;
 
 /// The entries of a prefix, by whose they are.
 #[derive(Default)]
-pub(super) struct PrefixSurvey {
+pub(in crate::node) struct PrefixSurvey {
     pub files: Vec<PathBuf>,
     /// Kong has folders and logs of the same names, so these are the node's only in a prefix that is not shared.
     pub folders_and_logs: Vec<PathBuf>,
@@ -24,7 +24,7 @@ pub(super) struct PrefixSurvey {
 
 impl PrefixSurvey {
     /// `root` is the metadata of `prefix`. Symbolic links are not followed.
-    pub(super) fn of(prefix: &Path, root: &Metadata, logs: &[&Path]) -> Self {
+    pub fn of(prefix: &Path, root: &Metadata, logs: &[&Path]) -> Self {
         let mut survey = Self::default();
         survey.add_folder(prefix, root, prefix, logs);
         survey
