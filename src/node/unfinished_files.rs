@@ -11,7 +11,7 @@ use crate::node::process::prefix_survey::PrefixSurvey;
 /// reports a prefix that it cannot write.
 pub(crate) fn remove(prefix: &Path) {
     let Ok(root) = fs::metadata(prefix) else { return };
-    // A process that has handed over writes there without the lock, and the node reads what a crash leaves.
+    // Skipped, because the old process of a zero-downtime restart may still write there. `late_folder` cleans up itself.
     let late_counts = prefix.join(late_folder::FOLDER);
     for path in PrefixSurvey::of(prefix, &root, &[]).files {
         if path.extension().is_some_and(|extension| extension == "new") && !path.starts_with(&late_counts) {

@@ -1,5 +1,5 @@
-//! Finds the node's files in its prefix. They are recognized by their names, because the prefix may also be Kong's, or
-//! the folder of a project.
+//! Finds the node's files in its prefix. They are recognized by their names, because the folder may also hold other
+//! files, such as those of Kong or of a user's project.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -8,23 +8,24 @@ use std::path::{Path, PathBuf};
 use rustix::process::geteuid;
 use tidegate_base::node_files::NodeFile;
 
-/// Maximum number of entries of a folder that are examined at a start.
+/// Maximum number of entries that are read from each folder, so that a huge one does not delay the start.
 const ENTRIES_MAX: usize = 100_000;
-/// Bit of directories such as `/tmp`, where all users create files.
+/// The sticky bit of a file mode. It marks folders that all users share, such as `/tmp`.
 const STICKY: u32 = 0o1000;
 
-/// The entries of a prefix, by whose they are.
+/// What belongs to the node in a prefix.
 #[derive(Default)]
 pub(in crate::node) struct PrefixSurvey {
     pub files: Vec<PathBuf>,
-    /// Kong has folders and logs of the same names, so these are the node's only in a prefix that is not shared.
+    /// These belong to the node only if `is_shared` is false, because Kong uses the same names.
     pub folders_and_logs: Vec<PathBuf>,
+    /// Whether other programs or users may also use the prefix.
     pub is_shared: bool,
 }
 
 impl PrefixSurvey {
     /// `root` is the metadata of `prefix`. Symbolic links are not followed.
-    pub fn of(prefix: &Path, root: &Metadata, logs: &[&Path]) -> Self {
+    pub(in crate::node) fn of(prefix: &Path, root: &Metadata, logs: &[&Path]) -> Self {
         let mut survey = Self::default();
         survey.add_folder(prefix, root, prefix, logs);
         survey

@@ -1,7 +1,8 @@
 //! Access rights of the files under `prefix`. They contain credentials of consumers, keys and logs, so only the user
 //! that the node runs as may read them.
 //!
-//! New files are private from their creation. Existing ones may come from a backup.
+//! New files are private from their creation. Existing ones are restricted at each start, because a copy from a backup
+//! may have wider permissions.
 
 use std::fs::{self, Permissions};
 use std::io;

@@ -171,8 +171,8 @@ fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
     (prices, record)
 }
 
-/// Whether a response is the error of a plugin whose call of a function has failed. One of the Lua functions turns
-/// its status into 503, which the service never sends.
+/// Whether a response reports a failed call of `aws-lambda`. Its status is 500, or 503 if Lua code in the chain has
+/// replaced it. The service itself never sends 503.
 fn is_failed_call(response: &Response) -> bool {
     [500, 503].contains(&response.status) || response.header("grpc-status") == Some("13")
 }

@@ -52,7 +52,7 @@ impl ContentCoding {
         Self::named(first.as_bytes()).filter(|_| values.next().is_none())
     }
 
-    /// Whether a body begins as one in this coding does (RFC 1952 §2.3.1, RFC 1950 §2.2).
+    /// Whether a body begins with the header of this coding (RFC 1952 §2.3.1, RFC 1950 §2.2).
     pub fn fits_start(self, body: &[u8]) -> bool {
         match (self, body) {
             (Self::Identity, _) | (Self::Gzip, [0x1f, 0x8b, ..]) => true,

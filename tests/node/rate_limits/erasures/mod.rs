@@ -101,7 +101,7 @@ fn names_vanish_from_a_cluster(database: Option<&Database>, stored: &[&str]) {
     let before = sums(first);
 
     fleet.nodes[2].kill();
-    // As if it had been writing a file that no erasure replaces.
+    // Simulates a kill during a write, which leaves a temporary file with the name.
     fs::write(fleet.nodes[2].prefix().join("postgres.changes.new"), MARK).unwrap();
     fleet.relay.cut(0, 1);
     let path = format!("/consumers/{}", ids[0].as_str().unwrap());

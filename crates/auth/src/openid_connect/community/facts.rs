@@ -12,7 +12,8 @@ use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse
 use crate::facts::server_of;
 use crate::openid_connect::community::NO_DISCOVERY;
 
-/// Maximum number of old patterns with which a new one is compared. More can only cause a needless warning.
+/// Maximum number of old patterns that are compared with each new one, so that long lists take no quadratic time.
+/// Ignoring the others can add a warning, but never hides one.
 const COMPARED_MAX: usize = 100;
 
 /// The facts about `oidc`.
@@ -113,6 +114,7 @@ mod tests {
         for (old, new, is_certain) in [
             ("", "^/lists", true),
             ("^/lists", "^/lists/1", false),
+            ("^/lists", "/", true),
             ("^/lists.*", "^/lists/1", false),
             ("^/v%d/lists", "^/v1/lists", false),
             ("^/v%d/lists", "/", true),

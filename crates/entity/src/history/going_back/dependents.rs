@@ -39,8 +39,8 @@ pub(super) fn keep_dependents(plan: &mut ReturnPlan) {
     }
 }
 
-/// The states without the changes of some actors are of different times. Leaves out those that refer to an entity that will
-/// not exist, or that have the unique key of another such state or of an unchanged entity.
+/// A restore by actor takes entities back to different times, so their states may not fit together. Leaves out an entity
+/// that would refer to a missing one, or would share a unique key with one that also goes back or has not changed.
 pub(super) fn keep_contradictory(plan: &mut ReturnPlan, draft: &Draft<'_>) {
     let owners = former_owners(plan.iter().filter(|(_, planned)| planned.stays.is_none()));
     leave_out(plan, |plan, _, planned| {

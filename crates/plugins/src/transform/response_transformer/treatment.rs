@@ -65,8 +65,8 @@ impl BodyTreatment {
         })
     }
 
-    /// Adapts the treatment to a body that a later plugin has put in place of the service's. That of `ai-proxy` may have
-    /// the service's coding, and that of `kong.response.exit` has none.
+    /// Skips the decompression if a later plugin has replaced the body by an uncompressed one. The first bytes decide,
+    /// because `ai-proxy` may keep the service's compression, while `kong.response.exit` does not.
     pub(super) fn for_replacement(self, body: &[u8]) -> Self {
         match self {
             Self::Edit(plan) if !plan.coding.fits_start(body) => {
