@@ -9,6 +9,7 @@ mod commands;
 #[path = "../counterparts/mod.rs"]
 mod counterparts;
 mod harness;
+mod holes;
 mod lua;
 mod mesh;
 mod missing_links;
