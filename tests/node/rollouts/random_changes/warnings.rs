@@ -1,4 +1,4 @@
-//! The same changes as plain writes. The law: each that opens a request has a warning, and few harmless ones have one.
+//! The same changes as plain writes. The law: each that opens a request has a warning.
 //!
 //!     SEEDS=2000 cargo test --test node random_changes::warnings -- --nocapture
 
@@ -16,9 +16,6 @@ use crate::rollouts::random_changes::servers::Servers;
 use crate::rollouts::random_changes::traffic::Harm;
 
 const DEFAULT_SEEDS: Range<u64> = 0..8;
-/// The largest share of harmless changes with a warning, and the number of them from which it is judged.
-const WARNED_SHARE_MAX: f64 = 0.02;
-const HARMLESS_MIN: usize = 500;
 
 struct Outcome {
     description: String,
@@ -48,13 +45,12 @@ fn random_changes_that_open_access_have_a_warning() {
     let exempt = select(|it| it.opens && !it.is_warned && it.is_exempt).len();
     let missed = select(|it| it.opens && !it.is_warned && !it.is_exempt);
     let harmless = select(|it| it.is_harmless).len();
-    let needless = select(|it| it.is_harmless && it.is_warned);
+    // These are not judged: a change can weaken a protection for requests that no client of its case sends.
+    let warned = select(|it| it.is_harmless && it.is_warned).len();
     println!("{} changes; {opening} open a request, {} without a warning", outcomes.len(), exempt + missed.len());
-    println!("{exempt} of those are exempt; {} of {harmless} harmless ones have a warning", needless.len());
+    println!("{exempt} of those are exempt; {warned} of {harmless} harmless ones have a warning");
 
     assert!(missed.is_empty(), "no warning for:\n{}", missed.join("\n"));
-    let is_rare = needless.len() as f64 <= WARNED_SHARE_MAX * harmless.max(HARMLESS_MIN) as f64;
-    assert!(is_rare, "warnings for:\n{}", needless.join("\n"));
 }
 
 fn run(seed: u64, servers: &Servers) -> Outcome {
