@@ -28,6 +28,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Adds,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };

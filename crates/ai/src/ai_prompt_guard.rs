@@ -38,6 +38,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: None,
     protection: Some(Protection {
         kind: ProtectionKind::Restriction,
         summary: |config| format!("prompts: {}", allowed_and_denied(config, "allow_patterns", "deny_patterns")),

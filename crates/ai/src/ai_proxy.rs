@@ -5,6 +5,7 @@ use serde::Deserialize;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::declare::{Check, DocumentRule, FieldMatch, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_plugin_kit::fields::flag;
 
@@ -26,6 +27,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: REACH,
     secrets: SecretUse::Adds,
     skips_streams: false,
+    forwarding: Some(Forwarding::REPLACES_SERVICE),
     protection: None,
     counting: None,
 };

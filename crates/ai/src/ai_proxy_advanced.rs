@@ -8,6 +8,7 @@ use tidegate_core::balancer::xxhash32::xxhash32;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_plugin_kit::fields::{TEXT, flag, null_as_default};
 
@@ -31,6 +32,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: REACH,
     secrets: SecretUse::Adds,
     skips_streams: false,
+    forwarding: Some(Forwarding::REPLACES_SERVICE),
     protection: None,
     counting: None,
 };

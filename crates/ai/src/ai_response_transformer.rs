@@ -41,6 +41,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: REACH,
     secrets: SecretUse::Adds,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };

@@ -1,10 +1,23 @@
 //! What the `PluginFacts` of authentication plugins share.
 
 use tidegate_entity::kind::plugin_facts::config_view::{ConfigView, shown};
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::stranger::{Stranger, StrangerFate};
 use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening};
+use tidegate_plugin_kit::identity::IDENTITY_HEADERS;
 
 const ANONYMOUS: &str = "requests without a credential pass as the anonymous consumer";
+
+/// The headers in which a login names the consumer and the credential.
+pub(crate) const CONSUMER_HEADERS: [&str; 4] =
+    ["X-Consumer-ID", "X-Consumer-Custom-ID", "X-Consumer-Username", "X-Credential-Identifier"];
+
+/// What a login changes about the forwarded request.
+pub(crate) const NAMES_CONSUMER: Forwarding = Forwarding {
+    identity_headers: |_| CONSUMER_HEADERS.into(),
+    removed_headers: |_| IDENTITY_HEADERS.iter().map(|name| name.as_str()).collect(),
+    ..Forwarding::UNCHANGED
+};
 
 /// Another anonymous consumer may be in other groups, and have other limits.
 pub(crate) const ANONYMOUS_RULE: FieldRule = FieldRule::Custom(&["anonymous"], |old, new| {
@@ -26,6 +39,12 @@ pub(crate) fn needs_credential(config: ConfigView<'_>, stranger: &Stranger) -> S
         return StrangerFate::Passes;
     }
     config.text("anonymous").map_or(StrangerFate::Refused, |consumer| StrangerFate::PassesAs(consumer.to_owned()))
+}
+
+/// Leaves `Authorization` out of a list of header names. It carries a token, which a service verifies and does not trust.
+pub(crate) fn without_tokens(mut headers: Vec<&str>) -> Vec<&str> {
+    headers.retain(|name| !name.split(':').next().is_some_and(|name| name.eq_ignore_ascii_case("authorization")));
+    headers
 }
 
 /// Returns the summary of a plugin with the field `run_on_preflight`.

@@ -22,6 +22,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::Functions,
     secrets: SecretUse::Adds,
     skips_streams: false,
+    forwarding: Some(functions::FORWARDING),
     protection: Some(functions::PROTECTION),
     counting: None,
 };

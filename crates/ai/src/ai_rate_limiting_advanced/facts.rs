@@ -20,6 +20,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::ByFields(CODE, &["custom_cost_count_function", "request_prompt_count_function"]),
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: None,
     protection: Some(Protection {
         kind: ProtectionKind::Limit,
         summary: |config| {

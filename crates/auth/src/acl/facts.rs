@@ -2,11 +2,14 @@
 
 use serde_json::Value;
 use tidegate_entity::kind::plugin_facts::config_view::{ConfigView, listed};
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::stranger::{Stranger, StrangerFate};
 use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening, first_absent};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
+
+use crate::facts::NAMES_CONSUMER;
 
 /// The facts about `acl`.
 pub static FACTS: PluginFacts = PluginFacts {
@@ -17,6 +20,12 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: Some(Forwarding {
+        identity_headers: |config| {
+            if config.is_on("hide_groups_header") { Vec::new() } else { vec!["X-Consumer-Groups"] }
+        },
+        ..NAMES_CONSUMER
+    }),
     protection: Some(Protection {
         kind: ProtectionKind::Restriction,
         summary: |config| match admission(config) {

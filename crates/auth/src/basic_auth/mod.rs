@@ -20,7 +20,7 @@ use tidegate_plugin_kit::decode::request_headers::forward_only_first;
 use tidegate_plugin_kit::fields::flag;
 
 use crate::authentication::{self, AUTHORIZATION_HEADERS, challenge, named_credential, set_consumer, unauthorized};
-use crate::facts::{ANONYMOUS_RULE, anonymous, needs_credential};
+use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, needs_credential};
 use crate::login::Login;
 
 /// The definition of `basic-auth`.
@@ -35,6 +35,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: Some(NAMES_CONSUMER),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |_| "user name and password".to_owned(),

@@ -12,13 +12,14 @@ mod request;
 mod server;
 
 use tidegate_core::plugin::PluginDefinition;
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
 use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 
-use crate::facts::server_of;
+use crate::facts::{NAMES_CONSUMER, server_of, without_tokens};
 
 /// The definition of `forward-auth`.
 pub static PLUGIN: PluginDefinition =
@@ -33,6 +34,10 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: Some(Forwarding {
+        identity_headers: |config| without_tokens(config.texts("upstream_headers")),
+        ..NAMES_CONSUMER
+    }),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |config| format!("approval by {}", server_of(config.text("url").unwrap_or_default())),

@@ -28,7 +28,7 @@ use tidegate_plugin_kit::fields::{TEXT, flag};
 use tidegate_plugin_kit::identity::SignedIn;
 
 use crate::authentication::{self, AUTHORIZATION_HEADERS, challenge, named_credential, set_consumer, unauthorized};
-use crate::facts::{ANONYMOUS_RULE, anonymous, needs_credential};
+use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, needs_credential};
 use crate::hmac_auth::signature::{SignatureAlgorithm, SignatureHeader};
 use crate::login::find_scheme;
 
@@ -44,6 +44,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: Some(NAMES_CONSUMER),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |_| "HMAC signature".to_owned(),

@@ -32,8 +32,8 @@ use tidegate_plugin_kit::fields::{TEXT, flag};
 use tidegate_plugin_kit::identity::{JwtInAuthorization, VerifiedJwt, accept_token, remove_forged_headers};
 
 use crate::authentication::{self, challenge, json_response, named_credential, set_consumer};
-use crate::facts::{ANONYMOUS_RULE, anonymous, needs_credential, with_preflight};
-use crate::jwt::token::{JsonWebToken, TokenTimes};
+use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, needs_credential, with_preflight};
+use crate::jwt::token::{JsonWebToken, TokenTimes, TokenUser};
 use crate::jwt::verification_key::VerificationKey;
 use crate::jwt::verified_tokens::TokenOptions;
 use crate::login::{find_scheme, strip_scheme};
@@ -50,6 +50,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: Some(NAMES_CONSUMER),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |config| {

@@ -31,7 +31,7 @@ use tidegate_plugin_kit::decode::request_headers::other_spellings;
 use tidegate_plugin_kit::identity::remove_forged_headers;
 
 use crate::authentication::{self, challenge, set_consumer, unauthorized};
-use crate::facts::{ANONYMOUS_RULE, anonymous, needs_credential, with_preflight};
+use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, needs_credential, with_preflight};
 use crate::key_auth::keys::CREDENTIALS;
 
 /// The definition of `key-auth`.
@@ -46,6 +46,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: Some(NAMES_CONSUMER),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |config| with_preflight(config, &format!("API key in {}", listed(&config.texts("key_names")))),

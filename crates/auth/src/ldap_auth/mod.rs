@@ -35,7 +35,7 @@ use crate::authentication::{
     AUTHORIZATION_HEADERS, challenge, continue_as_anonymous, hide_unused, is_skipped, set_external_user, unauthorized,
 };
 use crate::digest::digest;
-use crate::facts::{ANONYMOUS_RULE, anonymous, needs_credential};
+use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, needs_credential};
 use crate::ldap_auth::login_cache::{LoginCache, LoginDigest};
 use crate::login::Login;
 
@@ -51,6 +51,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: Some(NAMES_CONSUMER),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |config| format!("LDAP login at {}", shown(config.text("ldap_host").unwrap_or_default())),

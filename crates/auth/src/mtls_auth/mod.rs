@@ -32,7 +32,7 @@ use tidegate_plugin_kit::steps::{refuse, wait_then};
 use uuid::Uuid;
 
 use crate::authentication::{continue_as_anonymous, named_credential, set_consumer, set_identity};
-use crate::facts::{ANONYMOUS_RULE, anonymous, needs_credential};
+use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, needs_credential};
 use crate::mtls_auth::chain::VerifiedChain;
 use crate::mtls_auth::declaration::{ConsumerField, DECLARATION, GroupSource, MtlsConfig};
 use crate::mtls_auth::revocation::{RevocationCheck, RevocationLists};
@@ -50,6 +50,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: Some(NAMES_CONSUMER),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |_| "client certificate".to_owned(),

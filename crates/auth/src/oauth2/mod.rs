@@ -25,6 +25,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::declare::{Auto, Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::weakening::FieldRule;
@@ -33,7 +34,7 @@ use tidegate_entity::{Doc, Kind};
 use tidegate_plugin_kit::fields::{TEXT, flag};
 
 use crate::authentication::challenge;
-use crate::facts::{ANONYMOUS_RULE, anonymous, needs_credential};
+use crate::facts::{ANONYMOUS_RULE, CONSUMER_HEADERS, NAMES_CONSUMER, anonymous, needs_credential};
 use crate::oauth2::config::Oauth2Config;
 use crate::oauth2::lookup::read_client;
 use crate::oauth2::server::{AuthorizationServer, Endpoint, spell_endpoint_headers};
@@ -59,6 +60,10 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: Some(Forwarding {
+        identity_headers: |_| [&CONSUMER_HEADERS[..], &["X-Authenticated-Userid", "X-Authenticated-Scope"]].concat(),
+        ..NAMES_CONSUMER
+    }),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |_| "OAuth 2 token".to_owned(),

@@ -2,13 +2,17 @@
 
 use serde_json::Value;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
 use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 
-use crate::facts::{ANONYMOUS_RULE, anonymous, needs_credential, server_of, with_preflight};
+use crate::facts::{
+    ANONYMOUS_RULE, CONSUMER_HEADERS, NAMES_CONSUMER, anonymous, needs_credential, server_of, with_preflight,
+    without_tokens,
+};
 
 /// The facts about `openid-connect`.
 pub static FACTS: PluginFacts = PluginFacts {
@@ -28,6 +32,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: Some(Forwarding { identity_headers, ..NAMES_CONSUMER }),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |config| {
@@ -108,4 +113,19 @@ fn unguarded_header(old: ConfigView<'_>, new: ConfigView<'_>) -> Option<Weakenin
     };
     let field = old.0.keys().map(String::as_str).find(|field| is_for_service(field) && !is_kept(field))?;
     Some(Weakening::undecided(field))
+}
+
+/// The headers with claims, and those of the consumer if the plugin looks one up.
+fn identity_headers(config: ConfigView<'_>) -> Vec<&str> {
+    let mut headers = config.texts("upstream_headers_names");
+    headers.extend(config.list("upstream_headers").iter().filter_map(|entry| entry["header"].as_str()));
+    headers.extend(
+        ["upstream_user_info_header", "upstream_introspection_header"].into_iter().filter_map(|it| config.text(it)),
+    );
+    if config.list("consumer_claim").is_empty() && config.list("consumer_claims").is_empty() {
+        headers.push("X-Credential-Identifier");
+    } else {
+        headers.extend(CONSUMER_HEADERS);
+    }
+    without_tokens(headers)
 }

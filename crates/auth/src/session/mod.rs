@@ -72,6 +72,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: true,
+    forwarding: None,
     protection: None,
     counting: None,
 };

@@ -19,6 +19,7 @@ use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
 use tidegate_entity::declare::{DocumentRule, Field};
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
+use tidegate_entity::kind::plugin_facts::forwarding::{ForwardedPath, Forwarding};
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
 use tidegate_entity::kind::plugin_facts::weakening::FieldRule;
@@ -64,6 +65,25 @@ pub(crate) const PROTECTION: Protection = Protection {
     },
     rules: &[FieldRule::Harmless(&["certificate", "log"])],
 };
+
+/// The code is not run for this. It is searched for the names of the functions that change the forwarded request.
+pub(crate) const FORWARDING: Forwarding = Forwarding {
+    path: |config| {
+        let names = ["set_path", "set_uri(", "upstream_uri", "set_method", "set_target", "set_upstream"];
+        let diverts = request_code(config).any(|code| names.iter().any(|name| code.contains(name)));
+        if diverts { ForwardedPath::Unknown } else { ForwardedPath::Unchanged }
+    },
+    removed_headers: |config| {
+        let editing = request_code(config).filter(|code| code.contains("clear_header") || code.contains("set_header"));
+        editing.flat_map(|code| code.split(['"', '\''])).filter(|text| text.contains('-')).collect()
+    },
+    ..Forwarding::UNCHANGED
+};
+
+/// Returns the functions that run before the request is forwarded.
+fn request_code(config: ConfigView<'_>) -> impl Iterator<Item = &str> {
+    ["rewrite", "access"].into_iter().flat_map(move |phase| config.texts(phase))
+}
 
 /// Returns the phases that have code, and in which code can refuse a request or withhold its response.
 fn refusing_phases(config: ConfigView<'_>) -> Vec<&'static str> {

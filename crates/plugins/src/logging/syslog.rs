@@ -36,6 +36,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::Always(FILES),
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };

@@ -30,6 +30,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };

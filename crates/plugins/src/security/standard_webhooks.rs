@@ -36,6 +36,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Adds,
     skips_streams: false,
+    forwarding: None,
     protection: Some(Protection {
         kind: ProtectionKind::Restriction,
         summary: |_| "webhook signature".to_owned(),

@@ -16,6 +16,7 @@ use tidegate_core::plugin::{
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_entity::syntax::path;
@@ -38,6 +39,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: true,
+    forwarding: Some(Forwarding::REPLACES_SERVICE),
     protection: None,
     counting: None,
 };

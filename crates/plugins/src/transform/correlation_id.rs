@@ -29,6 +29,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOnIf(|config| config.is_on("echo_downstream")),
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };

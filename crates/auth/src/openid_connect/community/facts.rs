@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use tidegate_entity::kind::plugin_facts::config_view::{ConfigView, listed, shown};
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
 use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 
-use crate::facts::server_of;
+use crate::facts::{NAMES_CONSUMER, server_of, without_tokens};
 use crate::openid_connect::community::NO_DISCOVERY;
 
 /// Maximum number of old patterns that are compared with each new one, so that long lists take no quadratic time.
@@ -34,6 +35,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: Some(Forwarding { identity_headers, ..NAMES_CONSUMER }),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary,
@@ -65,6 +67,18 @@ pub static FACTS: PluginFacts = PluginFacts {
     }),
     counting: None,
 };
+
+/// The headers with the claims of the user.
+fn identity_headers(config: ConfigView<'_>) -> Vec<&str> {
+    let mut headers = config.texts("header_names");
+    for content in ["userinfo", "id_token"] {
+        if !config.is_on(&format!("disable_{content}_header")) {
+            headers.extend(config.text(&format!("{content}_header_name")));
+        }
+    }
+    headers.push("X-Credential-Identifier");
+    without_tokens(headers)
+}
 
 fn summary(config: ConfigView<'_>) -> String {
     let discovery = config.text("discovery").filter(|url| *url != NO_DISCOVERY);

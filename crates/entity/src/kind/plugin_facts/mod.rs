@@ -5,6 +5,7 @@
 
 pub mod config_view;
 pub mod counting;
+pub mod forwarding;
 pub mod protection;
 pub mod reach;
 pub mod stranger;
@@ -14,6 +15,7 @@ use serde_json::Value;
 
 use crate::kind::plugin_facts::config_view::ConfigView;
 use crate::kind::plugin_facts::counting::{CountSharing, Counting, LocalCount, PluginLayer, SharedCounters};
+use crate::kind::plugin_facts::forwarding::Forwarding;
 use crate::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use crate::kind::plugin_facts::reach::Reach;
 use crate::kind::plugin_facts::stranger::{Stranger, StrangerFate};
@@ -31,6 +33,8 @@ pub struct PluginFacts {
     pub secrets: SecretUse,
     /// Whether the plugin accepts the protocols of streams, as in Kong, but does not run for streams.
     pub skips_streams: bool,
+    /// `None` unless the plugin can change the path that the service receives, or the headers that name the client.
+    pub forwarding: Option<Forwarding>,
     /// `None` unless the purpose of the plugin is to refuse requests.
     pub protection: Option<Protection>,
     /// `None` unless the plugin counts for a limit.
@@ -75,6 +79,7 @@ impl PluginFacts {
         reach: Reach::Always("is not one of the bundled plugins"),
         secrets: SecretUse::Adds,
         skips_streams: false,
+        forwarding: None,
         protection: Some(Protection {
             kind: ProtectionKind::Code,
             summary: |_| "custom code".to_owned(),

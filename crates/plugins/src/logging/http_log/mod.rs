@@ -54,6 +54,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::LUA_FIELDS,
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };

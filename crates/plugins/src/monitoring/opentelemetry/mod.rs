@@ -62,6 +62,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::ByFields("exports the error log of the node", &["logs_endpoint"]),
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };

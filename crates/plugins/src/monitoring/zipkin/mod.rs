@@ -54,6 +54,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: true,
+    forwarding: None,
     protection: None,
     counting: None,
 };

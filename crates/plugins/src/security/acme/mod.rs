@@ -34,6 +34,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::Always("writes certificates for all routes"),
     secrets: SecretUse::Adds,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };

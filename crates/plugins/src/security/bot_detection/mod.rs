@@ -36,6 +36,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: None,
     protection: Some(Protection {
         kind: ProtectionKind::Restriction,
         summary: |config| match allowed_and_denied(config, "allow", "deny").as_str() {

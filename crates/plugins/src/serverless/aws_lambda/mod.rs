@@ -28,6 +28,7 @@ use tidegate_entity::declare::format;
 use tidegate_entity::declare::rules;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::reach::{CLOUD, Reach, is_set};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_plugin_kit::aws::aws_host;
@@ -67,6 +68,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::ByConfig(uses_cloud_of_node),
     secrets: SecretUse::PassesOn,
     skips_streams: false,
+    forwarding: Some(Forwarding::REPLACES_SERVICE),
     protection: None,
     counting: None,
 };

@@ -50,6 +50,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: COUNTED_HEADER,
     skips_streams: false,
+    forwarding: None,
     protection: Some(Protection {
         kind: ProtectionKind::Limit,
         summary: |config| {

@@ -62,6 +62,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: true,
+    forwarding: None,
     protection: None,
     counting: None,
 };

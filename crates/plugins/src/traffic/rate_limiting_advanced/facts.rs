@@ -23,6 +23,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: COUNTED_HEADER,
     skips_streams: false,
+    forwarding: None,
     protection: Some(Protection {
         kind: ProtectionKind::Limit,
         summary: describe,
@@ -56,6 +57,7 @@ pub(crate) static SERVICE_PROTECTION: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: None,
     protection: Some(Protection {
         kind: ProtectionKind::Limit,
         summary: describe,

@@ -21,6 +21,7 @@ use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_facts::config_view::shown;
+use tidegate_entity::kind::plugin_facts::forwarding::{ForwardedPath, Forwarding};
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
@@ -42,6 +43,12 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOnIf(|config| config.is_on("echo")),
     skips_streams: false,
+    forwarding: Some(Forwarding {
+        path: |config| {
+            if config.text("trigger").is_some() { ForwardedPath::Unchanged } else { ForwardedPath::NotForwarded }
+        },
+        ..Forwarding::UNCHANGED
+    }),
     protection: Some(Protection {
         kind: ProtectionKind::Restriction,
         summary: |config| match config.text("trigger") {

@@ -23,6 +23,7 @@ use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Pha
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kind::plugin_facts::forwarding::{ForwardedPath, Forwarding};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 
@@ -47,6 +48,12 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::PROTO_FILE,
     secrets: SecretUse::Contained,
     skips_streams: true,
+    forwarding: Some(Forwarding {
+        path: |config| {
+            if config.is_on("pass_stripped_path") { ForwardedPath::Unknown } else { ForwardedPath::Unchanged }
+        },
+        ..Forwarding::UNCHANGED
+    }),
     protection: None,
     counting: None,
 };

@@ -13,6 +13,7 @@ mod changes;
 mod config;
 mod declaration;
 mod field_expression;
+mod forwarding;
 mod headers;
 mod multipart;
 mod template;
@@ -62,6 +63,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::ByConfig(runs_templates),
     secrets: SecretUse::AddsIf(sets_values),
     skips_streams: true,
+    forwarding: Some(forwarding::FORWARDING),
     protection: None,
     counting: None,
 };
@@ -74,6 +76,7 @@ pub(crate) static ADVANCED_FACTS: PluginFacts = PluginFacts {
     reach: Reach::ByConfig(runs_templates),
     secrets: SecretUse::AddsIf(sets_values),
     skips_streams: false,
+    forwarding: Some(forwarding::FORWARDING),
     protection: None,
     counting: None,
 };

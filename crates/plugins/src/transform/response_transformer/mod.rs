@@ -57,6 +57,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };
@@ -69,6 +70,7 @@ pub(crate) static ADVANCED_FACTS: PluginFacts = PluginFacts {
     reach: Reach::ByFields(CODE, &["functions"]),
     secrets: SecretUse::Contained,
     skips_streams: false,
+    forwarding: None,
     protection: None,
     counting: None,
 };
