@@ -8,6 +8,7 @@
 //!
 //! These rules are not constraints in the database, so that all stores behave alike and report Kong's error texts.
 
+pub mod arrivals;
 pub mod billing_dates;
 mod cascade;
 pub mod conflicts;
@@ -31,6 +32,7 @@ use tidegate_base::pace;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
+use crate::catalog::arrivals::ArrivalCache;
 use crate::catalog::journal::{Journal, JournalPosition};
 use crate::catalog::keys::{index_text, key_text, tags};
 pub use crate::catalog::keys::{references, unique_keys};
@@ -48,6 +50,7 @@ pub struct Catalog {
     /// The entities that have each tag.
     tags: BTreeMap<Box<str>, BTreeSet<(Kind, Uuid)>>,
     journal: Journal,
+    arrivals: ArrivalCache,
 }
 
 /// One page of a list of entities, in ascending order of id.
@@ -244,6 +247,7 @@ impl Catalog {
         self.remove(kind, id);
         self.journal.record(kind, id);
         self.add_tags(&entity);
+        self.arrivals.outdate(&entity);
 
         let table = self.tables.entry(kind.name).or_insert_with(|| KindTable::of(kind, Vec::new()));
         for rival in table.insert(entity) {
@@ -255,6 +259,7 @@ impl Catalog {
         pace::yield_point();
         let Some((entity, rivals)) = self.tables.get_mut(kind.name).and_then(|table| table.remove(id)) else { return };
         self.journal.record(kind, id);
+        self.arrivals.outdate(&entity);
         for rival in rivals {
             self.journal.record(kind, rival);
         }

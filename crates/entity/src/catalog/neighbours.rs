@@ -58,6 +58,11 @@ impl Draft<'_> {
         self.search(Kind::PLUGINS, |index| index.with(SearchKey::Anonymous(consumer.into())).collect())
     }
 
+    /// Returns the targets with the host of this address in lower case, and perhaps others. This is no lookup.
+    pub fn targets_at(&self, address: &str) -> Vec<Uuid> {
+        self.search(Kind::TARGETS, |index| index.with(SearchKey::Host(host_key(address).into())).collect())
+    }
+
     /// Returns the routes that `by_path` selects, or those for the host if they are fewer.
     fn routes_by(&self, host: Option<&str>, by_path: impl Fn(&SearchIndex) -> Vec<Uuid>) -> Vec<Uuid> {
         self.record(Kind::ROUTES, Lookup::All);

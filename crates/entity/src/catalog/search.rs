@@ -1,4 +1,4 @@
-//! An index of routes by their hosts and paths, and of plugins by their names and owners.
+//! An index of routes by their hosts and paths, of plugins by their names and owners, and of targets by their hosts.
 //!
 //! The review of a write uses this, so that its cost depends on the neighbours of the written entities only.
 
@@ -28,7 +28,7 @@ pub enum PluginPlace {
     Group,
 }
 
-/// The keys of the entities of one table. Empty for other kinds than routes and plugins.
+/// The keys of the entities of one table. Empty for other kinds than routes, plugins and targets.
 #[derive(Debug, Default)]
 pub(super) struct SearchIndex(BTreeSet<(SearchKey, Uuid)>);
 
@@ -36,7 +36,7 @@ pub(super) struct SearchIndex(BTreeSet<(SearchKey, Uuid)>);
 pub(super) enum SearchKey {
     /// A text with which all matches of one of the route's paths begin.
     Path(Box<[u8]>),
-    /// A host of the route without its port. Empty for a wildcard, and for a route without hosts.
+    /// A host of the route or target, without its port. Empty for a wildcard, and for a route without hosts.
     Host(Box<str>),
     Expression,
     Plugin(PluginPlace, Box<str>),
@@ -87,6 +87,10 @@ fn keys(entity: &Entity) -> Vec<SearchKey> {
     match entity.kind() {
         kind if kind == Kind::ROUTES => route_keys(entity),
         kind if kind == Kind::PLUGINS => plugin_keys(entity),
+        kind if kind == Kind::TARGETS => {
+            let address = entity.text_member("target").unwrap_or_default().to_ascii_lowercase();
+            vec![SearchKey::Host(host_key(&address).into())]
+        }
         _ => Vec::new(),
     }
 }

@@ -7,6 +7,7 @@ pub mod index;
 pub(super) mod packed;
 
 use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
@@ -154,6 +155,13 @@ impl Entity {
     /// Returns a hash of the document. It is the same on all nodes with this version.
     pub fn digest(&self) -> u128 {
         self.packed().digest()
+    }
+
+    /// Adds the values of some declared members to a hash. Decodes none of them.
+    pub fn hash_members(&self, names: &[&str], hasher: &mut impl Hasher) {
+        for name in names {
+            self.packed().member(name).map(|(_, value)| value).hash(hasher);
+        }
     }
 
     /// Returns the number of bytes that the entity counts for in the limits of the history and of rollouts.

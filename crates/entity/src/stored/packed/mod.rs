@@ -55,7 +55,7 @@ pub(crate) enum Member<'p> {
 }
 
 /// The encoded value of a declared member.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Hash, PartialEq)]
 pub(crate) enum PackedValue<'p> {
     Null,
     Default,
