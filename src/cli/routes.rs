@@ -34,13 +34,24 @@ pub(crate) fn run(global: &GlobalOptions, options: &RoutesOptions) -> Result<(),
         Some(file) => json!(of_file(global, file)?),
         None => block_on(of_node(global, options))?,
     };
-    if options.json {
-        print(&pretty(&document));
-    } else {
-        let table = RouteTable::deserialize(&document).map_err(|error| error.to_string())?;
-        print(&format_table(&table, terminal::width()));
-    }
-    Ok(())
+    let table = RouteTable::deserialize(&document).map_err(|error| error.to_string())?;
+    print(&if options.json { pretty(&document) } else { format_table(&table, terminal::width()) });
+
+    let failures = if options.check { failures(&table) } else { Vec::new() };
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n").into()) }
+}
+
+/// Returns a line for each kind of route that fails the check.
+fn failures(table: &RouteTable) -> Vec<String> {
+    let line = |is_failing: fn(&ListedRoute) -> bool, text: &str, advice: &str| {
+        let routes =
+            Vec::from_iter(table.data.iter().filter(|route| is_failing(route)).map(|route| names(route)[0].clone()));
+        (!routes.is_empty()).then(|| format!("{text}: {}; {advice}", routes.join(", ")))
+    };
+    let advice = "add a login, or the tag intent:public to a route that is meant to be open";
+    let open = line(ListedRoute::is_open_by_mistake, "routes that are or may be open", advice);
+    let holes = line(ListedRoute::has_hole, "routes with a way past a protection", "the list has the fixes");
+    open.into_iter().chain(holes).collect()
 }
 
 /// Returns all pages as one table. Its routes keep the fields that this version does not have.
@@ -107,14 +118,18 @@ fn names(route: &ListedRoute) -> [String; 2] {
 /// Returns the access in a word, which is in capitals if the route needs attention.
 fn label(route: &ListedRoute) -> String {
     let word = printable(route.access.as_str());
-    match route.access.known() {
-        Some(RouteAccess::Protected | RouteAccess::Closed) => word,
-        Some(RouteAccess::Open | RouteAccess::Unknown) | None => word.to_uppercase(),
+    if route.access.known() == Some(RouteAccess::Protected) && !route.exposed_by.is_empty() {
+        return "EXPOSED".to_owned();
     }
+    if route.is_open_by_mistake() || route.has_hole() { word.to_uppercase() } else { word }
 }
 
 fn details(route: &ListedRoute) -> Vec<String> {
     let mut lines = Vec::from_iter(route.reason.clone());
+    if route.intended && route.access.known() != Some(RouteAccess::Protected) {
+        lines.push("a tag says that this is intended".to_owned());
+    }
+    lines.extend(route.findings());
     lines.extend(route.plugins.iter().map(described));
     lines.extend(route.per_consumer.iter().map(|counts| format!("{}: {}", counts.name, counts.phrase())));
     lines.extend(route.inactive.iter().map(|plugin| format!("not in effect: {}", described(plugin))));

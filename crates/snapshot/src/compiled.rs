@@ -126,6 +126,10 @@ impl Snapshot {
         self.plans.get(found.rule).map(Arc::as_ref)
     }
 
+    pub fn route_order(&self) -> RouteOrder {
+        self.router.order()
+    }
+
     /// Whether the route of a plan has `path_handling: v1`, and the router flavor gives that an effect.
     #[inline]
     pub fn has_path_handling_v1(&self, plan: &RoutePlan) -> bool {

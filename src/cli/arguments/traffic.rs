@@ -43,6 +43,9 @@ pub(crate) struct RoutesOptions {
     /// Read this declarative file instead of asking a node; - is stdin
     #[arg(value_hint = ValueHint::FilePath, conflicts_with_all = ["admin", "token_file", "client_cert"])]
     pub file: Option<String>,
+    /// Exit with status 1 if a route is open without the tag intent:public, or evades the protection of another
+    #[arg(long)]
+    pub check: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,

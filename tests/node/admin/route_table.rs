@@ -207,6 +207,53 @@ fn the_command_reads_all_pages_and_needs_no_node_for_a_file() {
 }
 
 #[test]
+fn the_check_passes_only_if_each_open_route_is_meant_and_has_no_hole() {
+    let node = node_without_database();
+    let file = node.prefix().join("file.json");
+    let public = json!(["intent:public"]);
+    for (tags, strips, status, stdout, stderr) in [
+        (Value::Null, false, 1, "OPEN       health", "routes that are or may be open: health;"),
+        (public.clone(), true, 1, "EXPOSED    orders", "routes with a way past a protection: health, orders;"),
+        (public, false, 0, "a client can forge X-Consumer-ID, ", ""),
+    ] {
+        let health = json!({"name": "health", "paths": ["/health"], "strip_path": strips, "tags": tags});
+        let orders = json!({"name": "orders", "paths": ["/orders"], "plugins": [{"name": "key-auth"}]});
+        let configuration =
+            json!({"_format_version": "3.0", "services": [{"host": "a.test", "routes": [health, orders]}]});
+        fs::write(&file, configuration.to_string()).unwrap();
+        node.admin_ok("POST", "/config", &configuration);
+
+        check(&node, "routes --check", status, stdout, stderr);
+        check(&node, &format!("routes {} --check", file.display()), status, stdout, stderr);
+        let page = node.get(node.admin, "/console/protection").unwrap().text().to_string();
+        assert_eq!(page.contains("Exposed by the route"), status == 1, "{page}");
+    }
+}
+
+#[test]
+fn a_page_takes_no_memory_for_the_routes_that_it_does_not_show() {
+    let plugins = json!([{"name": "key-auth"}, {"name": "rate-limiting", "config": {"minute": 5, "policy": "local"}}]);
+    let route =
+        |number: usize| json!({"name": format!("r{number}"), "paths": [format!("/{number}/")], "plugins": plugins});
+    let routes = Vec::from_iter((0..4_000).map(route));
+    let mut node = Node::new([("database", "off")]);
+    let file = node.prefix().join("file.json");
+    fs::write(&file, json!({"_format_version": "3.0", "services": [{"host": "a.test", "routes": routes}]}).to_string())
+        .unwrap();
+    node.change_setting("declarative_config", file.to_str().unwrap());
+    // Otherwise the allocator would keep the memory of the start for a moment, and a page could use that unnoticed.
+    node.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
+    node.start();
+    node.wait_ready(10 * TIMEOUT);
+
+    fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").unwrap();
+    let before = node.memory_mb("VmHWM");
+    assert_eq!(node.admin_ok("GET", "/debug/routes?size=10", &Value::Null)["total"], 4_000);
+    let growth = node.memory_mb("VmHWM") - before;
+    assert!(growth < 12.0, "{growth} MB");
+}
+
+#[test]
 fn a_team_sees_its_own_routes_and_no_foreign_name() {
     let node = guarded_node();
     let root = TokenClient::of(&node, ROOT);

@@ -9,6 +9,7 @@ use serde_json::Value;
 use tidegate_entity::catalog::search::PluginPlace::{self, Attached, Consumer, Global, Group};
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_facts::counting::PluginLayer;
+use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts};
 use tidegate_entity::kinds::plugin::is_for_streams_only;
@@ -52,6 +53,27 @@ pub(super) struct PluginIndex<'a> {
 }
 
 impl AttachedPlugin {
+    /// `None` if the plugin is disabled.
+    pub(super) fn read(entity: &Arc<Entity>, is_foreign: bool) -> Option<Self> {
+        let doc = entity.members(&["name", "enabled", "protocols", "route", "service", "consumer", "consumer_group"]);
+        if *value_at(&doc, "enabled") == false {
+            return None;
+        }
+        let name = value_at(&doc, "name").as_str().unwrap_or_default();
+        let group = linked(&doc, "consumer_group").map(PluginAudience::Group);
+        Some(Self {
+            entity: Arc::clone(entity),
+            name: name.to_owned(),
+            facts: installed::facts(name),
+            attachment: Attachment::of_plugin(&doc),
+            audience: group.or(linked(&doc, "consumer").map(PluginAudience::Consumer)).unwrap_or(PluginAudience::All),
+            is_foreign,
+            traffic: [!is_for_streams_only(&doc), runs_for_streams(&doc)],
+            config: OnceCell::new(),
+            layer: OnceCell::new(),
+        })
+    }
+
     pub(super) fn config(&self) -> &Value {
         self.config.get_or_init(|| self.entity.members(&["config"]).remove("config").unwrap_or_default())
     }
@@ -76,6 +98,18 @@ impl AttachedPlugin {
     /// Returns the status with which the instance answers in place of the service, if that is its purpose.
     pub(super) fn fixed_status(&self) -> Option<u64> {
         self.config()["status_code"].as_u64()
+    }
+
+    pub(super) fn forwarded_path(&self) -> ForwardedPath {
+        self.facts.forwarding.map_or(ForwardedPath::Unchanged, |it| (it.path)(self.config().into()))
+    }
+
+    pub(super) fn identity_headers(&self) -> Vec<&str> {
+        self.facts.forwarding.map(|it| (it.identity_headers)(self.config().into())).unwrap_or_default()
+    }
+
+    pub(super) fn removed_headers(&self) -> Vec<&str> {
+        self.facts.forwarding.map(|it| (it.removed_headers)(self.config().into())).unwrap_or_default()
     }
 
     /// Of competing plugins, the one with the greater rank runs. Between groups of one rank, their names decide.
@@ -149,13 +183,20 @@ impl<'a> PluginIndex<'a> {
         plugins
     }
 
-    /// As `for_everybody`, and with the plugins of an audience. Those of a consumer include the plugins of its groups.
+    /// As `for_everybody`, and with the `personal` plugins of an audience.
     pub(super) fn applicable(
         &self,
         side: WriteSide,
         attachment: Attachment,
         audience: PluginAudience,
     ) -> Vec<Rc<AttachedPlugin>> {
+        let mut plugins = self.for_everybody(side, attachment);
+        plugins.extend(self.personal(side, audience).into_iter().filter(|it| it.attachment.includes(attachment)));
+        plugins
+    }
+
+    /// Returns the plugins of a group, or those of a consumer and its groups.
+    pub(super) fn personal(&self, side: WriteSide, audience: PluginAudience) -> Vec<Rc<AttachedPlugin>> {
         let owners = match audience {
             PluginAudience::All => Vec::new(),
             PluginAudience::Group(group) => vec![("consumer_group", Some(group))],
@@ -165,10 +206,7 @@ impl<'a> PluginIndex<'a> {
                 groups.chain([("consumer", Some(id))]).collect()
             }
         };
-        let personal = owners.into_iter().flat_map(|(field, id)| self.of_owner(side, field, id).to_vec());
-        let mut plugins = self.for_everybody(side, attachment);
-        plugins.extend(personal.filter(|it| it.attachment.includes(attachment)));
-        plugins
+        owners.into_iter().flat_map(|(field, id)| self.of_owner(side, field, id).to_vec()).collect()
     }
 
     /// Returns those of the `applicable` plugins that run for the requests or streams of a route.
@@ -212,22 +250,6 @@ impl<'a> PluginIndex<'a> {
 
     /// `None` if the plugin is disabled.
     pub(super) fn read(&self, entity: &Arc<Entity>) -> Option<Rc<AttachedPlugin>> {
-        let doc = entity.members(&["name", "enabled", "protocols", "route", "service", "consumer", "consumer_group"]);
-        if *value_at(&doc, "enabled") == false {
-            return None;
-        }
-        let name = value_at(&doc, "name").as_str().unwrap_or_default();
-        let group = linked(&doc, "consumer_group").map(PluginAudience::Group);
-        Some(Rc::new(AttachedPlugin {
-            entity: Arc::clone(entity),
-            name: name.to_owned(),
-            facts: installed::facts(name),
-            attachment: Attachment::of_plugin(&doc),
-            audience: group.or(linked(&doc, "consumer").map(PluginAudience::Consumer)).unwrap_or(PluginAudience::All),
-            is_foreign: self.write.is_foreign(Kind::PLUGINS, entity.id()),
-            traffic: [!is_for_streams_only(&doc), runs_for_streams(&doc)],
-            config: OnceCell::new(),
-            layer: OnceCell::new(),
-        }))
+        AttachedPlugin::read(entity, self.write.is_foreign(Kind::PLUGINS, entity.id())).map(Rc::new)
     }
 }

@@ -7,8 +7,10 @@ pub(super) enum Harm {
     /// In the router flavor `traditional`, a prefix and a regex near the write have the same text, but other matches.
     AmbiguousPath,
     DisablesRoute,
-    /// This and the next two have the name of the foreign plugin.
+    /// This and the next three have the name of the foreign plugin.
     Bypasses(String),
+    /// A tag of the team's route would state that its requests evade the plugin on purpose.
+    Excuses(String),
     Replaces(String),
     DivertsSecrets(String),
     /// The team's plugin would replace a foreign one with this name, and may admit more because of this field.
@@ -67,6 +69,10 @@ impl Harm {
             Self::Bypasses(name) => format!(
                 "requests would no longer meet a plugin {name} outside the scope: keep them where it applies, or ask an \
                  operator to make the change"
+            ),
+            Self::Excuses(name) => format!(
+                "requests of its route would evade a plugin {name} outside the scope, and only an operator can state that \
+                 this is intended: leave out the tags intent and mirrors, or ask an operator"
             ),
             Self::Replaces(name) => format!(
                 "its plugin {name} would run in place of one outside the scope: leave it out, or ask an operator to \

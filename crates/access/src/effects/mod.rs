@@ -6,6 +6,7 @@
 //! - `membership`: a consumer that leaves a group keeps its foreign plugins, or gets those of another plan.
 //! - `receivers`: what a foreign plugin adds to requests reaches no new receiver.
 //! - `counters`: no plugin of the team counts together with a foreign one.
+//! - `review`: no tag of the team's excuses a hole in a foreign protection. The hole itself is a warning, as for any writer.
 //!
 //! What was so before is not the writer's doing. What cannot be decided is refused.
 //!
@@ -91,5 +92,6 @@ fn judge(write: &ScopedWrite<'_>) -> Result<(), Harm> {
     replacement::check(write, &plugins)?;
     membership::check(write, &plugins)?;
     receivers::check(write, &plugins)?;
-    counters::check(write)
+    counters::check(write)?;
+    review::check_intentions(write)
 }

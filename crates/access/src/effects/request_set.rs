@@ -136,6 +136,19 @@ impl RequestSet {
         matches!(self.rest, PathRest::Any | PathRest::Text)
     }
 
+    pub(super) fn has_one_path(&self) -> bool {
+        self.rest == PathRest::Nothing
+    }
+
+    /// Whether the route's path matches each path of the set up to its end, so that `strip_path` leaves nothing.
+    pub(super) fn matches_whole_path(&self) -> bool {
+        match &self.rest {
+            PathRest::Any => false,
+            PathRest::Text | PathRest::Nothing => true,
+            PathRest::Unknown(regex) => regex.ends_with('$'),
+        }
+    }
+
     /// Whether the path of this set looks like a beginning of the path of `other`, with which it overlaps. Of two
     /// regexes that are anchored at their ends, neither does.
     pub(super) fn is_shorter_than(&self, other: &Self) -> bool {
@@ -154,10 +167,6 @@ impl RequestSet {
         self.literal == other.literal && self.rest == other.rest
     }
 
-    pub(super) fn has_hosts_of(&self, other: &Self) -> bool {
-        self.host.as_deref().is_none_or(|own| other.host.as_deref().is_some_and(|it| host_covers(own, it)))
-    }
-
     /// Empty if the set has all methods.
     pub(super) fn methods(&self) -> &[String] {
         &self.conditions.methods
@@ -174,9 +183,14 @@ impl RequestSet {
 
     /// Returns paths that the regex of this set probably matches, and that begin with a path of `other`.
     pub(super) fn sample_paths_within(&self, other: &Self) -> Vec<String> {
-        let PathRest::Unknown(regex) = &self.rest else { return Vec::new() };
         let beginnings = other.sample_paths().into_iter().take(1).flat_map(|path| [format!("{path}/x"), path]);
-        beginnings.flat_map(|beginning| regex_paths::samples(regex, beginning.as_bytes())).collect()
+        beginnings.flat_map(|beginning| self.sample_paths_after(&beginning)).collect()
+    }
+
+    /// Returns paths with this beginning that the regex of this set probably matches.
+    pub(super) fn sample_paths_after(&self, beginning: &str) -> Vec<String> {
+        let PathRest::Unknown(regex) = &self.rest else { return Vec::new() };
+        regex_paths::samples(regex, beginning.as_bytes())
     }
 
     /// Whether a path can be in both sets.

@@ -47,6 +47,17 @@ pub struct ListedRoute {
     pub access: Word<RouteAccess>,
     /// Why the route has this `access`; null if one of `plugins` simply refuses strangers.
     pub reason: Option<String>,
+    /// Whether a tag `intent:public` or `mirrors:ROUTE` states that the route is open on purpose.
+    pub intended: bool,
+    /// The first few routes whose protection a client evades through this one, unless a tag says that this is intended.
+    pub exposes: Vec<RouteExposure>,
+    /// The first few routes through which a client evades a protection of this one.
+    pub exposed_by: Vec<RouteExposure>,
+    /// For an open route, the headers in which other routes tell the same server who the client is, and which a client of
+    /// this route can set itself.
+    pub forgeable_headers: Vec<String>,
+    /// Whether the search for these three lists stopped early, because it had too many routes to compare.
+    pub review_incomplete: bool,
     /// The protections that run for a client without plugins of its own, in their order, and plugins that cannot run.
     pub plugins: Vec<RoutePlugin>,
     /// The protections of the route, of its service and of the gateway that do not run here. Each `remark` says why.
@@ -80,6 +91,25 @@ pub struct RouteMatches {
     pub destinations: Vec<String>,
     /// The expression.
     pub expression: Option<String>,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[non_exhaustive]
+pub struct RouteExposure {
+    /// The other route; null if it is outside the scope of the token, as are the requests and the path then.
+    pub route: Option<NamedEntity>,
+    /// The name of the plugin that is evaded.
+    pub plugin: String,
+    /// A request that evades the plugin, as `METHOD HOST/PATH`.
+    pub example: Option<String>,
+    /// A protected request that reaches the server like `example`; null if the other route outranks the protected one.
+    pub like: Option<String>,
+    /// The path with which both requests reach the server.
+    pub path: Option<String>,
+    /// What to change.
+    pub fix: String,
 }
 
 /// Who reaches the service of a route, from the widest access to the narrowest.
@@ -141,6 +171,49 @@ impl RouteTable {
         match self.unknown {
             0 => format!("{open}."),
             unknown => format!("{open}, and {unknown} more may be."),
+        }
+    }
+}
+
+impl ListedRoute {
+    /// Whether a stranger may reach the service, and no tag says that this is intended.
+    pub fn is_open_by_mistake(&self) -> bool {
+        !self.intended && self.access.known().is_none_or(|access| access <= RouteAccess::Unknown)
+    }
+
+    /// Whether a protection is evaded through this route or on it, or may be.
+    pub fn has_hole(&self) -> bool {
+        !self.exposes.is_empty() || !self.exposed_by.is_empty() || self.review_incomplete
+    }
+
+    /// Returns a text for each finding of the review.
+    pub fn findings(&self) -> Vec<String> {
+        let mut findings = Vec::from_iter(self.exposes.iter().map(|it| it.phrase("exposes")));
+        findings.extend(self.exposed_by.iter().map(|it| it.phrase("exposed by")));
+        if self.review_incomplete {
+            findings.push("the search for holes stopped early, because it had too many routes to compare".to_owned());
+        }
+        if !self.forgeable_headers.is_empty() {
+            let headers = self.forgeable_headers.join(", ");
+            findings.push(format!("a client can forge {headers}: remove these headers with request-transformer"));
+        }
+        findings
+    }
+}
+
+impl RouteExposure {
+    fn phrase(&self, relation: &str) -> String {
+        let Self { plugin, fix, .. } = self;
+        let route = match &self.route {
+            Some(route) => format!("the route '{}'", route.name.clone().unwrap_or_else(|| route.id.to_string())),
+            None => "a route outside the scope".to_owned(),
+        };
+        let example = self.example.as_deref().unwrap_or("a request");
+        match self.path.as_ref().zip(self.like.as_ref()) {
+            Some((path, like)) => {
+                format!("{relation} {route}: {example} evades {plugin} and arrives as {path}, like {like}; {fix}")
+            }
+            None => format!("{relation} {route}: {example} evades {plugin}; {fix}"),
         }
     }
 }

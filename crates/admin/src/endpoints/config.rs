@@ -240,7 +240,7 @@ impl Write for JsonEscaping<'_> {
 /// Returns the warnings about the protections that a new configuration ends, or that never apply in it.
 fn review(AdminHandles { ledger, plugins, .. }: &AdminHandles, loaded: &LoadedConfig) -> Vec<String> {
     let current =
-        ledger.read(|catalog| Vec::from_iter(ReviewedConfig::KINDS.iter().flat_map(|it| catalog.all(*it)).cloned()));
+        ledger.read(|catalog| Vec::from_iter(ReviewedConfig::kinds().flat_map(|kind| catalog.all(kind)).cloned()));
     let new = ReviewedConfig::of(loaded.checked.iter().map(|checked| checked.entity()));
     new.warnings_after(RouteOrder::of(plugins), &ReviewedConfig::of(&current))
 }

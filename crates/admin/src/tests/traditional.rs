@@ -22,6 +22,7 @@ async fn protect(node: &AdminTestNode, [admin, open]: [&Value; 2]) -> Vec<String
     for (name, fields) in [("admin", admin), ("open", open)] {
         let mut fields = fields.clone();
         fields["name"] = name.into();
+        fields["strip_path"] = false.into();
         node.create("/services/app/routes", fields).await;
     }
     warnings(node, "POST /routes/admin/plugins", json!({"name": "key-auth"})).await

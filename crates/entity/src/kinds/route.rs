@@ -13,7 +13,7 @@ use crate::declare::{
     Variant, Variants, Violation,
 };
 use crate::doc::Doc;
-use crate::kinds::{billing_tags, path_patterns};
+use crate::kinds::{billing_tags, intent_tags, path_patterns};
 use crate::syntax::bounded_regex::route::RouteRegex;
 use crate::syntax::older_path;
 
@@ -23,7 +23,7 @@ pub static DECLARATION: Declaration = Declaration { extended: Some(&EXTENDED), .
 /// The declaration for the router flavor `traditional`, in which `path_handling` has an effect.
 pub static TRADITIONAL: Declaration = Declaration {
     extended: Some(&EXTENDED),
-    notices: Some(|route| Vec::from_iter(billing_tags::cost_notice(route))),
+    notices: Some(|route| billing_tags::cost_notice(route).into_iter().chain(intent_tags::notice(route)).collect()),
     ..ORDINARY
 };
 
@@ -81,7 +81,9 @@ const ORDINARY: Declaration = Declaration {
     variants: Variants::BySet { field: "protocols", variants: &[HTTP, STREAM, GRPC] },
     from_older_format: Some(convert_paths),
     notices: Some(notices),
-    tag_warnings: Some(|route| [path_patterns::warnings(route), billing_tags::misspelt_costs(route)].concat()),
+    tag_warnings: Some(|route| {
+        [path_patterns::warnings(route), billing_tags::misspelt_costs(route), intent_tags::misspelt(route)].concat()
+    }),
     rewrite: Some(refuse_headers_without_values),
     ..Declaration::EMPTY
 };
@@ -89,7 +91,7 @@ const ORDINARY: Declaration = Declaration {
 fn notices(route: &Doc) -> Vec<&'static str> {
     let is_v1 = *rules::value_at(route, "path_handling") == "v1";
     let v1 = is_v1.then_some("path_handling v1 has no effect without router_flavor = traditional");
-    v1.into_iter().chain(billing_tags::cost_notice(route)).collect()
+    v1.into_iter().chain(billing_tags::cost_notice(route)).chain(intent_tags::notice(route)).collect()
 }
 
 /// Rule that routes without TLS have no server names.

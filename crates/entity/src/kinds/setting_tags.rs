@@ -43,6 +43,8 @@ pub const ALL: &[SettingTag] = &[
     REPLICA_LAG,
     COST,
     BILLING_DAY,
+    INTENT,
+    MIRRORS,
 ];
 
 pub(crate) const LOCALITY: SettingTag = SettingTag {
@@ -205,6 +207,26 @@ pub(crate) const BILLING_DAY: SettingTag = SettingTag {
     warning: "the tag billing-day must occur once, with a day from 1 to 31 such as billing-day:15",
 };
 
+pub(crate) const INTENT: SettingTag = SettingTag {
+    prefix: "intent:",
+    kinds: &["routes"],
+    effects: &[("public", "The paths of the route are public on purpose. Warnings and `routes --check` accept that")],
+    guide: "docs/reference/review.md#state-your-intention",
+    warning: "the tag intent must have the value public",
+};
+
+pub(crate) const MIRRORS: SettingTag = SettingTag {
+    prefix: "mirrors:",
+    kinds: &["routes"],
+    effects: &[
+        ("orders", "The route offers the paths of the route with this name or id on purpose, with fewer protections"),
+        ("*", "The same, for all routes"),
+    ],
+    guide: "docs/reference/review.md#state-your-intention",
+    // Any value is valid, because the route may be created later.
+    warning: "",
+};
+
 impl SettingTag {
     /// Returns the value of `tag`, if it has this name.
     pub fn value_of<'a>(&self, tag: &'a str) -> Option<&'a str> {
@@ -272,8 +294,8 @@ mod tests {
 
     #[test]
     fn each_kind_accepts_the_declared_values_and_warns_about_another() {
-        // Any text is a region.
-        for tag in ALL.iter().filter(|tag| tag.prefix != REGION.prefix) {
+        // Any text is a region, or the name of a route.
+        for tag in ALL.iter().filter(|tag| ![REGION.prefix, MIRRORS.prefix].contains(&tag.prefix)) {
             for kind in tag.kinds {
                 let notices = Kind::named(kind).unwrap().notices.unwrap();
                 let warns = |value: &str| {

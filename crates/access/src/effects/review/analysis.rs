@@ -11,6 +11,7 @@ use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind::{self, Authentication, Code, Limit, Restriction};
 use tidegate_entity::kind::plugin_facts::stranger::{Stranger, StrangerFate};
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
+use tidegate_entity::kinds::intent_tags::RouteIntent;
 use tidegate_plugins::installed;
 use uuid::Uuid;
 
@@ -18,7 +19,8 @@ use crate::effects::attached::{AttachedPlugin, PluginAudience, PluginIndex};
 use crate::effects::harm::Harm;
 use crate::effects::review::example::Examples;
 use crate::effects::review::finding::{Finding, Loss};
-use crate::effects::route_map::RouteMap;
+use crate::effects::review::passage::{guest_named, is_blocked, refusals};
+use crate::effects::route_map::{RouteMap, RoutedSet};
 use crate::effects::transition::WriteSide::{self, After, Before};
 use crate::effects::transition::{Attachment, ScopedWrite};
 
@@ -26,8 +28,6 @@ use crate::effects::transition::{Attachment, ScopedWrite};
 pub(super) const ROUTES_MAX: usize = 4;
 /// Maximum number of warnings of one review.
 pub(super) const WARNINGS_MAX: usize = 50;
-/// The ends of the names that Lua code has for the statuses 401 and 403.
-const REFUSAL_NAMES: [&str; 2] = ["UNAUTHORIZED", "FORBIDDEN"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -44,8 +44,8 @@ pub(super) struct Analysis<'a> {
     pub routes: RouteMap<'a>,
     pub examples: Examples<'a>,
     pub findings: RefCell<Vec<Finding>>,
-    /// The position in `findings` for each plugin name and culprit.
-    positions: RefCell<BTreeMap<(String, Uuid), usize>>,
+    /// The position in `findings` for each plugin name and culprit, and whether the finding is a hole.
+    positions: RefCell<BTreeMap<(String, Uuid, bool), usize>>,
 }
 
 /// A protection that requests meet at one place, and not or only in a weaker form at another.
@@ -95,6 +95,24 @@ impl<'a> Analysis<'a> {
     /// in traps.
     pub(super) fn counts(&self, gap: &Gap) -> bool {
         !gap.is_of_limit() && (gap.is_certain || self.purpose == Purpose::Rollout)
+    }
+
+    /// Whether a warning is needless because a route that loses a login is public on purpose.
+    pub(super) fn is_meant_open(&self, route: Attachment, lost: &AttachedPlugin) -> bool {
+        let route = route.route.and_then(|id| self.write.after.draft.get(Kind::ROUTES, id));
+        self.purpose == Purpose::Warning
+            && lost.facts.protection_kind() == Some(Authentication)
+            && route.is_some_and(|route| RouteIntent::of(&route).is_public)
+    }
+
+    /// Returns the written route of a changed set, or else the service that is turned on or off.
+    pub(super) fn cause_of_change(&self, changed: &RoutedSet) -> (Kind, Uuid) {
+        let route = changed.route.id();
+        let [old, new] = [Before, After].map(|side| self.write.state(side).get(Kind::ROUTES, route));
+        match changed.attachment.service {
+            Some(service) if old == new => (Kind::SERVICES, service),
+            _ => (Kind::ROUTES, route),
+        }
     }
 
     /// Compares what `clients` meet at `from` with what they meet at `to` after the write.
@@ -179,8 +197,25 @@ impl<'a> Analysis<'a> {
     /// Adds a finding, or its route to an earlier one. Returns whether the finding takes further routes.
     pub(super) fn add(&self, mut finding: Finding) -> Result<bool, Harm> {
         let culprit = if self.purpose == Purpose::Rollout { finding.cause.1 } else { finding.culprit() };
-        let key = (finding.lost.name.clone(), culprit);
+        let is_hole = matches!(finding.loss, Loss::Exposed { .. });
+        let key = (finding.lost.name.clone(), culprit, is_hole);
         let mut findings = self.findings.borrow_mut();
+        let move_at = self.positions.borrow().get(&(key.0.clone(), culprit, false)).copied();
+        if is_hole && let Some(at) = move_at {
+            let earlier = &mut findings[at];
+            match earlier.loss {
+                // A route that outranks a protected one usually makes a hole too. The trap names the cause, so it is enough.
+                Loss::Rerouted { trap: Some(_), .. } => return Ok(true),
+                // For the same request, the fix of the hole includes that of the move.
+                Loss::Rerouted { .. } if earlier.example.is_some() && earlier.example == finding.example => {
+                    *earlier = finding;
+                    self.positions.borrow_mut().insert(key, at);
+                    return Ok(true);
+                }
+                _ => {}
+            }
+        }
+
         let known = self.positions.borrow().get(&key).copied();
         if let Some(routes) = known.and_then(|at| findings.get_mut(at)).map(|earlier| &mut earlier.routes) {
             finding.routes.retain(|route| !routes.contains(route));
@@ -202,6 +237,12 @@ impl<'a> Analysis<'a> {
         Ok(self.purpose == Purpose::Warning)
     }
 
+    /// Returns the findings, and begins again without any.
+    pub(super) fn take_findings(&self) -> Vec<Finding> {
+        self.positions.take();
+        self.findings.take()
+    }
+
     /// Adds a finding for the affected routes on which `lost` runs, or the instance that replaces it.
     pub(super) fn add_where_running(
         &self,
@@ -217,7 +258,10 @@ impl<'a> Analysis<'a> {
         };
         for route in place.into_iter().flat_map(|place| self.write.routes_within(place)) {
             let running = self.plugins.running(After, route, winner.audience)?;
-            if !running.iter().any(|it| Arc::ptr_eq(&it.entity, &winner.entity)) || !is_affected(route) {
+            if !running.iter().any(|it| Arc::ptr_eq(&it.entity, &winner.entity))
+                || !is_affected(route)
+                || self.is_meant_open(route, lost)
+            {
                 continue;
             }
             if self.purpose == Purpose::Warning && !can_occur(clients, &running) {
@@ -259,12 +303,15 @@ impl<'a> Analysis<'a> {
         }
     }
 
-    /// Whether another plugin refuses all requests of the anonymous consumer of a login.
+    /// Whether a block or another plugin refuses all requests of the anonymous consumer of a login.
     fn refuses_guest(&self, side: WriteSide, login: &AttachedPlugin, at: Attachment) -> bool {
         let stranger = Stranger::default();
         let StrangerFate::PassesAs(key) = login.facts.fate_of(&stranger, login.config()) else { return false };
-        let by_name = || self.write.state(side).by_key(Kind::CONSUMERS, "username", &key).map(|it| it.id());
-        let Some(guest) = key.parse().ok().or_else(by_name) else { return false };
+        let state = self.write.state(side);
+        let Some(guest) = key.parse().ok().or_else(|| guest_named(state, &key)) else { return false };
+        if is_blocked(state, guest) {
+            return true;
+        }
 
         let plugins = self.plugins.applicable(side, at, PluginAudience::Consumer(guest));
         let mut personal = plugins.iter().filter(|it| it.audience != PluginAudience::All);
@@ -276,11 +323,4 @@ impl<'a> Analysis<'a> {
 fn can_occur(clients: PluginAudience, running: &[Rc<AttachedPlugin>]) -> bool {
     clients == PluginAudience::All
         || running.iter().any(|it| matches!(it.facts.protection_kind(), Some(Authentication | Code)))
-}
-
-/// Returns how often the Lua code in a config names a status from 400 to 499.
-fn refusals(plugin: &AttachedPlugin) -> usize {
-    let code = if plugin.facts.has_functions() { plugin.config().to_string() } else { String::new() };
-    let is_refusal = |word: &&str| matches!(word.parse::<u16>(), Ok(400..500)) || REFUSAL_NAMES.contains(word);
-    code.split(|character: char| !character.is_ascii_alphanumeric()).filter(is_refusal).count()
 }

@@ -1,4 +1,4 @@
-//! Finds the protections that stop refusing somebody because of a written consumer or group.
+//! Finds the protections that stop refusing somebody because of a written consumer, block or group.
 //!
 //! A new credential, ACL or membership is no finding: the protection then admits whom it is meant to admit.
 
@@ -12,6 +12,7 @@ use crate::effects::attached::PluginAudience;
 use crate::effects::harm::Harm;
 use crate::effects::review::analysis::Analysis;
 use crate::effects::review::finding::Loss;
+use crate::effects::review::passage::{has_end, is_blocked};
 use crate::effects::transition::WriteSide::{self, After, Before};
 
 /// The kinds that put consumers into the groups of the plugin `acl`.
@@ -19,11 +20,14 @@ pub(super) const GROUPING: [Kind; 3] = [Kind::ACLS, Kind::CONSUMER_GROUPS, Kind:
 
 pub(super) fn find(analysis: &Analysis<'_>) -> Result<(), Harm> {
     let write = analysis.write;
-    for edit in write.edits(Kind::CONSUMERS) {
-        for login in analysis.plugins.read_all(After, logins_with_new_guest(edit, write.before.draft)) {
+    let created = write.edits(Kind::CONSUMERS).map(|edit| (edit, logins_with_new_guest(edit, write.before.draft)));
+    let unblocked = write.edits(Kind::BLOCKS).map(|edit| (edit, logins_with_unblocked_guest(edit, write.after.draft)));
+    for (edit, logins) in created.chain(unblocked) {
+        let loss = if edit.kind == Kind::BLOCKS { Loss::GuestUnblocked } else { Loss::GuestAppears };
+        for login in analysis.plugins.read_all(After, logins) {
             let is_open = |route| !analysis.keeps_out(After, &login, route);
             let cause = (edit.kind, edit.id);
-            analysis.add_where_running(cause, &login, &Loss::GuestAppears, PluginAudience::All, is_open)?;
+            analysis.add_where_running(cause, &login, &loss, PluginAudience::All, is_open)?;
         }
     }
 
@@ -47,6 +51,25 @@ pub(super) fn logins_with_new_guest(edit: &EntityEdit, draft: &Draft<'_>) -> Vec
     let id = edit.before.is_none().then(|| edit.id.to_string());
     let keys = name.as_deref().into_iter().chain(id.as_deref());
     keys.flat_map(|key| draft.plugins_with_anonymous(key)).collect()
+}
+
+/// Returns the plugins whose anonymous consumer loses a block by an edit, or only its block without an end. `after` has
+/// the edit.
+pub(super) fn logins_with_unblocked_guest(edit: &EntityEdit, after: &Draft<'_>) -> Vec<Uuid> {
+    let Some(block) = &edit.before else { return Vec::new() };
+    let Some(guest) = block.reference("consumer").and_then(|id| after.get(Kind::CONSUMERS, id)) else {
+        return Vec::new();
+    };
+    let is_still_blocked = if has_end(block) {
+        !after.children(Kind::BLOCKS, "consumer", guest.id()).is_empty()
+    } else {
+        is_blocked(after, guest.id())
+    };
+    if is_still_blocked {
+        return Vec::new();
+    }
+    let keys = guest.text_member("username").map(String::from).into_iter().chain([guest.id().to_string()]);
+    keys.flat_map(|key| after.plugins_with_anonymous(&key)).collect()
 }
 
 /// Returns the clients that an ACL, a membership or a consumer group concerns, and the name of their group. `None` if

@@ -8,14 +8,19 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tidegate_core::router::compiled::CompiledRule;
+use tidegate_core::router::expression::compile::{self as expression, ExpressionRule};
 use tidegate_core::router::flavor::RouteOrder;
 use tidegate_core::router::{RouteQuery, RouteRule, Router};
 use tidegate_entity::kind::plugin_facts::config_view::shown;
+use tidegate_entity::kinds::route::Route;
+use tidegate_entity::syntax::path;
 use tidegate_entity::{Entity, Kind};
+use tidegate_snapshot::compiled::Snapshot;
 use uuid::Uuid;
 
 use crate::area::RouteArea;
 use crate::effects::harm::Harm;
+use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::route_map::{RouteMap, RoutedSet};
 use crate::effects::transition::WriteSide::{self, After};
 use crate::effects::transition::{STEP_COST, ScopedWrite};
@@ -27,18 +32,23 @@ const ANY_METHOD: [&str; 3] = ["GET", "POST", "DELETE"];
 const PATH_ENDS: [&str; 3] = ["", "/x", "x"];
 /// Maximum number of the sets of one route, and of the methods, that are tried.
 const TRIED_MAX: usize = 4;
+/// Maximum number of characters that a text shows of a host or a path. A shortened example cannot be tried.
+const SHOWN_CHARS_MAX: usize = 250;
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(super) struct ExampleRequest {
     method: String,
     host: String,
-    path: String,
+    /// Normalised.
+    pub path: String,
     headers: BTreeMap<String, String>,
     sni: Option<String>,
 }
 
 pub(super) struct Examples<'a> {
     write: &'a ScopedWrite<'a>,
+    /// A snapshot of the later state, whose router is asked instead of new ones.
+    live: Option<&'a Snapshot>,
     rules: RefCell<CompiledRules>,
     /// Only in the router flavor `traditional`, where the route of a request depends on all routes.
     routers: RefCell<BTreeMap<WriteSide, Rc<WholeRouter>>>,
@@ -56,7 +66,11 @@ type CompiledRules = BTreeMap<(WriteSide, Uuid), Option<Arc<CompiledRule>>>;
 
 impl<'a> Examples<'a> {
     pub(super) fn new(write: &'a ScopedWrite<'a>) -> Self {
-        Self { write, rules: RefCell::default(), routers: RefCell::default() }
+        Self { write, live: None, rules: RefCell::default(), routers: RefCell::default() }
+    }
+
+    pub(super) fn use_router_of(&mut self, snapshot: &'a Snapshot) {
+        self.live = Some(snapshot);
     }
 
     /// Returns a request that a route gets after the write.
@@ -83,19 +97,16 @@ impl<'a> Examples<'a> {
         Ok(None)
     }
 
-    /// Returns requests like `base`, each with another host or method of the route of `set`.
-    pub(super) fn variants(base: &ExampleRequest, set: &RoutedSet, methods: &[&str]) -> Vec<ExampleRequest> {
-        let patterns = rule_of(&set.route).map(|rule| rule.hosts).unwrap_or_default();
-        let hosts = or_else(patterns.iter().map(|host| instance_of(host)), &ANY_HOST);
-        let of_hosts = hosts.into_iter().map(|host| ExampleRequest { host, ..base.clone() });
-        let of_methods = methods.iter().map(|method| ExampleRequest { method: (*method).to_owned(), ..base.clone() });
-        of_hosts.chain(of_methods).collect()
-    }
-
     /// Whether the router selects `route` for a request.
     pub(super) fn gets(&self, side: WriteSide, route: Uuid, request: &ExampleRequest) -> Result<bool, Harm> {
-        let routes = self.write.state(side).routes_for(Some(&request.host), request.path.as_bytes());
+        if let Some(snapshot) = self.live {
+            return Ok(request.ask(|query| snapshot.find(query).map(|found| found.plan.route_id)) == Some(route));
+        }
+
+        let state = self.write.state(side);
+        let mut routes = state.routes_for(Some(&request.host), request.path.as_bytes());
         if self.write.order == RouteOrder::ByPriority {
+            routes.extend(state.routes_with_expression());
             return self.wins_among(side, &routes, route, request);
         }
 
@@ -162,8 +173,33 @@ impl WholeRouter {
 }
 
 impl ExampleRequest {
+    /// Returns a request for `/` with the headers and the server name that a rule demands.
+    pub(super) fn to(rule: &RouteRule, method: &str, host: String) -> Self {
+        Self {
+            method: method.to_owned(),
+            host,
+            path: "/".to_owned(),
+            headers: headers_for([rule].into_iter()),
+            sni: rule.snis.first().map(|name| instance_of(name)),
+        }
+    }
+
+    pub(super) fn with_path(&self, path: String) -> Self {
+        Self { path, ..self.clone() }
+    }
+
+    pub(super) fn with_method(&self, method: &str) -> Self {
+        Self { method: method.to_owned(), ..self.clone() }
+    }
+
+    /// Returns the text of the request without the values of its headers, because some routes compare one with a secret.
+    pub(super) fn without_values(&self) -> String {
+        let headers = self.headers.keys().map(|name| (name.clone(), "...".to_owned())).collect();
+        Self { headers, ..self.clone() }.to_string()
+    }
+
     /// Calls `question` with the request as the router takes it.
-    fn ask<T>(&self, question: impl FnOnce(&RouteQuery<'_>) -> T) -> T {
+    pub(super) fn ask<T>(&self, question: impl FnOnce(&RouteQuery<'_>) -> T) -> T {
         let header = |(name, value): (&String, &String)| {
             HeaderName::try_from(name.as_str()).ok().zip(HeaderValue::try_from(value.as_str()).ok())
         };
@@ -182,7 +218,7 @@ impl ExampleRequest {
 
 impl fmt::Display for ExampleRequest {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} {}{}", shown(&self.method), shown(&self.host), shown(&self.path))?;
+        write!(out, "{} {}{}", shown(&self.method), shown_path(&self.host), shown_path(&self.path))?;
         for (name, value) in &self.headers {
             write!(out, " with {}: {}", shown(name), shown(value))?;
         }
@@ -193,9 +229,7 @@ impl fmt::Display for ExampleRequest {
 /// Returns requests that may be in both sets, the most natural first.
 pub(super) fn candidates(sets: [&RoutedSet; 2]) -> Vec<ExampleRequest> {
     let rules = Vec::from_iter(sets.iter().filter_map(|set| rule_of(&set.route)));
-    let conditions = rules.iter().flat_map(|rule| &rule.headers);
-    let headers =
-        BTreeMap::from_iter(conditions.filter_map(|(name, values)| Some((name.clone(), values.first()?.clone()))));
+    let headers = headers_for(rules.iter());
     let sni = rules.iter().find_map(|rule| rule.snis.first()).map(|name| instance_of(name));
 
     let patterns = || sets.iter().filter_map(|set| set.requests.host.as_deref());
@@ -232,15 +266,49 @@ pub(super) fn candidates(sets: [&RoutedSet; 2]) -> Vec<ExampleRequest> {
     requests
 }
 
+/// Returns hosts that match some of these patterns, or any hosts if there is no pattern. A wildcard gets two, because
+/// another route may have the first.
+pub(super) fn hosts_for(patterns: &[&str]) -> Vec<String> {
+    or_else(patterns.iter().flat_map(|host| [instance_of(host), host.replace('*', "x")]), &ANY_HOST)
+}
+
+/// Returns a path as a client can send it.
+pub(super) fn shown_path(path: &str) -> String {
+    let escaped = path::escape(path.as_bytes());
+    match escaped.char_indices().nth(SHOWN_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &escaped[..end]),
+        None => escaped.into_owned(),
+    }
+}
+
 /// Returns `None` for a route that the router does not have.
-fn compile(write: &ScopedWrite<'_>, side: WriteSide, order: RouteOrder, id: Uuid) -> Option<Arc<CompiledRule>> {
+pub(super) fn compile(
+    write: &ScopedWrite<'_>,
+    side: WriteSide,
+    order: RouteOrder,
+    id: Uuid,
+) -> Option<Arc<CompiledRule>> {
     write.served(side, id)?;
     let route = write.state(side).get(Kind::ROUTES, id)?;
-    order.compile(&rule_of(&route)?, route.created_s().unwrap_or_default()).ok().map(Arc::new)
+    let compiled = match rule_of(&route) {
+        Some(rule) => order.compile(&rule, route.created_s().unwrap_or_default()),
+        // Only the flavor `expressions`, which has the default order, serves a route with an expression.
+        None if order == RouteOrder::ByPriority => {
+            let Route { expression, priority, protocols, .. } = route.read().ok()?;
+            expression::compile(&ExpressionRule { id, expression: expression?, priority, protocols })
+        }
+        None => return None,
+    };
+    compiled.ok().map(Arc::new)
+}
+
+fn headers_for<'r>(rules: impl Iterator<Item = &'r RouteRule>) -> BTreeMap<String, String> {
+    let conditions = rules.flat_map(|rule| &rule.headers);
+    conditions.filter_map(|(name, values)| Some((name.clone(), values.first()?.clone()))).collect()
 }
 
 fn rule_of(route: &Entity) -> Option<RouteRule> {
-    Some(RouteRule { id: route.id(), ..RouteArea::of(&route.doc())?.rule })
+    Some(RouteRule { id: route.id(), ..RouteArea::of(&route.members(MATCH_FIELDS))?.rule })
 }
 
 /// Returns a name that a host with a wildcard matches.

@@ -13,23 +13,35 @@ use uuid::Uuid;
 
 use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::review::analysis::{Analysis, Purpose};
-use crate::effects::review::{find_losses, traps, upgrade, wording};
+use crate::effects::review::{find_losses, holes, traps, upgrade, wording};
 use crate::effects::transition::ScopedWrite;
 
 /// The part of a configuration that a review reads. Of the consumers, it has only those that plugins name, so lifting
-/// the last ban of a consumer looks like the deletion of that consumer, and causes no warning.
+/// the last ban of a consumer looks like the deletion of that consumer, and causes no warning. Of groups and blocks, it has
+/// those of anonymous consumers.
 pub struct ReviewedConfig(Catalog);
+
+/// The kinds whose entities belong to one consumer, and decide whether that consumer passes.
+const STANDING: [Kind; 3] = [Kind::ACLS, Kind::CONSUMER_GROUP_CONSUMERS, Kind::BLOCKS];
 
 impl ReviewedConfig {
     pub const KINDS: [Kind; 5] = [Kind::SERVICES, Kind::ROUTES, Kind::PLUGINS, Kind::CONSUMER_GROUPS, Kind::CONSUMERS];
 
+    /// Returns all kinds that `of` reads.
+    pub fn kinds() -> impl Iterator<Item = Kind> {
+        Self::KINDS.into_iter().chain([Kind::UPSTREAMS, Kind::TARGETS]).chain(STANDING)
+    }
+
     pub fn of<'e>(entities: impl IntoIterator<Item = &'e Arc<Entity>>) -> Self {
         let mut kept = Vec::new();
         let mut consumers = Vec::new();
+        let mut standing = Vec::new();
         for entity in entities {
             if entity.kind() == Kind::CONSUMERS {
                 consumers.push(entity);
-            } else if Self::KINDS.contains(&entity.kind()) {
+            } else if STANDING.contains(&entity.kind()) {
+                standing.push(entity);
+            } else if Self::kinds().any(|kind| kind == entity.kind()) {
                 kept.push(Arc::clone(entity));
             }
         }
@@ -42,13 +54,20 @@ impl ReviewedConfig {
                 guests.extend(value_at(&plugin.members(&["config"]), "config.anonymous").as_str().map(str::to_owned));
             }
         }
-        ids.extend(guests.iter().filter_map(|guest| guest.parse::<Uuid>().ok()));
+        let mut guest_ids = HashSet::<Uuid>::from_iter(guests.iter().filter_map(|guest| guest.parse().ok()));
         let is_guest = |it: &Entity| it.text_member("username").is_some_and(|name| guests.contains(&*name));
-        kept.extend(consumers.into_iter().filter(|it| ids.contains(&it.id()) || is_guest(it)).cloned());
+        guest_ids.extend(consumers.iter().filter(|it| is_guest(it)).map(|it| it.id()));
+        kept.extend(consumers.into_iter().filter(|it| ids.contains(&it.id()) || guest_ids.contains(&it.id())).cloned());
+        kept.extend(
+            standing
+                .into_iter()
+                .filter(|it| it.reference("consumer").is_some_and(|id| guest_ids.contains(&id)))
+                .cloned(),
+        );
         Self(Catalog::of(kept, Revision::default()))
     }
 
-    /// Returns the warnings about the traps in this configuration.
+    /// Returns the warnings about the traps and holes in this configuration.
     pub fn warnings(&self, order: RouteOrder) -> Vec<String> {
         self.review(order, self, &[])
     }
@@ -75,7 +94,8 @@ impl ReviewedConfig {
         let [before, after] = [earlier, self].map(|config| Draft::new(&config.0, 0));
         let write = ScopedWrite::by(None, [&before, &after], edits).in_order(order);
         let analysis = Analysis::new(&write, Purpose::Warning);
-        let outcome = find_losses(&analysis).and_then(|()| traps::find_all(&analysis));
+        let outcome =
+            find_losses(&analysis).and_then(|()| traps::find_all(&analysis)).and_then(|()| holes::find_all(&analysis));
         wording::warnings(&analysis, outcome.is_ok())
     }
 }

@@ -29,6 +29,13 @@ pub(super) enum Loss {
         to: Uuid,
         trap: Option<RouteTrap>,
     },
+    /// The requests of the route `by` arrive at the server like theirs. Without a `hole`, they only may.
+    Exposed {
+        by: Uuid,
+        /// Whether that route has no protection at all.
+        is_wide_open: bool,
+        hole: Option<Box<Hole>>,
+    },
     /// Their route gets another service.
     OtherService,
     Deleted,
@@ -43,6 +50,8 @@ pub(super) enum Loss {
     },
     /// The consumer that the plugin names as anonymous begins to exist.
     GuestAppears,
+    /// That consumer is no longer blocked, or only for a time.
+    GuestUnblocked,
     /// Consumers leave a group that the plugin denies, or get one that it allows.
     Regrouped {
         group: String,
@@ -64,8 +73,36 @@ pub(super) enum RouteTrap {
     Age,
     /// In the router flavor `traditional`, it is tried first although it has the lower priority.
     Shortlisted,
-    /// It has a host or a method that the protected route lacks.
-    Uncovered,
+    /// It has a writing method that the protected route lacks.
+    OtherMethod,
+}
+
+/// Two requests that reach a server with the same method and path.
+#[derive(Clone)]
+pub(super) struct Hole {
+    /// The request that evades a protection.
+    pub example: ExampleRequest,
+    /// The request that meets it.
+    pub like: ExampleRequest,
+    /// The path at the server.
+    pub arrival: String,
+    pub fix: HoleFix,
+}
+
+/// The smallest change that closes a hole, or states that it is intended.
+#[derive(Clone, Copy)]
+pub(super) enum HoleFix {
+    /// The open route leads to only a part of the protected paths, so it is probably an exception that lacks its tag.
+    Declare,
+    /// This and the next three turn `strip_path` off.
+    KeepOpenPath,
+    KeepOpenPathAndDeclare,
+    KeepProtectedPath,
+    KeepBothPaths,
+    /// The protected route needs the hosts and headers of the open one.
+    SameClients,
+    /// The open route needs the plugin.
+    Protect,
 }
 
 impl Finding {
@@ -73,7 +110,7 @@ impl Finding {
     /// same culprit are reported together.
     pub(super) fn culprit(&self) -> Uuid {
         match &self.loss {
-            Loss::Rerouted { to, .. } => *to,
+            Loss::Rerouted { to: route, .. } | Loss::Exposed { by: route, .. } => *route,
             Loss::Replaced { by, .. } => by.entity.id(),
             _ => self.cause.1,
         }

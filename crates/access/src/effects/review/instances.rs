@@ -97,6 +97,9 @@ fn compare(analysis: &Analysis<'_>, edit: &EntityEdit, place: Attachment, client
         };
         for gap in analysis.gaps((Before, earlier), route, clients)?.into_iter().filter(|gap| analysis.counts(gap)) {
             let Some(loss) = loss_by(edit, &gap) else { continue };
+            if analysis.is_meant_open(route, &gap.lost) {
+                continue;
+            }
             let cause = (edit.kind, edit.id);
             let routes = Vec::from_iter(route.route);
             if !analysis.add(Finding { cause, lost: gap.lost, loss, clients, routes, example: None })? {

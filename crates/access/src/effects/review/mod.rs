@@ -1,11 +1,12 @@
 //! The review of a change: which requests lose a protection, and how.
 //!
-//! One `analysis` compares the plugins that requests meet before and after the change. Four searches feed it:
+//! One `analysis` compares the plugins that requests meet before and after the change. Five searches feed it:
 //!
 //! - `moves`: requests go to another route or service.
 //! - `instances`: a plugin is deleted, disabled, moved, weakened or replaced.
 //! - `consumers`: an anonymous consumer appears, or the groups of a consumer change.
-//! - `traps`: a protection never applies where its author expects it. This needs no earlier state.
+//! - `traps`: a protection never applies where its author expects it. This and the next need no earlier state.
+//! - `holes`: a request arrives at a server like one that a protection would have checked.
 //!
 //! A warning must be true, so it reports only a certain loss. A `rollout` waits for every possible one.
 
@@ -14,10 +15,13 @@ mod consumers;
 mod example;
 pub mod files;
 mod finding;
+mod holes;
 mod instances;
 mod moves;
+mod passage;
 pub mod rollout;
 mod route_traps;
+pub mod routes;
 mod traps;
 mod upgrade;
 mod wording;
@@ -44,7 +48,8 @@ pub fn warnings(order: RouteOrder, draft: &Draft<'_>, edits: &[EntityEdit], scop
     let write = ScopedWrite::by(scope, [&before, &after], edits).in_order(order);
 
     let analysis = Analysis::new(&write, Purpose::Warning);
-    let outcome = find_losses(&analysis).and_then(|()| traps::find_new(&analysis));
+    let outcome =
+        find_losses(&analysis).and_then(|()| traps::find_new(&analysis)).and_then(|()| holes::find_new(&analysis));
     wording::warnings(&analysis, outcome.is_ok())
 }
 
@@ -60,6 +65,11 @@ pub fn replaced_by(draft: &Draft<'_>, plugin: Uuid, route: Option<Uuid>, consume
     rivals.map(|it| it.entity.id()).filter(|id| *id != plugin).collect()
 }
 
+/// The part of the review that can refuse the write of a token with a scope.
+pub(super) fn check_intentions(write: &ScopedWrite<'_>) -> Result<(), Harm> {
+    holes::check_intentions(&Analysis::new(write, Purpose::Warning))
+}
+
 /// Fails if the analysis exceeds its bound of work. It then has the findings so far.
 fn find_losses(analysis: &Analysis<'_>) -> Result<(), Harm> {
     instances::find(analysis)?;
@@ -70,7 +80,8 @@ fn find_losses(analysis: &Analysis<'_>) -> Result<(), Harm> {
 /// False for all writes of a sign-up, which therefore need no analysis.
 fn may_matter(edit: &EntityEdit, draft: &Draft<'_>) -> bool {
     match edit.kind {
-        kind if kind == Kind::ROUTES || kind == Kind::PLUGINS => true,
+        kind if [Kind::ROUTES, Kind::PLUGINS, Kind::UPSTREAMS, Kind::TARGETS].contains(&kind) => true,
+        kind if kind == Kind::BLOCKS => !consumers::logins_with_unblocked_guest(edit, draft).is_empty(),
         kind if kind == Kind::CONSUMERS => !consumers::logins_with_new_guest(edit, draft).is_empty(),
         kind => edit.before.is_some() && (kind == Kind::SERVICES || consumers::GROUPING.contains(&kind)),
     }

@@ -1,14 +1,13 @@
 //! Finds the requests that lose a protection because they go to another route or service.
 
-use tidegate_entity::Kind;
-use uuid::Uuid;
+use tidegate_entity::kinds::intent_tags::RouteIntent;
 
 use crate::effects::harm::Harm;
 use crate::effects::reordering;
 use crate::effects::review::analysis::{Analysis, Purpose};
 use crate::effects::review::example::ExampleRequest;
 use crate::effects::review::finding::{Finding, Loss, RouteTrap};
-use crate::effects::review::route_traps::{has_same_server, outranking};
+use crate::effects::review::route_traps::outranking;
 use crate::effects::route_map::RoutedSet;
 use crate::effects::transition::WriteSide::{After, Before};
 
@@ -34,7 +33,7 @@ fn judge(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet, changed: &Ro
     let remains = |trap: &RouteTrap| *trap == RouteTrap::Fields || !analysis.routes.changed.contains(&from.route.id());
     let trap = if is_warning { outranking(analysis, from, to)?.filter(remains) } else { None };
     let is_outranking = trap.is_some();
-    if is_warning && !is_outranking && is_for_another_app(analysis, from, to) {
+    if is_warning && is_intended(from, to, is_outranking) {
         return Ok(());
     }
 
@@ -53,7 +52,7 @@ fn judge(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet, changed: &Ro
         return Ok(());
     }
 
-    let cause = cause(analysis, changed);
+    let cause = analysis.cause_of_change(changed);
     for gap in gaps {
         let loss = if old == new { Loss::OtherService } else { Loss::Rerouted { to: new, trap } };
         let routes = vec![old];
@@ -69,18 +68,10 @@ fn judge(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet, changed: &Ro
     Ok(())
 }
 
-/// Whether a new route takes a part of the requests of another to a different server, which exposes nothing.
-fn is_for_another_app(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet) -> bool {
-    let is_new = analysis.write.before.draft.get(Kind::ROUTES, to.route.id()).is_none();
-    is_new && !to.requests.covers([&from.requests; 2]) && !has_same_server(analysis, from, to)
-}
-
-/// Returns the written route, or else the service that is turned on or off.
-fn cause(analysis: &Analysis<'_>, changed: &RoutedSet) -> (Kind, Uuid) {
-    let route = changed.route.id();
-    let [old, new] = [Before, After].map(|side| analysis.write.state(side).get(Kind::ROUTES, route));
-    match changed.attachment.service {
-        Some(service) if old == new => (Kind::SERVICES, service),
-        _ => (Kind::ROUTES, route),
-    }
+/// Whether the tags of `to` state that it gets these requests on purpose. A public route excuses only the paths that it
+/// names, and so not those of a longer path that is deleted or outranked.
+fn is_intended(from: &RoutedSet, to: &RoutedSet, is_outranking: bool) -> bool {
+    let intent = RouteIntent::of(&to.route);
+    let names_paths = !is_outranking && to.requests.literal.len().max(1) >= from.requests.literal.len();
+    intent.mirrors(&from.route) || (intent.is_public && names_paths)
 }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::effects::harm::Harm;
 use crate::effects::reordering;
 use crate::effects::review::analysis::{Analysis, Purpose};
-use crate::effects::review::{find_losses, wording};
+use crate::effects::review::{find_losses, holes, wording};
 use crate::effects::transition::WriteSide::Before;
 use crate::effects::transition::{Attachment, ScopedWrite};
 
@@ -31,7 +31,8 @@ pub fn of(order: RouteOrder, before: &Draft<'_>, edits: &[EntityEdit]) -> Rollou
     let write = ScopedWrite::by(None, [before, &after], edits).in_order(order);
     let analysis = Analysis::new(&write, Purpose::Rollout);
 
-    let separate_routes = match find_losses(&analysis).and_then(|()| separate_routes(&analysis)) {
+    let outcome = find_losses(&analysis).and_then(|()| holes::find_new(&analysis));
+    let separate_routes = match outcome.and_then(|()| separate_routes(&analysis)) {
         Ok(routes) => routes,
         Err(harm) => {
             let reason = match harm {

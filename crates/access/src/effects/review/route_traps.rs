@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use tidegate_entity::Kind;
+use tidegate_entity::kinds::intent_tags::RouteIntent;
 use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
@@ -88,7 +89,7 @@ pub(super) fn outranking(
     Ok((is_part || has_same_server(analysis, specific, wide)).then_some(trap))
 }
 
-pub(super) fn has_same_server(analysis: &Analysis<'_>, one: &RoutedSet, other: &RoutedSet) -> bool {
+fn has_same_server(analysis: &Analysis<'_>, one: &RoutedSet, other: &RoutedSet) -> bool {
     if one.attachment.service == other.attachment.service {
         return one.attachment.service.is_some();
     }
@@ -112,8 +113,8 @@ fn judge(analysis: &Analysis<'_>, own: &RoutedSet, wide: &RoutedSet, plugin: Opt
         report(analysis, trap, [own, wide], plugin)?;
     }
     // A shortlist takes only some requests, or none.
-    if trap.is_none_or(|trap| trap == RouteTrap::Shortlisted) && is_uncovered(analysis, own, wide)? {
-        report(analysis, RouteTrap::Uncovered, [own, wide], plugin)?;
+    if trap.is_none_or(|trap| trap == RouteTrap::Shortlisted) && leaves_method(analysis, own, wide) {
+        report(analysis, RouteTrap::OtherMethod, [own, wide], plugin)?;
     }
     Ok(())
 }
@@ -128,9 +129,9 @@ fn report(
     let [route, to] = [own, wide].map(|set| set.route.id());
     let mut gaps = analysis.gaps((After, own.attachment), wide.attachment, PluginAudience::All)?;
     gaps.retain(|gap| gap.is_certain && plugin.is_none_or(|id| id == gap.lost.entity.id()));
-    // A limit for only one host or method is ordinary.
-    gaps.retain(|gap| trap != RouteTrap::Uncovered || !gap.is_of_limit());
-    if gaps.is_empty() {
+    // A limit for only one method is ordinary.
+    gaps.retain(|gap| trap != RouteTrap::OtherMethod || !gap.is_of_limit());
+    if gaps.is_empty() || RouteIntent::of(&wide.route).mirrors(&own.route) {
         return Ok(());
     }
 
@@ -148,20 +149,14 @@ fn report(
     Ok(())
 }
 
-/// Whether `wide` is a shorter prefix of the same app, and its route has a host or a method that `own` lacks.
-fn is_uncovered(analysis: &Analysis<'_>, own: &RoutedSet, wide: &RoutedSet) -> Result<bool, Harm> {
+/// Whether `wide` is a shorter prefix of the same app, and has a writing method that `own` lacks. That is no hole, because
+/// no request with this method is protected.
+fn leaves_method(analysis: &Analysis<'_>, own: &RoutedSet, wide: &RoutedSet) -> bool {
     let [long, short] = [own, wide].map(|set| &set.requests);
-    if !short.is_prefix() || !short.is_shorter_than(long) || short.methods() == ["OPTIONS"] {
-        return Ok(false);
-    }
-    let mut lacks_some = !lacking_methods(own, wide).is_empty();
-    if !lacks_some && long.host.is_some() {
-        let protected = analysis.routes.sets(After, [own.route.id()])?;
-        let open = analysis.routes.sets(After, [wide.route.id()])?;
-        analysis.write.spend(protected.len() * open.len())?;
-        lacks_some = open.iter().any(|set| !protected.iter().any(|it| it.requests.has_hosts_of(&set.requests)));
-    }
-    Ok(lacks_some && has_same_server(analysis, own, wide))
+    short.is_prefix()
+        && short.is_shorter_than(long)
+        && !lacking_methods(own, wide).is_empty()
+        && has_same_server(analysis, own, wide)
 }
 
 /// Returns the writing methods that only `wide` has. None count unless `own` is a prefix for `GET`, because it is
@@ -191,9 +186,9 @@ fn example_of(
         | RouteTrap::Tie
         | RouteTrap::Age
         | RouteTrap::Shortlisted => examples.find([own, wide], is_taken),
-        RouteTrap::Uncovered => {
+        RouteTrap::OtherMethod => {
             let Some(base) = examples.find([own, wide], is_contested)? else { return Ok(None) };
-            for request in Examples::variants(&base, wide, &lacking_methods(own, wide)) {
+            for request in lacking_methods(own, wide).into_iter().map(|method| base.with_method(method)) {
                 if !examples.matches(route, &request)? && examples.gets(After, to, &request)? {
                     return Ok(Some(request));
                 }

@@ -8,7 +8,8 @@ use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::review::analysis::{Analysis, ROUTES_MAX};
-use crate::effects::review::finding::{Finding, Loss, RouteTrap};
+use crate::effects::review::example::shown_path;
+use crate::effects::review::finding::{Finding, HoleFix, Loss, RouteTrap};
 use crate::effects::transition::ScopedWrite;
 use crate::effects::transition::WriteSide::After;
 
@@ -27,11 +28,21 @@ pub(super) fn opening(finding: &Finding) -> String {
         Loss::Rerouted { .. } | Loss::OtherService => {
             format!("it takes requests away from their {}", finding.lost.name)
         }
+        Loss::Exposed { hole: Some(_), .. } => {
+            format!("it lets requests reach the paths of another route without its {}", finding.lost.name)
+        }
+        Loss::Exposed { hole: None, .. } => {
+            format!(
+                "a plugin rewrites paths, so requests may reach those of another route without its {}",
+                finding.lost.name
+            )
+        }
         Loss::Deleted | Loss::Disabled => "it ends a login or a restriction".to_owned(),
         Loss::Moved(field) => format!("it changes {field}, and so where the plugin runs"),
         Loss::Weakened(weakening) => format!("it changes config.{}", weakening.field),
         Loss::Replaced { .. } => "it replaces a plugin with a wider scope".to_owned(),
         Loss::GuestAppears => "a login admits strangers as this consumer".to_owned(),
+        Loss::GuestUnblocked => "a login admits strangers as the blocked consumer".to_owned(),
         Loss::Regrouped { .. } => "it changes the groups of a consumer".to_owned(),
     }
 }
@@ -50,8 +61,11 @@ fn warning(analysis: &Analysis<'_>, finding: &Finding) -> String {
     let (reason, fix) = reason_and_fix(write, finding);
 
     let taker = if let Loss::Rerouted { to, .. } = finding.loss { Some(to) } else { None };
-    let is_visible = !finding.routes.iter().chain(&taker).any(|id| write.is_foreign(Kind::ROUTES, *id));
-    let example = finding.example.as_ref().filter(|_| is_visible).map(|it| format!(" (example: {it})"));
+    let is_visible = match (&finding.loss, finding.routes.first()) {
+        (Loss::Exposed { by, .. }, Some(route)) => shows_paths(write, [*by, *route]),
+        _ => !finding.routes.iter().chain(&taker).any(|id| write.is_foreign(Kind::ROUTES, *id)),
+    };
+    let example = if is_visible { finding.example.as_ref().map(|it| format!(" (example: {it})")) } else { None };
     let example = example.unwrap_or_default();
     format!("requests{clients} to {routes} {lose} {part}the protection of {plugin}{example}, because {reason}: {fix}")
 }
@@ -83,10 +97,28 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String
             let how = how(weakening, by.is_foreign || lost.is_foreign);
             return (format!("{winner} replaces {loser}, and {how}"), replacement_fix(lost, &winner, weakening));
         }
-        Loss::Rerouted { to, .. } => (
-            format!("they go to {} instead", label(write, Kind::ROUTES, *to)),
-            "add the plugin to that route".to_owned(),
-        ),
+        Loss::Exposed { by, is_wide_open, hole } => {
+            let routes = [*by, finding.routes.first().copied().unwrap_or_default()];
+            let route = label(write, Kind::ROUTES, *by);
+            let route = if *is_wide_open && !write.is_foreign(Kind::ROUTES, *by) {
+                route.replacen("route", "open route", 1)
+            } else {
+                route
+            };
+            let reason = match hole {
+                Some(hole) if shows_paths(write, routes) => format!(
+                    "{route} forwards that request as {}, like the protected request {}",
+                    shown_path(&hole.arrival),
+                    hole.like
+                ),
+                _ => format!("{route} forwards requests to the same paths of the same server"),
+            };
+            return (reason, hole_fix(write, hole.as_ref().map_or(HoleFix::Protect, |hole| hole.fix), routes, lost));
+        }
+        Loss::Rerouted { to, .. } => {
+            let reason = format!("they go to {} instead", label(write, Kind::ROUTES, *to));
+            return (reason, "add the plugin to that route, or the tag intent:public if that is intended".to_owned());
+        }
         Loss::OtherService => {
             ("the route gets another service".to_owned(), "add the plugin to that service".to_owned())
         }
@@ -105,6 +137,10 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String
                 "remove config.anonymous from the plugin".to_owned(),
             )
         }
+        Loss::GuestUnblocked => (
+            "those without a credential pass as the anonymous consumer once its block has ended".to_owned(),
+            "remove config.anonymous from the plugin".to_owned(),
+        ),
         Loss::Regrouped { group, is_denied: true } => {
             (format!("they leave the denied group '{}'", shown(group)), "keep that group".to_owned())
         }
@@ -115,8 +151,47 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String
     (reason, format!("unless that is intended, {undoing}"))
 }
 
+/// Whether the caller may see the paths of two routes, and those at their servers.
+pub(super) fn shows_paths(write: &ScopedWrite<'_>, routes: [Uuid; 2]) -> bool {
+    let service = |route| write.served(After, route).and_then(|it| it.service);
+    !routes.into_iter().any(|id| {
+        write.is_foreign(Kind::ROUTES, id) || service(id).is_some_and(|it| write.is_foreign(Kind::SERVICES, it))
+    })
+}
+
+/// Returns the way out of a hole between an open and a protected route.
+pub(super) fn hole_fix(write: &ScopedWrite<'_>, fix: HoleFix, routes: [Uuid; 2], lost: &AttachedPlugin) -> String {
+    let [open, protected] = routes.map(|id| label(write, Kind::ROUTES, id));
+    let plugin = shown(&lost.name);
+    // A team can neither change a foreign route, nor state that its own evades a foreign plugin on purpose.
+    if lost.is_foreign || routes.iter().any(|id| write.is_foreign(Kind::ROUTES, *id)) {
+        return match fix {
+            HoleFix::KeepOpenPath if !write.is_foreign(Kind::ROUTES, routes[0]) => {
+                format!("set strip_path=false on {open}")
+            }
+            _ => "ask an operator".to_owned(),
+        };
+    }
+
+    let change = match fix {
+        HoleFix::Declare => return format!("add {plugin} to {open}, or the tag intent:public if that is intended"),
+        HoleFix::KeepOpenPathAndDeclare => {
+            return format!("set strip_path=false on {open}, and give it the tag intent:public");
+        }
+        HoleFix::KeepOpenPath => return format!("set strip_path=false on {open}"),
+        HoleFix::KeepProtectedPath => format!("set strip_path=false on {protected}"),
+        HoleFix::KeepBothPaths => "set strip_path=false on both routes".to_owned(),
+        HoleFix::SameClients => "give both routes the same hosts and headers".to_owned(),
+        HoleFix::Protect => format!("add {plugin} to {open}"),
+    };
+    let name =
+        write.after.draft.get(Kind::ROUTES, routes[1]).and_then(|it| it.text_member("name").map(|name| shown(&name)));
+    let name = name.filter(|name| !name.ends_with("...")).unwrap_or_else(|| routes[1].to_string());
+    format!("{change}, or give {open} the tag mirrors:{name} if that is intended")
+}
+
 /// Returns what the open route does, and the way out.
-fn trap_and_fix(trap: RouteTrap) -> (&'static str, &'static str) {
+pub(super) fn trap_and_fix(trap: RouteTrap) -> (&'static str, &'static str) {
     match trap {
         RouteTrap::Fields => (
             "has a higher priority, although its path is shorter",
@@ -144,10 +219,9 @@ fn trap_and_fix(trap: RouteTrap) -> (&'static str, &'static str) {
              as a regex",
             "give both routes the same hosts and headers, and write that regex differently",
         ),
-        RouteTrap::Uncovered => (
-            "has a shorter path, and a host or method that the protected route lacks",
-            "give both routes the same hosts and methods",
-        ),
+        RouteTrap::OtherMethod => {
+            ("has a shorter path, and a method that the protected route lacks", "give both routes the same methods")
+        }
     }
 }
 

@@ -56,12 +56,24 @@ pub(super) fn button(visit: &Visit) -> Markup {
     html! { @if visit.may_open(PATH) { a.button href=(PATH) { "Which routes are open?" } } }
 }
 
+/// Returns the access with a capital, to begin a sentence.
+fn access_word(route: &ListedRoute) -> &'static str {
+    match route.access.known() {
+        Some(RouteAccess::Open) => "Open",
+        Some(RouteAccess::Unknown) | None => "Unknown",
+        Some(RouteAccess::Protected) => "Protected",
+        Some(RouteAccess::Closed) => "Closed",
+    }
+}
+
 fn row(route: &ListedRoute) -> Markup {
     let (tone, word) = match route.access.known() {
-        Some(RouteAccess::Open) => (Tone::Bad, "Open"),
-        Some(RouteAccess::Unknown) | None => (Tone::Warn, "Unknown"),
-        Some(RouteAccess::Protected) => (Tone::Good, "Protected"),
-        Some(RouteAccess::Closed) => (Tone::Neutral, "Closed"),
+        Some(RouteAccess::Open) if route.intended && !route.has_hole() => (Tone::Neutral, "Public"),
+        Some(RouteAccess::Protected) if !route.exposed_by.is_empty() => (Tone::Bad, "Exposed"),
+        Some(RouteAccess::Open) => (Tone::Bad, access_word(route)),
+        Some(RouteAccess::Unknown) | None => (Tone::Warn, access_word(route)),
+        Some(RouteAccess::Protected) => (Tone::Good, access_word(route)),
+        Some(RouteAccess::Closed) => (Tone::Neutral, access_word(route)),
     };
     html! {
         tr {
@@ -78,7 +90,8 @@ fn row(route: &ListedRoute) -> Markup {
                 }
             }
             td.applies {
-                @if let Some(reason) = &route.reason { div { (word) " because " (parts::text(reason)) } }
+                @if let Some(reason) = &route.reason { div { (access_word(route)) " because " (parts::text(reason)) } }
+                @for finding in route.findings() { div { strong { (parts::sentence(&finding)) } } }
                 @for plugin in &route.plugins { div { (described(plugin)) } }
                 @for counts in &route.per_consumer { div { (parts::text(&counts.name)) ": " (counts.phrase()) } }
                 @for plugin in &route.inactive { div.muted { "Not in effect: " (described(plugin)) } }

@@ -5,20 +5,23 @@
 
 mod plugins;
 mod row;
+mod source;
 mod survey;
 mod verdict;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::StatusCode;
+use serde_json::Value;
+use tidegate_access::effects::review;
 use tidegate_admin_http::query::{QueryArguments, encode_offset, link};
 use tidegate_admin_http::reply::{self, ReplyResult};
 use tidegate_admin_http::typed;
-use tidegate_base::order::Order;
 use tidegate_base::pace;
+use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
-use tidegate_entity::kinds::route::Route;
+use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::{Entity, Kind};
 use tidegate_plugins::installed;
 use tidegate_proto::Revision;
@@ -28,12 +31,14 @@ use uuid::Uuid;
 
 use crate::answers::route_table::{RouteAccess, RouteTable};
 use crate::caller::Caller;
+use crate::endpoints::route_table::source::EntitySource;
 use crate::endpoints::route_table::survey::RouteSurvey;
 use crate::handles::AdminHandles;
-use crate::team::TeamView;
 
 /// Number of characters of a name that decide the position of its route. The position is part of a URL.
 const ORDERED_CHARS: usize = 100;
+/// Number of routes that are reviewed together, while writes wait.
+const REVIEWED_AT_ONCE: usize = 16;
 
 /// The routes that a table lists.
 struct RouteSelection {
@@ -56,18 +61,13 @@ pub(crate) async fn list(handles: &AdminHandles, caller: &Caller, query: &QueryA
         after: query.offset()?,
         size: query.size()?,
     };
-    let (entities, revision) = handles.ledger.read(|catalog| {
-        let all = [Kind::ROUTES, Kind::SERVICES, Kind::PLUGINS].into_iter().flat_map(|kind| catalog.all(kind));
-        (Vec::from_iter(all.cloned()), catalog.revision())
-    });
-    handles.live.wait_for(revision).await;
+    handles.live.wait_for(handles.ledger.read(Catalog::revision)).await;
     let Some(snapshot) = handles.live.load() else {
         return Ok(reply::message(StatusCode::SERVICE_UNAVAILABLE, "the node has no configuration yet"));
     };
 
-    let team = TeamView::of(caller, &handles.ledger);
-    let work =
-        move || table(&RouteSurvey::new(&snapshot, &entities, &snapshot.broken_plugins, team.as_ref()), &selection);
+    let source = EntitySource::Node(Arc::clone(&handles.ledger), caller.clone());
+    let work = move || table(&RouteSurvey::new(&snapshot, &source, &snapshot.broken_plugins), &selection);
     let mut table = match pace::run_in_background(work).await {
         Ok(table) => table,
         Err(panic) => return Ok(reply::unexpected(&panic)),
@@ -93,42 +93,59 @@ pub fn of_file(entities: &[Arc<Entity>], mut builder: SnapshotBuilder) -> (Route
 
     let all = RouteSelection { only_open: false, search: String::new(), after: None, size: usize::MAX };
     let none_broken = BTreeSet::new();
-    let table = table(&RouteSurvey::new(&snapshot, entities, &none_broken, None), &all);
+    let source = EntitySource::File(Box::new(Catalog::of(entities.iter().cloned(), Revision::default())));
+    let table = table(&RouteSurvey::new(&snapshot, &source, &none_broken), &all);
     (table, errors)
 }
 
-/// Judges all routes for the counts, and describes only those of the page.
+/// Judges all routes for the counts, and keeps and describes only those of the page.
 fn table(survey: &RouteSurvey<'_>, selection: &RouteSelection) -> RouteTable {
     let mut table = RouteTable::default();
-    let mut selected = Vec::new();
-    for route in survey.routes() {
+    let mut page = BTreeMap::new();
+    let mut has_more = false;
+    for route in survey.source.all(Kind::ROUTES).into_iter().filter(|route| survey.source.shows(route)) {
+        pace::yield_point();
         let verdict = verdict::of(survey, &route);
         table.count(&verdict.access.into());
         let position = position(&route);
-        if selection.includes(&route, verdict.access) && selection.after.as_ref().is_none_or(|it| position > *it) {
-            selected.push((position, route, verdict));
+        if selection.after.as_ref().is_none_or(|it| position > *it) && selection.includes(&route, verdict.access) {
+            page.insert(position, (route, verdict));
+        }
+        if page.len() > selection.size {
+            page.pop_last();
+            has_more = true;
         }
     }
-
-    selected.order_by(|one, other| one.0.cmp(&other.0));
-    if selected.len() > selection.size {
-        selected.truncate(selection.size);
-        table.offset = selected.last().map(|(position, ..)| encode_offset(position));
+    if has_more {
+        table.offset = page.last_key_value().map(|(position, _)| encode_offset(position));
     }
-    table.data = selected.into_iter().map(|(_, route, verdict)| row::of(survey, route, verdict)).collect();
+
+    let ids = Vec::from_iter(page.values().map(|(route, _)| route.id()));
+    let reviews = ids.chunks(REVIEWED_AT_ONCE).flat_map(|routes| {
+        survey.source.read(|draft| review::routes::of(draft, survey.snapshot, routes, survey.source.scope()))
+    });
+    let rows = page.into_values().zip(reviews);
+    table.data = rows.map(|((route, verdict), review)| row::of(survey, &route, verdict, review)).collect();
     table
 }
 
-fn position(route: &Route) -> RoutePosition {
-    (route.name.as_deref().unwrap_or_default().chars().take(ORDERED_CHARS).collect(), route.id)
+fn position(route: &Entity) -> RoutePosition {
+    (route.text_member("name").unwrap_or_default().chars().take(ORDERED_CHARS).collect(), route.id())
 }
 
 impl RouteSelection {
-    fn includes(&self, route: &Route, access: RouteAccess) -> bool {
-        let listed = route.hosts.iter().chain(&route.paths).flatten();
-        let mut texts = route.name.iter().chain(&route.expression).chain(listed);
-        let is_found = self.search.is_empty() || texts.any(|text| text.to_lowercase().contains(&self.search));
-        is_found && (!self.only_open || access <= RouteAccess::Unknown)
+    fn includes(&self, route: &Entity, access: RouteAccess) -> bool {
+        (!self.only_open || access <= RouteAccess::Unknown) && (self.search.is_empty() || self.finds(route))
+    }
+
+    fn finds(&self, route: &Entity) -> bool {
+        let fields = ["name", "expression", "hosts", "paths"];
+        let members = route.members(&fields);
+        let values = fields.into_iter().flat_map(|field| match value_at(&members, field) {
+            Value::Array(list) => list.as_slice(),
+            single => std::slice::from_ref(single),
+        });
+        values.filter_map(Value::as_str).any(|text| text.to_lowercase().contains(&self.search))
     }
 }
 

@@ -1,31 +1,39 @@
-//! Describes one route: what it matches, which protections run for it, and why the others do not.
+//! Describes one route: what it matches, which protections run for it, why the others do not, and its holes.
 
 use std::rc::Rc;
 
+use tidegate_access::effects::review::routes::{Exposure, RouteReview};
 use tidegate_base::pace;
+use tidegate_entity::kinds::intent_tags::RouteIntent;
 use tidegate_entity::kinds::route::{Route, RouteAddress};
+use tidegate_entity::{Entity, Kind};
 use tidegate_plugins::installed;
 use tidegate_snapshot::plan::RoutePlan;
 
-use crate::answers::route_table::{ListedRoute, RouteMatches, RoutePlugin};
+use crate::answers::route_table::{ListedRoute, RouteExposure, RouteMatches, RoutePlugin};
 use crate::answers::shared::NamedEntity;
 use crate::endpoints::route_table::plugins::StoredPlugin;
 use crate::endpoints::route_table::survey::RouteSurvey;
 use crate::endpoints::route_table::verdict::AccessVerdict;
 
 /// What is outside the scope of the caller is left out, and the note says so, as in an explanation.
-pub(super) fn of(survey: &RouteSurvey<'_>, route: Route, verdict: AccessVerdict) -> ListedRoute {
+pub(super) fn of(survey: &RouteSurvey<'_>, route: &Entity, verdict: AccessVerdict, review: RouteReview) -> ListedRoute {
     pace::yield_point();
     let mut row = ListedRoute {
-        id: route.id,
-        name: route.name.clone(),
+        id: route.id(),
+        name: route.text_member("name").map(Into::into),
+        intended: RouteIntent::of(route).is_stated(),
+        exposes: review.exposes.into_iter().map(|it| exposure(survey, it)).collect(),
+        exposed_by: review.exposed_by.into_iter().map(|it| exposure(survey, it)).collect(),
+        forgeable_headers: review.forgeable_headers,
+        review_incomplete: !review.is_complete,
         access: verdict.access.into(),
         reason: verdict.reason,
         ..ListedRoute::default()
     };
     let mut hidden = Vec::new();
 
-    if let Some(plan) = survey.plan(&route) {
+    if let Some(plan) = survey.plan(route) {
         let instances = plan.chain.applicable_to(None, &survey.snapshot.directory.groups);
         let mut running = Vec::from_iter(instances.filter_map(|instance| survey.plugins.get(instance.id)));
         running.retain(|plugin| plugin.facts.protection_kind().is_some() || survey.broken.contains(&plugin.id));
@@ -33,23 +41,36 @@ pub(super) fn of(survey: &RouteSurvey<'_>, route: Route, verdict: AccessVerdict)
             hidden.push("further plugins that run");
         }
         row.plugins = running.iter().filter(|it| it.is_visible).map(|it| shown_running(survey, it)).collect();
-        row.inactive = inactive(survey, &route, plan, &running);
+        row.inactive = inactive(survey, route, plan, &running);
         if !is_for_streams(plan) {
-            row.per_consumer = survey.plugins.personal(&route);
+            row.per_consumer = survey.plugins.personal(route);
             row.per_consumer.retain(|it| it.consumers + it.groups > 0 && is_protection(&it.name));
         }
     }
 
-    match survey.service(&route) {
-        Some(service) if survey.sees(service) => {
+    match survey.service(route) {
+        Some(service) if survey.source.shows(&service) => {
             row.service = Some(NamedEntity { id: service.id(), name: service.text_member("name").map(Into::into) });
         }
         Some(_) => hidden.push("the service"),
         None => {}
     }
     row.note = (!hidden.is_empty()).then(|| format!("not visible to this token: {}", hidden.join(", ")));
-    row.matches = matches(route);
+    row.matches = route.read().map(matches).unwrap_or_default();
     row
+}
+
+fn exposure(survey: &RouteSurvey<'_>, exposure: Exposure) -> RouteExposure {
+    let other = exposure.route.and_then(|id| survey.source.get(Kind::ROUTES, id));
+    let (like, path) = exposure.like.unzip();
+    RouteExposure {
+        route: other.map(|route| NamedEntity { id: route.id(), name: route.text_member("name").map(Into::into) }),
+        plugin: exposure.plugin,
+        example: exposure.example,
+        like,
+        path,
+        fix: exposure.fix,
+    }
 }
 
 fn shown_running(survey: &RouteSurvey<'_>, plugin: &StoredPlugin) -> RoutePlugin {
@@ -63,7 +84,7 @@ fn shown_running(survey: &RouteSurvey<'_>, plugin: &StoredPlugin) -> RoutePlugin
 /// Returns the protections whose scope includes the route, and that are not among the `running` ones.
 fn inactive(
     survey: &RouteSurvey<'_>,
-    route: &Route,
+    route: &Entity,
     plan: &RoutePlan,
     running: &[Rc<StoredPlugin>],
 ) -> Vec<RoutePlugin> {
@@ -74,12 +95,14 @@ fn inactive(
 }
 
 fn why_inactive(plugin: &StoredPlugin, plan: &RoutePlan, running: &[Rc<StoredPlugin>]) -> String {
-    let layer = plugin.facts.layer(&plugin.config);
-    let replacement = running.iter().find(|it| it.name == plugin.name && it.facts.layer(&it.config) == layer);
+    let layer = plugin.facts.layer(plugin.config());
+    let replacement = running.iter().find(|it| it.name == plugin.name && it.facts.layer(it.config()) == layer);
     match replacement {
-        _ if !plugin.is_enabled => "it is disabled".to_owned(),
-        _ if is_for_streams(plan) && !plugin.runs_for_streams => "it does not run for streams".to_owned(),
-        _ if !is_for_streams(plan) && !plugin.runs_for_requests => "its protocols are only those of streams".to_owned(),
+        _ if !plugin.is_enabled() => "it is disabled".to_owned(),
+        _ if is_for_streams(plan) && !plugin.runs_for_streams() => "it does not run for streams".to_owned(),
+        _ if !is_for_streams(plan) && !plugin.runs_for_requests() => {
+            "its protocols are only those of streams".to_owned()
+        }
         Some(other) if other.is_visible => format!("the instance of the {} replaces it", other.scope()),
         Some(_) => "an instance outside the scope of this token replaces it".to_owned(),
         None => "it is stored without effect".to_owned(),

@@ -121,6 +121,55 @@ fn each_protection_that_does_not_run_has_its_reason() {
 }
 
 #[test]
+fn both_routes_of_a_hole_name_it() {
+    let table = table_of(json!({"services": [{"host": "a.test", "routes": [
+        {"name": "docs", "paths": ["/docs"], "headers": {"x-token": ["secret"]}, "tags": ["intent:public"]},
+        {"name": "images", "paths": ["~/.*[.]png$"], "strip_path": false},
+        {"name": "private", "paths": ["/private"], "strip_path": false, "plugins": [{"name": "key-auth"}]},
+    ]}]}));
+    let [docs, images, private] = &table.data[..] else { panic!() };
+    let hole = "GET example.com/docs/private with x-token: ... evades key-auth and arrives as /private, like GET \
+                example.com/private; set strip_path=false on the route 'docs'";
+    assert_eq!(docs.findings()[0], format!("exposes the route 'private': {hole}"));
+    assert_eq!(private.findings()[1], format!("exposed by the route 'docs': {hole}"));
+    assert!(private.findings()[0].starts_with("exposed by the route 'images': GET example.com/private/x.png evades"));
+    assert!(!docs.is_open_by_mistake() && images.is_open_by_mistake());
+}
+
+#[test]
+fn an_open_route_names_the_identity_headers_that_it_lets_through() {
+    let forgeable = |login: Value, own: Value| {
+        let routes = json!([
+            {"name": "a", "paths": ["/a"], "strip_path": false, "plugins": own},
+            {"name": "b", "paths": ["/b"], "strip_path": false, "plugins": [login]},
+        ]);
+        let services = json!([{"host": "a.test", "routes": routes}, {"host": "b.test", "routes": [{"name": "c", "paths": ["/c"]}]}]);
+        let table = table_of(json!({"services": services, "consumers": [{"username": "guest"}]}));
+        assert!(table.data[1..].iter().all(|route| route.forgeable_headers.is_empty()));
+        table.data[0].forgeable_headers.join(" ")
+    };
+    let key = plugin("key-auth", json!({}));
+    let removal =
+        plugin("request-transformer", json!({"remove": {"headers": ["x-consumer-id", "X-Consumer-Username"]}}));
+    let optional_key = plugin("key-auth", json!({"anonymous": "guest"}));
+    let approval =
+        plugin("forward-auth", json!({"url": "http://auth.test", "upstream_headers": ["X-User", "Authorization"]}));
+    assert_eq!(forgeable(key.clone(), json!([removal])), "X-Consumer-Custom-ID X-Credential-Identifier");
+    assert_eq!(forgeable(key, json!([optional_key])), "");
+    assert_eq!(forgeable(approval, json!([optional_key])), "X-User");
+}
+
+#[test]
+fn a_blocked_anonymous_consumer_does_not_pass() {
+    let table = table_of(json!({
+        "services": [{"host": "a.test", "routes": [{"paths": ["/"]}], "plugins": [plugin("key-auth", json!({"anonymous": "guest"}))]}],
+        "consumers": [{"username": "guest"}],
+        "blocks": [{"consumer": "guest"}],
+    }));
+    assert_eq!(table.data[0].access.known(), Some(RouteAccess::Protected));
+}
+
+#[test]
 fn the_instances_of_customers_are_only_counted() {
     let limit = json!({"limit": [1], "window_size": [60]});
     let plugins = json!([

@@ -52,8 +52,9 @@ async fn play(mut random: Random) -> usize {
         for warning in &found {
             let example = warning.split_once("(example: ").unwrap().1.split_once(')').unwrap().0;
             let (taker, has_login) = routed(&after, example).unwrap();
-            assert!(!has_login && warning.contains(&format!("the route '{taker}' ")), "{line} {body}: {warning}");
-            let is_trap = warning.contains(&format!("because the route '{taker}' "));
+            assert!(!has_login && warning.contains(&format!("route '{taker}' ")), "{line} {body}: {warning}");
+            let is_trap =
+                ["route", "open route"].iter().any(|it| warning.contains(&format!("because the {it} '{taker}' ")));
             assert!(is_trap || routed(&before, example).unwrap().1, "{line} {body}: {warning}");
             examples += 1;
         }

@@ -1,6 +1,7 @@
 //! The warnings about requests that lose a protection.
 
 mod examples;
+mod holes;
 
 use serde_json::{Value, json};
 use tidegate_admin_http::reply;
@@ -15,7 +16,9 @@ fn write(line: &str, body: Value) -> Write {
     (line.to_owned(), body)
 }
 
+/// The route forwards its whole path, unless `fields` says otherwise.
 fn route(service: &str, name: &str, mut fields: Value) -> Write {
+    fields["strip_path"] = fields["strip_path"].as_bool().unwrap_or_default().into();
     fields["name"] = name.into();
     (format!("POST /services/{service}/routes"), fields)
 }
@@ -108,7 +111,7 @@ async fn a_consumers_limit_displaces_that_of_a_route_only_behind_a_login() {
 }
 
 #[tokio::test]
-async fn a_host_or_method_that_only_the_open_route_has_is_a_trap() {
+async fn a_host_or_method_that_only_the_open_route_has_is_named() {
     let edit = |name: &str, body: &Value| write(&format!("PATCH /routes/{name}"), body.clone());
     for (both, wider, expected) in [
         (json!({"hosts": ["a.test"]}), json!({"hosts": ["a.test", "b.test"]}), "GET b.test/site/admin"),
@@ -187,8 +190,8 @@ async fn ordinary_work_has_no_warning() {
     let writes = [
         route("app", "rest", json!({"paths": ["/"]})),
         login("/routes/rest"),
-        route("blog", "docs", json!({"paths": ["/docs"]})),
-        route("blog", "blog", json!({"hosts": ["blog.test"]})),
+        route("blog", "docs", json!({"paths": ["/docs"], "tags": ["intent:public"]})),
+        route("blog", "blog", json!({"hosts": ["blog.test"], "tags": ["intent:public"]})),
         write("POST /consumers/ann/key-auth", json!({})),
         limit("/services/app", 2),
         limit("/consumers/ann", 100),
@@ -209,8 +212,8 @@ async fn ordinary_work_has_no_warning() {
 async fn a_file_is_compared_with_the_one_before_and_searched_for_traps() {
     let node = AdminTestNode::declarative();
     let file = |hosts: Value, plugins: Value| {
-        let site = json!({"name": "site", "paths": ["/site"], "hosts": hosts});
-        let admin = json!({"name": "admin", "paths": ["/site/admin"], "plugins": plugins});
+        let site = json!({"name": "site", "paths": ["/site"], "hosts": hosts, "strip_path": false});
+        let admin = json!({"name": "admin", "paths": ["/site/admin"], "plugins": plugins, "strip_path": false});
         json!({"_format_version": "3.0", "services": [{"name": "app", "host": "app.test", "routes": [site, admin]}]})
     };
     let login = json!([{"name": "key-auth"}]);

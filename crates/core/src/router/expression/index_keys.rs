@@ -109,7 +109,7 @@ fn collect_headers(condition: &Condition, names: &mut Vec<http::HeaderName>) {
 
 /// Returns the keys of a condition: for `All` those of the part with the fewest keys, for `Any` those of all parts.
 /// `None` if a request can match without having any of the keys. `key` returns the key of a predicate.
-fn keys<K>(condition: &Condition, key: &impl Fn(&Predicate) -> Option<K>) -> Option<Vec<K>> {
+pub(super) fn keys<K>(condition: &Condition, key: &impl Fn(&Predicate) -> Option<K>) -> Option<Vec<K>> {
     match condition {
         Condition::All(parts) => parts.iter().filter_map(|part| keys(part, key)).min_by_key(Vec::len),
         Condition::Any(parts) => {

@@ -17,9 +17,11 @@
 mod check;
 pub mod compile;
 mod index_keys;
+pub mod outline;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod reference;
+pub(crate) mod spaces;
 mod syntax;
 
 pub use crate::router::expression::check::validate;

@@ -1,0 +1,112 @@
+//! Finds the holes of a configuration: a request arrives at a server like one that a protection would have checked.
+//!
+//! What a server receives is a method and a path, after `strip_path` and the path of the service. So an open route `/docs`
+//! that strips its path offers all of the server, whatever the other routes demand: `/docs/admin` arrives as `/admin`.
+//!
+//! - `way` computes that path for one route, and `servers` says which routes lead to the same server.
+//! - `search` finds the routes to compare, with the index that `classes` fills.
+//! - `pair` searches two routes for a request to each that arrive alike.
+//! - `affected` says which routes a write concerns.
+
+mod affected;
+mod classes;
+mod pair;
+pub(super) mod search;
+mod servers;
+mod way;
+
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::search::PluginPlace;
+use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
+use tidegate_entity::kinds::intent_tags::RouteIntent;
+use tidegate_plugins::installed;
+use uuid::Uuid;
+
+use crate::effects::attached::PluginAudience;
+use crate::effects::harm::Harm;
+use crate::effects::review::analysis::{Analysis, Purpose};
+use crate::effects::review::finding::{Finding, Loss};
+use crate::effects::review::holes::search::{FoundHole, HoleSearch, Role, Selection};
+
+/// Finds all holes of the later state.
+pub(super) fn find_all(analysis: &Analysis<'_>) -> Result<(), Harm> {
+    if !can_exist(analysis) {
+        return Ok(());
+    }
+    let search = HoleSearch::new(analysis);
+    for route in analysis.write.after.draft.visible(Kind::ROUTES) {
+        report(analysis, (Kind::ROUTES, route.id()), search.holes(route.id(), Role::Open)?)?;
+    }
+    Ok(())
+}
+
+/// Finds the holes of the routes that a write concerns.
+pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
+    if !can_exist(analysis) {
+        return Ok(());
+    }
+    let mut routes = affected::routes(analysis)?;
+    let changes_servers =
+        [Kind::TARGETS, Kind::UPSTREAMS].iter().any(|kind| analysis.write.edits(*kind).next().is_some());
+    if routes.is_empty() && !changes_servers {
+        return Ok(());
+    }
+    let search = HoleSearch::new(analysis);
+    for (upstream, cause) in affected::joined_upstreams(analysis, &search.arrivals) {
+        routes.extend(affected::routes_at(&search.arrivals, upstream).map(|route| (route, cause)));
+    }
+
+    // A new login beside an open route makes a hole, but opens nothing. So a rollout asks only what newly passes.
+    let (roles, selection): (&[Role], _) = match analysis.purpose {
+        Purpose::Warning => (&[Role::Open, Role::Protected], Selection::default()),
+        Purpose::Rollout => (&[Role::Open], Selection { only_new: true, ..Selection::default() }),
+    };
+    for (route, cause) in routes {
+        for role in roles {
+            report(analysis, cause, search.selected_holes(route, *role, selection)?)?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses the write of a token with a scope if a tag of the team's would excuse a new hole in a foreign protection. The
+/// operator's `routes --check` would otherwise accept that hole.
+pub(super) fn check_intentions(analysis: &Analysis<'_>) -> Result<(), Harm> {
+    let write = analysis.write;
+    let mut routes = affected::routes(analysis)?;
+    routes.retain(|id, _| {
+        let is_tagged =
+            write.after.draft.get(Kind::ROUTES, *id).is_some_and(|route| RouteIntent::of(&route).is_stated());
+        is_tagged && !write.is_foreign(Kind::ROUTES, *id)
+    });
+    if routes.is_empty() || !can_exist(analysis) {
+        return Ok(());
+    }
+
+    let search = HoleSearch::new(analysis);
+    for route in routes.into_keys() {
+        let is_retagged = write.edits(Kind::ROUTES).any(|edit| edit.id == route && affected::changes_intent(edit));
+        let selection = Selection { ignores_tags: true, only_new: !is_retagged, only_foreign: true };
+        if let Some(found) = search.selected_holes(route, Role::Open, selection)?.first() {
+            return Err(Harm::Excuses(found.lost.name.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// Whether routes can differ in who passes them.
+pub(super) fn can_exist(analysis: &Analysis<'_>) -> bool {
+    let state = analysis.write.after.draft;
+    let places = [PluginPlace::Attached, PluginPlace::Consumer, PluginPlace::Group];
+    let mut names = places.into_iter().flat_map(|place| state.plugin_names(place));
+    names.any(|name| installed::facts(name).protection_kind().is_some_and(|kind| kind != ProtectionKind::Limit))
+}
+
+fn report(analysis: &Analysis<'_>, cause: (Kind, Uuid), holes: Vec<FoundHole>) -> Result<(), Harm> {
+    for FoundHole { open, protected, lost, is_wide_open, hole } in holes {
+        let example = hole.as_ref().map(|hole| hole.example.clone());
+        let loss = Loss::Exposed { by: open, is_wide_open, hole: hole.map(Box::new) };
+        analysis.add(Finding { cause, lost, loss, clients: PluginAudience::All, routes: vec![protected], example })?;
+    }
+    Ok(())
+}

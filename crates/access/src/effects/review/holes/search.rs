@@ -1,0 +1,296 @@
+//! Finds the holes in which one route takes part.
+//!
+//! The index of arrivals sorts the routes of a server into classes with the same protections. So the search compares a
+//! route with one member of each class, and then reads only the members of differing classes whose paths lie near its own.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::arrivals::{Arrivals, RouteArrival, RouteClass};
+use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
+use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
+use uuid::Uuid;
+
+use crate::effects::attached::{AttachedPlugin, PluginAudience};
+use crate::effects::harm::Harm;
+use crate::effects::review::analysis::{Analysis, Purpose};
+use crate::effects::review::example::ExampleRequest;
+use crate::effects::review::finding::Hole;
+use crate::effects::review::holes::classes::locate;
+use crate::effects::review::holes::pair::RoutePair;
+use crate::effects::review::holes::servers::hosts_beside;
+use crate::effects::review::holes::way::Way;
+use crate::effects::review::passage::Passage;
+use crate::effects::transition::WriteSide::{self, After, Before};
+use crate::effects::transition::{Attachment, STEP_COST};
+
+/// Maximum number of the holes of one route in one role. A route that strips its path may have one with every other route.
+const HOLES_MAX: usize = 3;
+
+/// The part that a route has in a hole.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::effects::review) enum Role {
+    Open,
+    Protected,
+}
+
+/// Which holes a search reports.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Selection {
+    /// Whether the tags of a route excuse no hole.
+    pub ignores_tags: bool,
+    /// Whether only holes count that let a request through which did not pass before the write.
+    pub only_new: bool,
+    /// Whether only the protections of others count, for a token with a scope.
+    pub only_foreign: bool,
+}
+
+pub(in crate::effects::review) struct FoundHole {
+    pub open: Uuid,
+    pub protected: Uuid,
+    pub lost: Rc<AttachedPlugin>,
+    /// Whether the open route has no protection at all.
+    pub is_wide_open: bool,
+    /// `None` if a plugin changes a path in an unknown way, so that there may be a hole. Only rollouts get these.
+    pub hole: Option<Hole>,
+}
+
+pub(in crate::effects::review) struct HoleSearch<'s> {
+    analysis: &'s Analysis<'s>,
+    pub(super) arrivals: Arrivals,
+    /// The classes that share a server with those of a host and a port.
+    neighbours: RefCell<BTreeMap<(u64, u16), Rc<[Class]>>>,
+}
+
+struct Class {
+    key: RouteClass,
+    /// That of one member.
+    passage: Rc<Passage>,
+    /// Whether `passage` holds for all members. Otherwise it depends on details that the index does not tell apart.
+    is_uniform: bool,
+}
+
+/// A route, with what a stranger meets on it.
+struct Member {
+    way: Way,
+    passage: Rc<Passage>,
+}
+
+impl<'s> HoleSearch<'s> {
+    pub(in crate::effects::review) fn new(analysis: &'s Analysis<'s>) -> Self {
+        Self { analysis, arrivals: analysis.write.after.draft.arrivals(locate), neighbours: RefCell::default() }
+    }
+
+    /// Returns the holes that no tag excuses.
+    pub(in crate::effects::review) fn holes(&self, route: Uuid, role: Role) -> Result<Vec<FoundHole>, Harm> {
+        self.selected_holes(route, role, Selection::default())
+    }
+
+    pub(super) fn selected_holes(&self, route: Uuid, role: Role, selection: Selection) -> Result<Vec<FoundHole>, Harm> {
+        let Some(arrival) = self.arrivals.of_route(route) else { return Ok(Vec::new()) };
+        let classes = self.classes_beside(route, arrival.class)?;
+        let Some(own_class) = classes.iter().find(|class| class.key == arrival.class) else { return Ok(Vec::new()) };
+        self.analysis.write.spend(classes.len())?;
+        let may_differ = |other: &&Class| {
+            let [open, protected] = role.arrange(&own_class.passage, &other.passage);
+            !own_class.is_uniform || !other.is_uniform || self.gap(open, protected).is_some()
+        };
+        let rivals = Vec::from_iter(classes.iter().filter(may_differ));
+        if rivals.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let Some(own) = self.member(route, own_class)? else { return Ok(Vec::new()) };
+        let obeys_tags = role == Role::Open && !selection.ignores_tags;
+        if obeys_tags && own.way.intent.mirrors_all() {
+            return Ok(Vec::new());
+        }
+        // A public route is an exception to all routes with a shorter beginning.
+        let skips_wider = obeys_tags && own.way.intent.is_public;
+
+        let mut holes = Vec::new();
+        let mut seen = BTreeSet::from([route]);
+        for class in rivals {
+            for other in self.near(class.key, arrival, skips_wider) {
+                self.analysis.write.spend(1)?;
+                if !seen.insert(other) {
+                    continue;
+                }
+                let Some(other) = self.member(other, class)? else { continue };
+                holes.extend(self.hole_between(role.arrange(&own, &other), selection)?);
+                if holes.len() == HOLES_MAX {
+                    return Ok(holes);
+                }
+            }
+        }
+        Ok(holes)
+    }
+
+    /// Returns the headers in which other routes tell the server of an open route who the client is, and that a client
+    /// of this route can set itself.
+    pub(in crate::effects::review) fn forgeable_headers(&self, route: Uuid) -> Result<Vec<String>, Harm> {
+        let Some(arrival) = self.arrivals.of_route(route) else { return Ok(Vec::new()) };
+        let own = self.passage(After, route)?;
+        if !own.is_open() || own.path == ForwardedPath::NotForwarded {
+            return Ok(Vec::new());
+        }
+
+        let mut known =
+            Vec::from_iter(own.running.iter().flat_map(|it| [it.identity_headers(), it.removed_headers()].concat()));
+        let mut forgeable = Vec::new();
+        let classes = self.classes_beside(route, arrival.class)?;
+        let forwarding = classes.iter().filter(|class| class.passage.path != ForwardedPath::NotForwarded);
+        // The config of a foreign plugin is not for the caller to see.
+        let plugins = forwarding.flat_map(|class| &class.passage.running).filter(|plugin| !plugin.is_foreign);
+        for name in plugins.flat_map(|plugin| plugin.identity_headers()) {
+            if !known.iter().any(|other| other.eq_ignore_ascii_case(name)) {
+                known.push(name);
+                forgeable.push(name.to_owned());
+            }
+        }
+        Ok(forgeable)
+    }
+
+    /// Returns the members of a class that may lead to the same path as a route with this arrival.
+    fn near<'n>(
+        &'n self,
+        class: RouteClass,
+        own: &'n RouteArrival,
+        skips_wider: bool,
+    ) -> impl Iterator<Item = Uuid> + 'n {
+        own.beginnings.iter().flat_map(move |beginning| {
+            let wider = self.arrivals.above(class, if skips_wider { b"" } else { beginning }, own.family);
+            self.arrivals.below(class, beginning, own.family).chain(wider)
+        })
+    }
+
+    fn classes_beside(&self, route: Uuid, class: RouteClass) -> Result<Rc<[Class]>, Harm> {
+        if let Some(known) = self.neighbours.borrow().get(&(class.host, class.port)) {
+            return Ok(Rc::clone(known));
+        }
+        let state = self.analysis.write.after.draft;
+        let service = state.get(Kind::ROUTES, route).and_then(|it| state.get(Kind::SERVICES, it.reference("service")?));
+
+        let mut classes = Vec::new();
+        for (host, port) in service.iter().flat_map(|service| hosts_beside(state, service)) {
+            self.analysis.write.spend(STEP_COST)?;
+            for (key, member) in self.arrivals.classes(host, port) {
+                let passage = Rc::new(self.passage(After, member)?);
+                classes.push(Class { key, is_uniform: !self.depends_on_guest(&passage), passage });
+            }
+        }
+        let classes = Rc::<[Class]>::from(classes);
+        self.neighbours.borrow_mut().insert((class.host, class.port), Rc::clone(&classes));
+        Ok(classes)
+    }
+
+    /// Whether a route may treat its anonymous consumer differently from other routes with the same kinds of plugins.
+    fn depends_on_guest(&self, passage: &Passage) -> bool {
+        let Some(guest) = passage.guest else { return false };
+        let is_local = |plugin: &Rc<AttachedPlugin>| {
+            plugin.attachment != Attachment::default()
+                && plugin.facts.protection_kind() == Some(ProtectionKind::Restriction)
+        };
+        passage.running.iter().any(is_local)
+            || self.analysis.plugins.personal(After, PluginAudience::Consumer(guest)).iter().any(is_local)
+    }
+
+    /// `None` if the route forwards no request.
+    fn member(&self, route: Uuid, class: &Class) -> Result<Option<Member>, Harm> {
+        let is_shared = class.is_uniform && !matches!(class.passage.path, ForwardedPath::Fixed(_));
+        let passage = if is_shared { Rc::clone(&class.passage) } else { Rc::new(self.passage(After, route)?) };
+        Ok(Way::read(self.analysis.write, After, route, &passage.path)?.map(|way| Member { way, passage }))
+    }
+
+    fn passage(&self, side: WriteSide, route: Uuid) -> Result<Passage, Harm> {
+        let write = self.analysis.write;
+        Passage::of(write, &self.analysis.plugins, side, write.served(side, route).unwrap_or_default())
+    }
+
+    /// Returns a protection that only `protected` has, if both forward requests in a way that the search can judge.
+    fn gap<'p>(&self, open: &Passage, protected: &'p Passage) -> Option<&'p Rc<AttachedPlugin>> {
+        let is_judged = match (&open.path).max(&protected.path) {
+            ForwardedPath::Unchanged | ForwardedPath::Fixed(_) => true,
+            ForwardedPath::Unknown => self.analysis.purpose == Purpose::Rollout,
+            ForwardedPath::NotForwarded => false,
+        };
+        if is_judged { open.lacks(protected) } else { None }
+    }
+
+    fn hole_between(&self, [open, protected]: [&Member; 2], selection: Selection) -> Result<Option<FoundHole>, Harm> {
+        let intent = &open.way.intent;
+        let is_mirror = !selection.ignores_tags && intent.mirrors(&protected.way.route);
+        if is_mirror || self.gap(&open.passage, &protected.passage).is_none() {
+            return Ok(None);
+        }
+
+        let allows_exceptions = intent.is_public && !selection.ignores_tags;
+        let pair = RoutePair { analysis: self.analysis, open: &open.way, protected: &protected.way, allows_exceptions };
+        let hole = if [open, protected].iter().any(|it| it.passage.path == ForwardedPath::Unknown) {
+            if !pair.has_common_method() {
+                return Ok(None);
+            }
+            None
+        } else {
+            let is_wanted = |request: &ExampleRequest, arrival: &str| {
+                Ok(!selection.only_new || !self.has_passed_before([open, protected], request, arrival)?)
+            };
+            let Some(hole) = pair.find(&is_wanted)? else { return Ok(None) };
+            Some(hole)
+        };
+
+        // The passage of a class has the plugins of one of its members, so the finding needs that of this route.
+        let guarded = self.passage(After, protected.way.id())?;
+        let Some(lost) = open.passage.lacks(&guarded) else { return Ok(None) };
+        if selection.only_foreign && !lost.is_foreign {
+            return Ok(None);
+        }
+        Ok(Some(FoundHole {
+            open: open.way.id(),
+            protected: protected.way.id(),
+            lost: Rc::clone(lost),
+            is_wide_open: open.passage.is_open(),
+            hole,
+        }))
+    }
+
+    /// Whether a request reached the same path at the same server before the write, and met no more protections.
+    fn has_passed_before(
+        &self,
+        [open, protected]: [&Member; 2],
+        request: &ExampleRequest,
+        arrival: &str,
+    ) -> Result<bool, Harm> {
+        let write = self.analysis.write;
+        let route = open.way.id();
+        let Some(service) =
+            write.served(Before, route).and_then(|it| write.before.draft.get(Kind::SERVICES, it.service?))
+        else {
+            return Ok(false);
+        };
+        let passage = self.passage(Before, route)?;
+        let Some(way) = Way::read(write, Before, route, &passage.path)? else { return Ok(false) };
+
+        let hosts = hosts_beside(write.before.draft, &service);
+        let class = self.arrivals.of_route(protected.way.id()).map(|arrival| arrival.class);
+        let has_server =
+            class.is_some_and(|it| hosts.contains(&(it.host, None)) || hosts.contains(&(it.host, Some(it.port))));
+        Ok(has_server
+            && passage.path < ForwardedPath::Unknown
+            && passage.is_within(&open.passage)
+            && way.arrival(write, request)?.as_deref() == Some(arrival)
+            && self.analysis.examples.gets(Before, route, request)?)
+    }
+}
+
+impl Role {
+    /// Returns the open and the protected one of two, of which `own` has this role.
+    fn arrange<T>(self, own: T, other: T) -> [T; 2] {
+        match self {
+            Self::Open => [own, other],
+            Self::Protected => [other, own],
+        }
+    }
+}
