@@ -34,7 +34,7 @@ LISTS = [
     *("/services", "/routes", "/consumers", "/plugins", "/key-auths", "/strict_weights", "/certificates", "/snis"),
     *("/ca_certificates", "/upstreams", "/upstreams/pool/targets/all", "/vaults", "/key-sets", "/keys", "/acls"),
     *("/consumer_groups", "/consumers/ann/consumer_groups", "/basic-auths", "/hmac-auths", "/jwts", "/oauth2"),
-    *("/oauth2_tokens", "/sessions", "/acme_storage", "/mtls-auths"),
+    *("/oauth2_tokens", "/sessions", "/acme_storage", "/mtls-auths", "/blocks"),
 ]
 
 
@@ -118,6 +118,9 @@ def create_entities(node):
     create("/key-sets/set/keys", name="key", kid="k1", pem={"private_key": pem("exact.key")})
     create("/sessions", session_id="session", data=ODD, expires=4_000_000_000, ttl=TTL_MAX_S)
     create("/acme_storage", key="account", value=ODD)
+    create("/blocks", subject="auth0|7", issuer="https://id.test", reason=ODD, tags=["spam"])
+    create("/blocks", ip="203.0.113.0/24", ttl=TTL_MAX_S)
+    create("/blocks", ip="2001:db8::/32")
     if authority:
         create("/consumers/ann/mtls-auth", subject_name="ann@a.test", ca_certificate={"id": authority["id"]})
         create("/consumers/ann/mtls-auth", subject_name="zoë")
@@ -137,6 +140,7 @@ def create_entities(node):
         "http-log": {"http_endpoint": "http://127.0.0.1:9/", "headers": {"x-token": "{vault://secrets/token}"}},
         "quota": {"limits": [{"name": "calls", "limit": 1000, "period": "month"}]},
         "metering": {},
+        "forward-auth": {"url": "http://127.0.0.1:9/auth", "user_header": "X-User"},
         "prometheus": {"per_consumer": True},
     }.items():
         create(
@@ -196,6 +200,10 @@ def create_credentials(node):
     node.create("/consumers/ann/key-auth", key="hashed", hash_key=True)
     node.create("/consumers/ann/key-auth", key="long-lived", ttl=TTL_MAX_S)
     node.create("/consumers/ann/key-auth", key="expired", ttl=SHORT_TTL_S)
+    node.create("/consumers", username="blocked")
+    node.create("/consumers/blocked/key-auth", key="blocked")
+    if node.create("/consumers/blocked/blocks", reason="unpaid"):
+        requests.append({"path": "/key-auth", "headers": {"apikey": "blocked"}, "status": 403})
     return requests
 
 

@@ -1,28 +1,21 @@
 """Records all that a node of a release stores after use, and what the release answers from it."""
 
-import base64
 import contextlib
 import http.client
-import http.server
 import json
 import socket
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
 
 from launcher import WAIT_S, Process, environment, free_port
+from logins import DAY_S, ISSUER, PROVIDER, create_session_with_groups, create_sessions, provider, token
 from record import HERE, PG_HOST, PG_PORT, Node, call, compress, dump, postgres
 
-# tests/node/storage/releases/whole.rs has the same address.
-PROVIDER = (PG_HOST, 15433)
 SERVICE = (PG_HOST, 15434)
-ISSUER = f"http://{PROVIDER[0]}:{PROVIDER[1]}"
-SETTINGS = {"region": "fra", "cluster_secret": "the secret of the samples of releases"}
-DAY_S = 86_400
+SETTINGS = {"region": "fra", "cluster_secret": "the secret of the samples of releases", "trusted_ips": "127.0.0.1"}
 # A crash may lose the counts and the usage of the last 5 s.
 SAVED_WITHIN_S = 8
 ID = "6b1f1f6c-0c5e-4a0e-9d5e-2f6f0b7c9a01"
@@ -39,75 +32,23 @@ INSERT INTO ratelimiting_metrics
 """
 
 
-def encode(data):
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+def create_blocks_and_marks(node):
+    """Blocks a user and a range, and marks a target as unhealthy."""
+    node.create("/blocks", subject="eve", issuer=ISSUER)
+    node.create("/blocks", ip="203.0.113.0/24", ttl=DAY_S)
+
+    node.create("/upstreams", name="pool", healthchecks={"passive": {"unhealthy": {"tcp_failures": 1}}})
+    node.create("/upstreams/pool/targets", target="127.0.0.1:9")
+    assert call(node.admin, "PUT", "/upstreams/pool/targets/127.0.0.1:9/unhealthy")[0] == 204
 
 
-def openssl(*words, text=""):
-    return subprocess.run(["openssl", *words], input=text.encode(), check=True, capture_output=True).stdout
+def ask_about_blocks_and_marks(talk, key):
+    talk.ask("proxy", "GET /hard", 403, headers={"X-Real-IP": "203.0.113.9"})
+    blocked = {"Authorization": f"Bearer {token(key, 'at+jwt', sub='eve')}"}
+    talk.ask("proxy", "GET /app", 403, headers=blocked, needs_prefix=True)
 
-
-@contextlib.contextmanager
-def provider(key):
-    """Runs a provider of OpenID Connect, whose code is the nonce of a login."""
-    openssl("genrsa", "-out", key, "2048")
-    modulus = bytes.fromhex(openssl("rsa", "-in", key, "-noout", "-modulus").decode().split("=")[1])
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
-            keys = [{"kty": "RSA", "kid": "first", "alg": "RS256", "e": "AQAB", "n": encode(modulus)}]
-            urls = {name: f"{ISSUER}/{name}" for name in ("jwks_uri", "authorization_endpoint", "token_endpoint")}
-            self.answer({"keys": keys} if self.path == "/jwks_uri" else {"issuer": ISSUER} | urls)
-
-        def do_POST(self):
-            form = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
-            tokens = {"id_token": token(key, "JWT", nonce=form["code"]), "access_token": token(key, "at+jwt")}
-            self.answer(tokens | {"token_type": "Bearer", "expires_in": DAY_S})
-
-        def answer(self, document):
-            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n")
-            self.wfile.write(json.dumps(document).encode())
-
-    with http.server.ThreadingHTTPServer(PROVIDER, Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield
-        server.shutdown()
-
-
-def token(key, purpose, **claims):
-    claims |= {"iss": ISSUER, "sub": "ann", "aud": "app", "iat": int(time.time()), "exp": int(time.time()) + DAY_S}
-    header = {"alg": "RS256", "kid": "first", "typ": purpose}
-    message = ".".join(encode(json.dumps(part).encode()) for part in (header, claims))
-    return f"{message}.{encode(openssl('dgst', '-sha256', '-sign', key, text=message))}"
-
-
-def browse(node, method, path, cookie=""):
-    """Returns the arguments of the redirect, and the cookies that the response sets."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.proxy, timeout=WAIT_S)) as connection:
-        connection.request(method, path, headers={"Cookie": cookie})
-        response = connection.getresponse()
-    assert response.status < 400, (path, response.status)
-    cookies = [line.split(";")[0] for line in response.headers.get_all("Set-Cookie", [])]
-    arguments = dict(parse_qsl(urlsplit(response.headers.get("Location", "")).query))
-    return arguments, "; ".join(cookie for cookie in cookies if not cookie.endswith("="))
-
-
-def log_in(node):
-    login, cookie = browse(node, "GET", "/app")
-    return browse(node, "GET", f"/app/back?state={login['state']}&code={login['nonce']}", cookie)[1]
-
-
-def create_sessions(node):
-    """Returns the cookie of a session that the node keeps, and that of one after its logout."""
-    node.create("/routes", name="app", paths=["/app"])
-    client = {"issuer": ISSUER, "client_id": ["app"], "client_secret": ["secret"], "audience_required": ["app"]}
-    login = {"redirect_uri": ["http://a.test/app/back"], "login_action": "redirect", "logout_uri_suffix": "/logout"}
-    methods = {"auth_methods": ["authorization_code", "session", "bearer"], "session_storage": "memcached"}
-    node.create("/routes/app/plugins", name="openid-connect", config=client | login | methods)
-
-    ended = log_in(node)
-    browse(node, "POST", "/app/logout", ended)
-    return log_in(node), ended
+    health = talk.ask("admin", "GET /upstreams/pool/health", 200, members=["data"], needs_prefix=True)
+    assert health["data"][0]["health"] == "UNHEALTHY", health
 
 
 def create_plans(node):
@@ -257,6 +198,8 @@ def record(node, work, folder, save_database, *, crashes):
         create_customer_records(node)
         use_plans(node)
         kept, ended = create_sessions(node)
+        with_groups = create_session_with_groups(node, key)
+        create_blocks_and_marks(node)
         tokens = create_tokens(node)
         node.create("/services", name="orders", url="http://127.0.0.1:9", tags=["team"])
         assert call(node.admin, "PATCH", "/services/orders", {"port": 10}, tokens["team"])[0] == 200
@@ -268,7 +211,7 @@ def record(node, work, folder, save_database, *, crashes):
         if crashes:
             process.kill()
 
-    save_prefix(node, folder)
+    save_prefix(node, folder, "target-health.json", "peers.json")
     save_database()
 
     talk = Conversation(node)
@@ -277,6 +220,8 @@ def record(node, work, folder, save_database, *, crashes):
         bearer = {"Authorization": f"Bearer {token(key, 'at+jwt')}"}
         for headers, status in [({"Cookie": kept}, 503), ({"Cookie": ended}, 302), (bearer, 503)]:
             talk.ask("proxy", "GET /app", status, headers=headers, needs_prefix=True)
+        talk.ask("proxy", "GET /staff", 200, headers={"Cookie": with_groups})
+        ask_about_blocks_and_marks(talk, key)
         ask_about_changes(talk, tokens)
         ask_about_rollouts(talk)
 
@@ -375,6 +320,31 @@ def record_outage(node, work, folder):
     talk.save(folder)
 
 
+def record_eviction(node, work, folder):
+    """Records a node that has only a stub of an earlier day of usage, and the database that has this day."""
+    with postgres(work) as programs:
+        node.run("migrations", "bootstrap")
+        # Only a debug build has this clock. A node keeps the last four days in any case.
+        last_week = environment(node.settings) | {"DEBUG_CLOCK_LAG_S": str(7 * DAY_S)}
+        with Process([node.program, "start"], env=last_week) as process:
+            process.wait_for_port(node.proxy)
+            create_plans(node)
+            use_plans(node)
+
+        node.settings["usage_max_size"] = 1
+        with node.serving() as process:
+            process.wait_until(lambda: any(node.prefix.glob("usage/*.stub")), "the day is evicted")
+        save_prefix(node, folder, "usage/*.stub")
+        dump(programs, work, folder)
+
+        talk = Conversation(node)
+        with node.serving():
+            rows = talk.read("/usage/report?from=0&by=consumer,route,hour", "data")["data"]
+            assert sum(row["units"] for row in rows) == 12, rows
+            assert talk.read(f"/usage/statements?at={int(time.time()) - 7 * DAY_S}", "data")["data"]
+    talk.save(folder)
+
+
 def record_import(node, work, folder):
     """Records a database after an import from Kong and changes on both sides, which the next import merges."""
     folder.mkdir()
@@ -428,7 +398,8 @@ def main():
         record_hand_over(Node(program, work / "off", database="off", drain_timeout=WAIT_S, **settings), folder / "off")
 
     settings |= {"database": "postgres", "pg_host": PG_HOST, "pg_port": PG_PORT}
-    for sample, record_sample in {"postgres": record_database, "outage": record_outage, "kong": record_import}.items():
+    samples = {"postgres": record_database, "outage": record_outage, "evicted": record_eviction, "kong": record_import}
+    for sample, record_sample in samples.items():
         with tempfile.TemporaryDirectory() as name:
             record_sample(Node(program, Path(name) / "prefix", **settings), Path(name), folder / sample)
 

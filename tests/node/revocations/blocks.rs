@@ -26,7 +26,7 @@ fn trusting() -> Vec<(String, String)> {
 }
 
 /// Creates a block, and returns its id when all nodes enforce it.
-fn block(node: &Node, body: Value) -> String {
+pub(super) fn block(node: &Node, body: Value) -> String {
     node.admin_ok("POST", "/blocks?wait=all&timeout_ms=50000", &body)["id"].as_str().unwrap().to_owned()
 }
 
@@ -34,29 +34,29 @@ fn of_consumer(name: &str) -> Value {
     json!({"consumer": {"username": name}})
 }
 
-fn add_consumer(node: &Node, name: &str) {
+pub(super) fn add_consumer(node: &Node, name: &str) {
     node.admin_ok("POST", "/consumers", &json!({"username": name, "custom_id": format!("id-of-{name}")}));
     node.admin_ok("POST", &format!("/consumers/{name}/key-auth"), &json!({ "key": name }));
 }
 
-fn send(node: &Node, path: &str, headers: &[(&str, &str)]) -> Response {
+pub(super) fn send(node: &Node, path: &str, headers: &[(&str, &str)]) -> Response {
     let headers = Vec::from_iter(headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
     Client::new(node.proxy, false).request("GET", path, &headers, b"", START_LIMIT).unwrap()
 }
 
-fn cookie_of(response: &Response, name: &str) -> String {
+pub(super) fn cookie_of(response: &Response, name: &str) -> String {
     let cookies = response.headers.iter().filter(|(header, _)| header.eq_ignore_ascii_case("set-cookie"));
     let cookie = cookies.map(|(_, value)| value).find(|value| value.starts_with(name));
     cookie.unwrap().split(';').next().unwrap().to_owned()
 }
 
-fn read(node: &Node, path: &str) -> Value {
+pub(super) fn read(node: &Node, path: &str) -> Value {
     node.admin_ok("GET", path, &Value::Null)
 }
 
 /// Returns all that a command prints.
 #[track_caller]
-fn run(node: &Node, words: &str, succeeds: bool) -> String {
+pub(super) fn run(node: &Node, words: &str, succeeds: bool) -> String {
     let Output { status, stdout, stderr } = node.command(words).output().unwrap();
     let text = String::from_utf8([stdout, stderr].concat()).unwrap();
     assert_eq!(status.success(), succeeds, "{words}: {text}");
@@ -430,31 +430,32 @@ mod upgrade {
     use super::*;
     use crate::harness::process::released_program;
 
-    fn keeps_blocks_and_is_named(settings: &[(String, String)]) {
+    fn shares_blocks(settings: &[(String, String)]) {
         let mut fleet = Fleet::new(2, |_| settings.to_vec());
         fleet.nodes[1].program = Some(released_program());
         let mut fleet = fleet.started();
         protect(&fleet.nodes[0], &["ann"]);
-        add_consumer(&fleet.nodes[0], "bob");
-        block(&fleet.nodes[0], of_consumer("bob"));
-        let is_named = |fleet: &Fleet| fleet.cluster_view(0)["problems"].to_string().contains("blocks_ignored");
-        fleet.until("the status does not name the earlier version", is_named);
-        let written = fleet.admin(0, "POST", "/blocks?wait=all&timeout_ms=50000", of_consumer("ann"));
-        assert!(written.header("warning").unwrap().contains("admit blocked clients"));
+        for (node, name) in fleet.nodes.iter().zip(["bob", "eve"]) {
+            add_consumer(node, name);
+            block(node, of_consumer(name));
+        }
+        let statuses = |node: &Node| ["ann", "bob", "eve"].map(|key| with_key(node, key).unwrap());
+        for node in &fleet.nodes {
+            assert_eq!(statuses(node), [200, 403, 403]);
+        }
+        assert!(!fleet.cluster_view(0)["problems"].to_string().contains("blocks_ignored"));
 
-        delete(&fleet.nodes[1], "/consumers/bob?wait=all&timeout_ms=50000");
         fleet.nodes[1].stop(START_LIMIT);
         fleet.nodes[1].program = None;
         fleet.nodes[1].start();
         fleet.nodes[1].wait_ready(START_LIMIT);
-        assert_eq!([with_key(&fleet.nodes[1], "ann"), with_key(&fleet.nodes[1], "bob")], [Some(403), Some(401)]);
-        fleet.until("the problem stays", |fleet| fleet.is_converged(2) && !is_named(fleet));
+        assert_eq!(statuses(&fleet.nodes[1]), [200, 403, 403]);
     }
 
     #[test]
     #[ignore = "needs the program of the last release"]
-    fn a_node_of_the_last_release_enforces_blocks_after_its_upgrade() {
-        keeps_blocks_and_is_named(&[]);
-        keeps_blocks_and_is_named(&settings_of(&Server::shared().create_database()));
+    fn both_releases_enforce_the_blocks_that_either_has_written() {
+        shares_blocks(&[]);
+        shares_blocks(&settings_of(&Server::shared().create_database()));
     }
 }

@@ -55,6 +55,13 @@ fn the_changes_beside_a_local_snapshot_give_the_answers_of_their_release() {
 }
 
 #[test]
+fn evicted_days_give_the_answers_of_their_release() {
+    for sample in Release::samples("whole/evicted") {
+        check(&sample, node_with_database(&sample), true);
+    }
+}
+
+#[test]
 fn an_import_from_kong_continues_that_of_a_release() {
     for sample in Release::samples("whole/kong") {
         check(&sample, node_with_database(&sample), false);

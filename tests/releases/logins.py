@@ -1,0 +1,106 @@
+"""A provider of OpenID Connect, and the logins whose sessions record_whole.py records."""
+
+import base64
+import contextlib
+import http.client
+import http.server
+import json
+import subprocess
+import threading
+import time
+from urllib.parse import parse_qsl, urlsplit
+
+from launcher import WAIT_S
+from record import PG_HOST
+
+# tests/node/storage/releases/whole.rs has the same address.
+PROVIDER = (PG_HOST, 15433)
+ISSUER = f"http://{PROVIDER[0]}:{PROVIDER[1]}"
+DAY_S = 86_400
+
+
+def encode(data):
+    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+
+def openssl(*words, text=""):
+    return subprocess.run(["openssl", *words], input=text.encode(), check=True, capture_output=True).stdout
+
+
+@contextlib.contextmanager
+def provider(key):
+    """Runs a provider of OpenID Connect, whose code is the nonce of a login."""
+    openssl("genrsa", "-out", key, "2048")
+    modulus = bytes.fromhex(openssl("rsa", "-in", key, "-noout", "-modulus").decode().split("=")[1])
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            keys = [{"kty": "RSA", "kid": "first", "alg": "RS256", "e": "AQAB", "n": encode(modulus)}]
+            urls = {name: f"{ISSUER}/{name}" for name in ("jwks_uri", "authorization_endpoint", "token_endpoint")}
+            self.answer({"keys": keys} if self.path == "/jwks_uri" else {"issuer": ISSUER} | urls)
+
+        def do_POST(self):
+            form = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
+            tokens = {"id_token": token(key, "JWT", nonce=form["code"]), "access_token": token(key, "at+jwt")}
+            self.answer(tokens | {"token_type": "Bearer", "expires_in": DAY_S})
+
+        def answer(self, document):
+            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n")
+            self.wfile.write(json.dumps(document).encode())
+
+    with http.server.ThreadingHTTPServer(PROVIDER, Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield
+        server.shutdown()
+
+
+def token(key, purpose, sub="ann", **claims):
+    claims |= {"iss": ISSUER, "sub": sub, "aud": "app", "iat": int(time.time()), "exp": int(time.time()) + DAY_S}
+    header = {"alg": "RS256", "kid": "first", "typ": purpose}
+    message = ".".join(encode(json.dumps(part).encode()) for part in (header, claims))
+    return f"{message}.{encode(openssl('dgst', '-sha256', '-sign', key, text=message))}"
+
+
+def browse(node, method, path, cookie="", **headers):
+    """Returns the arguments of the redirect, and the cookies that the response sets."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.proxy, timeout=WAIT_S)) as connection:
+        connection.request(method, path, headers={"Cookie": cookie} | headers)
+        response = connection.getresponse()
+    assert response.status < 400, (path, response.status)
+    cookies = [line.split(";")[0] for line in response.headers.get_all("Set-Cookie", [])]
+    arguments = dict(parse_qsl(urlsplit(response.headers.get("Location", "")).query))
+    return arguments, "; ".join(cookie for cookie in cookies if not cookie.endswith("="))
+
+
+def log_in(node):
+    login, cookie = browse(node, "GET", "/app")
+    return browse(node, "GET", f"/app/back?state={login['state']}&code={login['nonce']}", cookie)[1]
+
+
+def create_sessions(node):
+    """Returns the cookie of a session that the node keeps, and that of one after its logout."""
+    node.create("/routes", name="app", paths=["/app"])
+    client = {"issuer": ISSUER, "client_id": ["app"], "client_secret": ["secret"], "audience_required": ["app"]}
+    login = {"redirect_uri": ["http://a.test/app/back"], "login_action": "redirect", "logout_uri_suffix": "/logout"}
+    methods = {"auth_methods": ["authorization_code", "session", "bearer"], "session_storage": "memcached"}
+    node.create("/routes/app/plugins", name="openid-connect", config=client | login | methods)
+
+    ended = log_in(node)
+    browse(node, "POST", "/app/logout", ended)
+    return log_in(node), ended
+
+
+def create_session_with_groups(node, key):
+    """Returns a cookie of `session`. The route `staff` admits it only because of the group that its login had."""
+    login = {"issuer": ISSUER, "auth_methods": ["bearer"], "audience_required": ["app"]}
+    claims = {"consumer_claim": ["sub"], "authenticated_groups_claim": ["groups"]}
+    plugins = {
+        "login": {"openid-connect": login | claims},
+        "staff": {"acl": {"allow": ["staff"], "always_use_authenticated_groups": True}},
+    }
+    shared = {"session": {"secret": "secret"}, "request-termination": {"status_code": 200, "message": "ok"}}
+    for route, own in plugins.items():
+        node.create("/routes", name=route, paths=[f"/{route}"])
+        for name, config in (own | shared).items():
+            node.create(f"/routes/{route}/plugins", name=name, config=config)
+    return browse(node, "GET", "/login", Authorization=f"Bearer {token(key, 'at+jwt', groups=['staff'])}")[1]
