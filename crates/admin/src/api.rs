@@ -18,6 +18,7 @@ use tidegate_core::router::flavor::RouteOrder;
 use tidegate_entity::catalog::linked::LinkedEntities;
 use tidegate_lua::custom::admin_calls;
 use tidegate_lua::custom::admin_route::AdminRoute;
+use tidegate_proto::Revision;
 use tokio::sync::Semaphore;
 
 use crate::access::identity::Identity;
@@ -40,6 +41,9 @@ use crate::rollouts::notice;
 
 /// Size in bytes above which bodies are parsed one at a time. Parsed JSON can take 30 times the memory of its text.
 const LARGE_BODY_BYTES: usize = 256 * 1024;
+
+const NOT_IN_EFFECT: &str = "the write is stored, but not yet in effect: this node still serves requests with the earlier \
+                             configuration; if that lasts, see 'tidegate cluster status' and the error log";
 
 /// Has one permit, so that only one write of very many entities takes memory at a time.
 static LARGE_WRITES: Semaphore = Semaphore::const_new(1);
@@ -229,18 +233,37 @@ impl AdminService for AdminApi {
         if let Some(subject) = subject {
             subject.record(&self.handles, &caller, &head.method, fields, &reply);
         }
+        // Requests that the client sends after this response have to meet the change.
+        let revision = if is_write { self.confirmed_revision(&target, &reply) } else { None };
+        if let Some(revision) = revision {
+            self.handles.live.wait_for(revision).await;
+        }
         let reply = match strict_write_s {
             Some(began_s) => strict::after_write(&self.handles, reply, began_s).await,
             None => reply,
         };
-        match wait {
+        let reply = match wait {
             Some(wait) => wait.hold(reply, &self.handles).await,
             None => reply,
+        };
+        match revision {
+            Some(revision) if !self.handles.live.is_in_effect(revision) => reply::with_notices(reply, &[NOT_IN_EFFECT]),
+            _ => reply,
         }
     }
 }
 
 impl AdminApi {
+    /// Returns the revision that the response to a write confirms. `None` if the write has stored nothing.
+    fn confirmed_revision(&self, target: &Target<'_>, reply: &Reply) -> Option<Revision> {
+        // The code of a plugin may have written any entities. Status 304 confirms an earlier `POST /config`, whose
+        // snapshot may still be in the making.
+        if matches!(target, Target::Custom(_)) || reply.status() == StatusCode::NOT_MODIFIED {
+            return Some(self.handles.ledger.read(|catalog| catalog.revision()));
+        }
+        reply.headers().get(reply::REVISION)?.to_str().ok()?.parse().ok()
+    }
+
     /// Checks the token again, because it may have been deleted while the body arrived. Opens the caller's rollout.
     fn authorize(&self, head: &Parts, target: &Target<'_>, is_write: bool) -> Result<Caller, Reply> {
         let of_console = head.extensions.get::<Identity>().cloned();

@@ -1,7 +1,11 @@
 //! Revoked stays revoked: through starts, partitions and rollouts.
 
+mod blocked_users;
 mod blocks;
+mod conflicts;
+mod floods;
 mod partitions;
+mod slow_builds;
 mod starts;
 
 use std::net::SocketAddr;

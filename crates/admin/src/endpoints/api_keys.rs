@@ -79,7 +79,6 @@ pub(super) async fn hash_all(handles: &AdminHandles, entities: EntityApi<'_>, is
     if is_dry_run {
         return reply::with_dry_run(reply);
     }
-    handles.live.wait_for(revision).await;
     reply::with_revision(reply, revision)
 }
 

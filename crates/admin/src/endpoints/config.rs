@@ -139,7 +139,7 @@ impl ConfigLoader {
         (media, body): (MediaType, Bytes),
         now_s: i64,
     ) -> Reply {
-        let Ok(load_lock) = self.load_lock.try_lock() else { return busy() };
+        let Ok(_load_lock) = self.load_lock.try_lock() else { return busy() };
         let (submission, arguments) = match submission(media, headers, query, body).await {
             Ok(submission) => submission,
             Err(reply) => return reply,
@@ -178,11 +178,6 @@ impl ConfigLoader {
                     Ok(replaced) => replaced,
                     Err(error) => return reply::store_failed(&error),
                 };
-                // The next configuration may be loaded while this request still waits for its snapshot.
-                drop(load_lock);
-                // Wait for the snapshot, so that requests which the client sends after this response use the new
-                // configuration.
-                handles.live.wait_for(revision).await;
                 reply::with_notices(reply::with_revision(reply, revision), &warnings)
             }
             Err(invalid) => {

@@ -101,8 +101,6 @@ impl WaitForAll {
     }
 
     /// Waits until this node's proxy uses `revision`. Returns false if the time limit passes first.
-    ///
-    /// Every write waits for that too, but only briefly, and not at all if building a snapshot is slow.
     async fn is_in_effect_here(self, revision: Revision, handles: &AdminHandles) -> bool {
         let mut publications = handles.live.publications();
         let published = publications.wait_for(|(published, _)| *published >= revision);

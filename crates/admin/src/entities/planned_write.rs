@@ -12,8 +12,8 @@ use tidegate_entity::declare::Nesting;
 use tidegate_entity::revocation;
 use tidegate_entity::rollout::{StoredRollout, changes, live_write};
 use tidegate_entity::validate::rejection::Rejection;
-use tidegate_entity::write::{link_warning, may_have_warnings, warnings};
-use tidegate_entity::{Doc, Kind};
+use tidegate_entity::write::{idle_blocks, limit_overlaps, link_warning, may_have_warnings, warnings};
+use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::RolloutState;
 use tidegate_store::ledger::WriteError;
@@ -156,14 +156,14 @@ impl<'a> EntityApi<'a> {
         }))
     }
 
-    /// Executes a write in a transaction of the store, and waits until the proxy uses the change. If the store is
-    /// read-only, the write is only tried out, so that an invalid request still gets its specific error.
+    /// Executes a write in a transaction of the store. If the store is read-only, the write is only tried out, so that an
+    /// invalid request still gets its specific error.
     pub(crate) async fn commit(&self, write: PlannedWrite<'_>) -> Reply {
         if !self.ledger.store().writable() {
             return self.try_out(write);
         }
         let recorded = |draft: &mut Draft<'_>| self.checked(&write, draft).inspect(|_| self.record(draft));
-        self.await_snapshot(self.ledger.write_from_anywhere(self.now_s, recorded).await).await
+        response_to(self.ledger.write_from_anywhere(self.now_s, recorded).await)
     }
 
     /// As `execute`, for a write of very many entities. Call this in the background. The write is not forwarded to a
@@ -173,21 +173,7 @@ impl<'a> EntityApi<'a> {
             return self.execute(write, is_dry_run).await;
         }
         let recorded = |draft: &mut Draft<'_>| self.checked(&write, draft).inspect(|_| self.record(draft));
-        self.await_snapshot(self.ledger.write(self.now_s, recorded).await).await
-    }
-
-    /// Returns the response to a transaction, when the proxy uses its changes.
-    async fn await_snapshot(&self, written: Result<(Reply, Revision), WriteError>) -> Reply {
-        match written {
-            // After an error response, nothing was written.
-            Ok((reply, _)) if !reply.status().is_success() => reply,
-            Ok((reply, revision)) => {
-                // Wait for the snapshot, so that requests which the client sends after this response use the change.
-                self.live.wait_for(revision).await;
-                reply::with_revision(reply, revision)
-            }
-            Err(error) => reply::write_failed(error),
-        }
+        response_to(self.ledger.write(self.now_s, recorded).await)
     }
 
     /// Executes and reviews a write, and takes it back unless the caller may make its edits. With a rollout, the write runs
@@ -203,7 +189,8 @@ impl<'a> EntityApi<'a> {
             reply = reply::as_revocation(reply);
         }
         let stored = self.caller.check_edits(&edits, draft).and_then(|()| {
-            let warnings = self.caller.review_edits(&edits, draft);
+            let mut warnings = self.caller.review_edits(&edits, draft);
+            warnings.extend(idle_blocks::of_edits(&edits, draft, self.plugins));
             if let Some(rollout) = rollout {
                 changes::store(draft, rollout.id, edits).map_err(|text| reply::bad_request(&text))?;
             }
@@ -235,10 +222,13 @@ impl<'a> EntityApi<'a> {
         Box::new(move |draft| {
             let outcome = match decide(draft).and_then(|outcome| self.complete_tags(outcome, draft)) {
                 Ok(outcome) => outcome,
-                Err(RejectedWrite { rejection, misspellings }) if misspellings.is_empty() => return Err(rejection),
                 Err(RejectedWrite { rejection, misspellings }) => {
+                    let mut suggestions = Vec::from_iter(misspellings.iter().map(ToString::to_string));
+                    suggestions.extend(limit_overlaps::of_rejection(kind, &rejection, self.plugins));
+                    if suggestions.is_empty() {
+                        return Err(rejection);
+                    }
                     draft.reset();
-                    let suggestions = Vec::from_iter(misspellings.iter().map(ToString::to_string));
                     return Ok(reply::with_notices(reply::rejected(rejection), &suggestions));
                 }
             };
@@ -278,6 +268,8 @@ impl<'a> EntityApi<'a> {
         if may_have_warnings(kind) {
             notices.extend(warnings(kind, &entity.doc(), self.plugins).into_iter().chain(link_warning(entity, draft)));
             notices.extend(tidegate_entity::write::plan_overlaps::of_write(entity, draft));
+            let is_visible = |other: &Entity| self.caller.sees(other, draft);
+            notices.extend(limit_overlaps::of_write(entity, draft, self.plugins, &is_visible));
             notices.dedup();
         }
         let mut shown = self.show_in(entity, draft);
@@ -291,6 +283,16 @@ impl<'a> EntityApi<'a> {
 
 fn revokes(edit: &EntityEdit, now_s: i64) -> bool {
     revocation::revokes(edit.kind, edit.before.as_deref(), edit.after.as_deref(), now_s)
+}
+
+/// Returns the response to a transaction. `AdminApi` holds it back until its revision is in effect.
+fn response_to(written: Result<(Reply, Revision), WriteError>) -> Reply {
+    match written {
+        // After an error response, nothing was written.
+        Ok((reply, _)) if !reply.status().is_success() => reply,
+        Ok((reply, revision)) => reply::with_revision(reply, revision),
+        Err(error) => reply::write_failed(error),
+    }
 }
 
 /// Makes the changes of a rollout in a draft, without edits. The error says why the rollout takes no writes.

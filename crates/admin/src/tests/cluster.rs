@@ -414,15 +414,32 @@ async fn write_stays_committed_when_the_wait_times_out() {
 #[tokio::test(start_paused = true)]
 async fn wait_all_includes_the_proxy_of_the_writing_node() {
     let node = AdminTestNode::new();
-    node.publish();
+    let publish = || node.publish_as(node.handles.ledger.read(|catalog| catalog.revision()));
+    publish();
     node.call("PUT /consumers/ann?wait=all", json!({})).await.check(504, json!({ "missing": ["node-1"] }));
     let slow_build = async {
-        // A write without `wait=all` stops waiting for the snapshot after 5 s.
-        tokio::time::sleep(Duration::from_secs(20)).await;
-        node.publish();
+        // A write without `wait=all` stops waiting for the snapshot after 30 s.
+        tokio::time::sleep(Duration::from_secs(50)).await;
+        publish();
     };
     let (bob, ()) = tokio::join!(node.call("PUT /consumers/bob?wait=all&timeout_ms=60000", json!({})), slow_build);
-    assert_eq!(bob.status, 200);
+    assert_eq!((bob.status, bob.headers.get("warning")), (200, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_is_not_in_effect_when_time_is_up_says_so() {
+    let file = json!({"config": "{_format_version: '3.0', consumers: [{username: ann}]}"});
+    let batch = json!([{"method": "PUT", "path": "/consumers/bob", "body": {}}]);
+    let stored = [("PUT /consumers/ann", json!({}), 200), ("POST /batch", batch, 200)];
+    let loaded = [("POST /config", file.clone(), 201), ("POST /config?check_hash=1", file, 304)];
+    for (node, writes) in [(AdminTestNode::new(), stored), (AdminTestNode::declarative(), loaded)] {
+        node.publish_as(node.handles.ledger.read(|catalog| catalog.revision()));
+        for (line, body, status) in writes {
+            let response = node.call(line, body).await;
+            let warning = response.headers.get("warning").map_or("", |text| text.to_str().unwrap());
+            assert!(response.status == status && warning.contains("not yet in effect"), "{line}: {response:?}");
+        }
+    }
 }
 
 #[tokio::test]

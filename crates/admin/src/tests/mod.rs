@@ -15,7 +15,9 @@ mod health;
 mod hostile;
 mod kinds;
 mod large_groups;
+mod limit_overlaps;
 mod long_input;
+mod lost_plus;
 mod metrics;
 mod openapi;
 mod proxy_cache;
@@ -226,9 +228,15 @@ impl AdminTestNode {
         answer.json()["id"].as_str().unwrap().to_owned()
     }
 
-    /// Builds a snapshot from the current configuration, as the publisher of a node does.
+    /// Builds a snapshot from the current configuration, as the publisher of a node does. Later writes do not wait for
+    /// another one.
     pub(super) fn publish(&self) {
-        let (entities, _, revision) = self.handles.ledger.in_force_since(None);
+        self.publish_as(Revision::new(u64::MAX, 0));
+    }
+
+    /// As `publish`, but writes after `revision` wait for the next snapshot.
+    pub(super) fn publish_as(&self, revision: Revision) {
+        let (entities, ..) = self.handles.ledger.in_force_since(None);
         let (snapshot, problems) = SnapshotBuilder::default().update(entities, revision);
         assert!(problems.is_empty(), "{problems:?}");
         self.handles.live.publish(Arc::new(snapshot), Duration::ZERO);

@@ -61,10 +61,9 @@ pub struct LiveSnapshot {
 /// Changes, and the channel that receives the current snapshot with them applied. That snapshot is never published.
 pub type PreviewRequest = (Vec<Change>, oneshot::Sender<Snapshot>);
 
-/// Maximum time that `LiveSnapshot::wait_for` waits.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
-/// `LiveSnapshot::wait_for` does not wait if the last build took more CPU time than this.
-pub(super) const AWAITED_BUILD_MAX: Duration = Duration::from_millis(100);
+/// Maximum time that `LiveSnapshot::wait_for` waits. A build can fail or starve, and its writers still have to get a
+/// response before a load balancer gives up, which many do after a minute.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// A worker's access to the current snapshot. Handles that it returns count their references within the worker.
 /// Requests do not clone an `Arc`, because all workers would then write to the same cache line.
@@ -153,11 +152,15 @@ impl LiveSnapshot {
         self.marked.subscribe()
     }
 
-    /// Waits until the current snapshot has `revision` or a later one, for at most `WAIT_MAX`. Returns at once if there
-    /// is no snapshot yet, or if the last build was so slow that waiting would delay writers.
+    /// Whether no new request uses a configuration from before `revision`. Without a snapshot, the proxy is closed.
+    pub fn is_in_effect(&self, revision: Revision) -> bool {
+        self.current_snapshot.load().as_ref().is_none_or(|snapshot| snapshot.revision >= revision)
+    }
+
+    /// Waits until `revision` is in effect, for at most `WAIT_MAX`. `is_in_effect` then shows the outcome.
     pub async fn wait_for(&self, revision: Revision) {
         let mut published = self.published.subscribe();
-        if published.borrow().1 > AWAITED_BUILD_MAX || self.current_snapshot.load().is_none() {
+        if self.is_in_effect(revision) {
             return;
         }
         let is_published = published.wait_for(|(published_revision, _)| *published_revision >= revision);

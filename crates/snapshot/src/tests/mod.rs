@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::build::SnapshotBuilder;
 use crate::compiled::{EntityList, Snapshot};
-use crate::live::{AWAITED_BUILD_MAX, LiveSnapshot, WAIT_MAX};
+use crate::live::{LiveSnapshot, WAIT_MAX};
 use crate::plan::{RoutePlan, ServiceBackend};
 
 mod customers;
@@ -368,16 +368,16 @@ fn readers_load_the_snapshot_published_last() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn writers_wait_for_their_revision_unless_builds_are_slow() {
+async fn writers_wait_for_their_revision_however_slow_builds_are() {
     let live = Arc::new(LiveSnapshot::default());
     let revision = |number| Revision::new(1, number);
-    let publish = |number, took| {
+    let publish = |number| {
         let snapshot = SnapshotBuilder::default().build(Vec::new(), revision(number)).0;
-        live.publish(Arc::new(snapshot), took);
+        live.publish(Arc::new(snapshot), std::time::Duration::from_secs(60));
     };
     let begun = tokio::time::Instant::now();
     live.wait_for(revision(1)).await;
-    publish(1, AWAITED_BUILD_MAX);
+    publish(1);
     live.wait_for(revision(1)).await;
     assert_eq!(begun.elapsed(), std::time::Duration::ZERO, "nothing to wait for");
     let waiting = tokio::spawn({
@@ -385,17 +385,15 @@ async fn writers_wait_for_their_revision_unless_builds_are_slow() {
         async move { live.wait_for(revision(3)).await }
     });
     tokio::task::yield_now().await;
-    publish(2, AWAITED_BUILD_MAX);
+    publish(2);
     tokio::task::yield_now().await;
     assert!(!waiting.is_finished());
-    publish(3, AWAITED_BUILD_MAX);
+    publish(3);
     waiting.await.unwrap();
     assert_eq!(begun.elapsed(), std::time::Duration::ZERO, "the revision was published");
     live.wait_for(revision(4)).await;
     assert_eq!(begun.elapsed(), WAIT_MAX);
-    publish(4, AWAITED_BUILD_MAX + std::time::Duration::from_millis(1));
-    live.wait_for(revision(5)).await;
-    assert_eq!(begun.elapsed(), WAIT_MAX, "a large configuration is not waited for");
+    assert!(live.is_in_effect(revision(3)) && !live.is_in_effect(revision(4)));
 }
 
 #[test]

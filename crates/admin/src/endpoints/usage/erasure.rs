@@ -102,7 +102,6 @@ impl ErasureRequest {
         let mut reply = typed::ok(report);
         reply.extensions_mut().insert(AuditedClient::Customers(customers));
         let Some(revision) = revision else { return Ok(reply) };
-        self.handles.live.wait_for(revision).await;
         Ok(reply::with_revision(reply::as_revocation(reply), revision))
     }
 

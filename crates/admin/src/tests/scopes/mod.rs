@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use tidegate_proto::Revision;
 use tidegate_base::random::Random;
 use tidegate_core::router::flavor::RouteOrder;
 use tidegate_core::testing::search::Seeds;
@@ -108,9 +109,10 @@ pub(super) async fn shop_token(node: &AdminTestNode) -> String {
 }
 
 async fn issue(node: &AdminTestNode, team: Party) -> String {
-    // Named tokens need a snapshot. After so long a build, no write waits for the next one.
-    let empty = Observer::new().observe(&AdminTestNode::new().handles.ledger).snapshot;
-    node.handles.live.publish(empty.into(), Duration::from_secs(60));
+    // Named tokens need a snapshot. No task publishes further ones, so this one has to satisfy all writes.
+    let mut empty = Observer::new().observe(&AdminTestNode::new().handles.ledger).snapshot;
+    empty.revision = Revision::new(u64::MAX, 0);
+    node.handles.live.publish(empty.into(), Duration::ZERO);
 
     let scope = json!({"tags": [team.tag], "hosts": team.host.as_slice(), "paths": team.path.as_slice()});
     let issued = node.call("POST /admin_tokens", json!({"name": team.tag, "role": "write", "scope": scope})).await;

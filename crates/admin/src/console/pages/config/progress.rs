@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use tidegate_admin_http::query::{encode_offset, link};
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{Member, MemberState};
-use tidegate_proto::VersionVector;
+use tidegate_proto::{Revision, VersionVector};
 
 use crate::console::page::{ApiAnswer, Page};
 use crate::console::parts::{self, Tone, units};
@@ -39,8 +39,9 @@ pub(super) async fn after_write(visit: &Visit, before: &VersionVector, path: &st
     let handles = visit.handles();
     let mut written = handles.ledger.vector();
     let epoch = written.epoch;
+    let revision = written.revision();
     written.counts.retain(|origin, count| epoch != before.epoch || *count > before.count(origin));
-    let href = link(path, &[("saved", Some(&encode_offset(&(epoch, &written.counts))))]);
+    let href = link(path, &[("saved", Some(&encode_offset(&(revision, &written.counts))))]);
     // The next page names the nodes that are late.
     let _ = handles.cluster.wait_until_applied(written, APPLY_WAIT).await;
     Page::redirect(&href).notice(Tone::Good, sentence)
@@ -48,10 +49,11 @@ pub(super) async fn after_write(visit: &Visit, before: &VersionVector, path: &st
 
 /// Returns a page that begins with the progress of the write in the argument `saved`, if there is one.
 pub(super) async fn with_progress(visit: &Visit, content: Markup, page: impl FnOnce(Markup) -> Page) -> Page {
-    let Ok(Some((epoch, counts))) = visit.query.decoded("saved") else { return page(content) };
+    let Ok(Some((revision, counts))) = visit.query.decoded("saved") else { return page(content) };
+    let Revision { epoch, .. } = revision;
     let written = VersionVector { epoch, counts };
     let cluster = &visit.handles().cluster;
-    let is_here = visit.handles().ledger.vector().covers(&written);
+    let is_here = visit.handles().ledger.vector().covers(&written) && visit.handles().live.is_in_effect(revision);
     let late = cluster.wait_until_applied(written, Duration::ZERO).await.err().unwrap_or_default();
     let view = cluster.view();
     let databases = cluster.database_relations();
