@@ -161,6 +161,13 @@ impl<'a> Draft<'a> {
         unchanged.chain(self.written.all(kind))
     }
 
+    /// As `peek_all`, but of the unchanged entities only those that `search` finds in the state before the transaction.
+    pub(crate) fn peek_found(&self, kind: Kind, search: impl FnOnce(&Draft<'_>) -> Vec<Uuid>) -> Vec<&Arc<Entity>> {
+        let mut ids = search(&Draft::new(self.catalog, self.now_s));
+        ids.retain(|id| !self.hidden.contains(&(kind, *id)));
+        ids.into_iter().filter_map(|id| self.catalog.get(kind, id)).chain(self.written.all(kind)).collect()
+    }
+
     /// Returns the sum of `Entity::size` for a kind. This is no lookup.
     pub(crate) fn size(&self, kind: Kind) -> usize {
         let of = |catalog: &Catalog| catalog.table(kind).map_or(0, |table| table.totals.size);

@@ -17,6 +17,8 @@ use crate::stored::checked::Checked;
 use crate::syntax::excerpt::shorten;
 use crate::validate::foreign_id;
 use crate::write;
+use crate::write::idle_blocks;
+use crate::write::limit_overlaps::LimitsByScope;
 use crate::write::plan_overlaps::PlanOverlaps;
 
 /// Maximum number of different warnings.
@@ -41,6 +43,10 @@ pub(super) fn of_entities(all: &[Checked], plugins: &Plugins) -> Vec<String> {
     });
     let find = |kind: Kind, id| by_id.get(&(kind.declaration().name, id)).copied().cloned();
     let overlaps = PlanOverlaps::new(all.iter().map(Checked::entity).inspect(|_| pace::yield_point()), &find);
+    let known = LazyCell::new(|| {
+        idle_blocks::most_known(all.iter().map(Checked::entity).inspect(|_| pace::yield_point()), plugins)
+    });
+    let limits = LimitsByScope::new(all.iter().map(Checked::entity).inspect(|_| pace::yield_point()), plugins);
     for checked in all.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
         pace::yield_point();
         let kind = checked.kind();
@@ -50,6 +56,8 @@ pub(super) fn of_entities(all: &[Checked], plugins: &Plugins) -> Vec<String> {
         texts.dedup();
         texts.extend(write::parent_warning(checked.entity(), find));
         texts.extend(overlaps.warnings(checked.entity(), &find));
+        texts.extend(limits.warning(checked.entity(), plugins, &find));
+        texts.extend(idle_blocks::warning(checked.entity(), || *known).map(str::to_owned));
         for text in texts {
             let at = found.iter().position(|other| other.kind == kind && other.text == text).unwrap_or(found.len());
             if at == found.len() && at < WARNINGS_MAX {

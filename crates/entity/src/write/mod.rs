@@ -8,11 +8,14 @@
 mod as_sent;
 pub mod child_list;
 pub mod foreign;
+pub mod idle_blocks;
 pub(crate) mod key_hashing;
+pub mod limit_overlaps;
 pub mod misspellings;
 mod omitted_policy;
 pub mod placeholders;
 pub mod plan_overlaps;
+pub mod twins;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -132,7 +135,7 @@ pub fn present_for_export(kind: Kind, doc: Doc, plugins: &Plugins) -> Doc {
 /// Returns all warnings about a valid entity: its `notices`, and those that depend on its values or on the settings.
 pub fn warnings(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<String> {
     let mut warnings: Vec<String> = notices(kind, doc, plugins).into_iter().map(str::to_owned).collect();
-    warnings.extend(kind.tag_warnings.into_iter().flat_map(|quoting| quoting(doc)));
+    warnings.extend(plugins.declared(kind).tag_warnings.into_iter().flat_map(|quoting| quoting(doc)));
     warnings.extend(placeholders::warnings(kind, doc));
     if let Some(fields) = kind.plugin_fields()
         && let Some((name, Value::Object(config))) = enabled_plugin(fields, doc).zip(doc.get(fields.config))
