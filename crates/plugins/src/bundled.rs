@@ -32,6 +32,7 @@ use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
 use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
 use crate::security::cors::review::CorsReview;
 use crate::security::issuance::config::AcmeReview;
+use crate::security::pattern_review::PatternReview;
 use crate::security::{acme, bot_detection, cors, ip_restriction, standard_webhooks};
 use crate::serverless::{aws_lambda, azure_functions};
 #[cfg(any(test, feature = "testing"))]
@@ -185,10 +186,16 @@ pub fn declarations() -> Plugins {
     Plugins::new(PLUGINS.iter().map(|definition| definition.declaration))
         .with_unsupported(unsupported.map(|definition| definition.declaration.name))
         .with_facts(facts)
+        .with_identification(tidegate_auth::identification::of_plugin)
         .with_inert_fields(inert::FIELDS)
         .with_review(Arc::new(ProtoReview))
         .with_review(Arc::new(AcmeReview))
         .with_review(Arc::new(CorsReview))
+        .with_review(Arc::new(PatternReview { plugin: "bot-detection", fields: &["allow", "deny"] }))
+        .with_review(Arc::new(PatternReview {
+            plugin: "ai-prompt-guard",
+            fields: &["allow_patterns", "deny_patterns"],
+        }))
         .with_review(Arc::new(JwtReview))
         .with_review(Arc::new(ModelReview))
         .with_review(Arc::new(OpenidReview))

@@ -35,8 +35,11 @@ pub enum RouteOrder {
 }
 
 /// The kind `routes` of the flavor `expressions`.
-static EXPRESSION_ROUTES: Declaration =
-    Declaration { rules: &[route::SNIS_NEED_TLS, route::NO_PCRE, VALID_EXPRESSION], ..route::WITH_EXPRESSIONS };
+static EXPRESSION_ROUTES: Declaration = Declaration {
+    rules: &[route::SNIS_NEED_TLS, route::NO_PCRE, VALID_EXPRESSION],
+    tag_warnings: Some(warnings),
+    ..route::WITH_EXPRESSIONS
+};
 
 const VALID_EXPRESSION: DocumentRule =
     DocumentRule::Custom { name: "", fields: &["expression", "priority", "protocols"], check: check_expression };
@@ -68,6 +71,13 @@ impl RouteOrder {
             Self::Traditional => compiled::compile_traditional(rule, created_s),
         }
     }
+}
+
+/// Returns the warnings of all flavors about a route, and the one about its expression.
+fn warnings(route: &Doc) -> Vec<String> {
+    let mut warnings = route::DECLARATION.tag_warnings.map(|ordinary| ordinary(route)).unwrap_or_default();
+    warnings.extend(value_at(route, "expression").as_str().and_then(expression::spaces::warning));
+    warnings
 }
 
 fn check_expression(route: &Doc) -> Vec<Violation> {

@@ -5,6 +5,7 @@ pub mod bot_detection;
 pub mod cors;
 pub mod ip_restriction;
 pub mod issuance;
+pub(crate) mod pattern_review;
 pub mod standard_webhooks;
 
 #[doc(hidden)]

@@ -44,6 +44,8 @@ impl PathTemplate {
         for character in self.segments.join("/").chars() {
             match character {
                 PARAMETER => regex += &format!("(?<{}>[^/]+)", groups.next().unwrap_or_default()),
+                // A bare space causes a warning, because it usually was a `+`.
+                ' ' => regex += "[ ]",
                 _ if r"\.+*?()|[]{}^$".contains(character) => regex.extend(['\\', character]),
                 _ if character.is_control() => regex += &format!(r"\x{{{:X}}}", u32::from(character)),
                 _ => regex.push(character),

@@ -3,6 +3,7 @@
 use tidegate_entity::Doc;
 use tidegate_entity::kind::plugin_declaration::ConfigReview;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
+use tidegate_entity::syntax::lost_plus::{self, PatternSubject};
 
 use crate::security::cors::origins::is_plain;
 
@@ -22,8 +23,9 @@ impl ConfigReview for CorsReview {
             return Vec::new();
         }
         let is_only = origins.len() == 1;
-        let mistake =
-            |origin: &&str| joined(origin).or_else(|| wildcard(origin)).or_else(|| with_path(origin, is_only));
+        let mistake = |origin: &&str| {
+            joined(origin).or_else(|| space(origin)).or_else(|| wildcard(origin)).or_else(|| with_path(origin, is_only))
+        };
         origins.iter().filter_map(mistake).take(WARNINGS_MAX).collect()
     }
 }
@@ -37,6 +39,11 @@ fn joined(origin: &str) -> Option<String> {
     ))
 }
 
+/// Finds a space, which the origin of a web site never has.
+fn space(origin: &str) -> Option<String> {
+    Some(format!("the origin '{origin}' {}", lost_plus::of_regex(origin, PatternSubject::WithoutSpaces)?))
+}
+
 /// Finds a `*` that stands for a subdomain or a port. In a regular expression, it repeats the character before it.
 fn wildcard(origin: &str) -> Option<String> {
     // `https://a.test/*` does allow `https://a.test`, and `.*` is what a regular expression needs.
@@ -45,8 +52,9 @@ fn wildcard(origin: &str) -> Option<String> {
         return None;
     }
     let example = pattern.replace(":*", ":3000").replace('*', "app");
-    // The dots are escaped with brackets, because the header `Warning` doubles a backslash.
-    let regex = pattern.replace('.', "[.]").replace(":*", ":[0-9]+").replace('*', "[a-z0-9-]+");
+    // The dots are escaped with brackets, because the header `Warning` doubles a backslash. There is no `+`, because
+    // `curl -d` turns it into a space.
+    let regex = pattern.replace('.', "[.]").replace(":*", ":[0-9]{1,}").replace('*', "[a-z0-9-]{1,}");
     Some(format!("the origin '{origin}' does not allow {example}, because it is a regular expression: write '{regex}'"))
 }
 
@@ -54,7 +62,8 @@ fn wildcard(origin: &str) -> Option<String> {
 fn with_path(origin: &str, is_only: bool) -> Option<String> {
     if let Some(regex) = origin.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')) {
         return Some(format!(
-            "the origin '{origin}' allows no web site, because a regular expression has no slashes around it: write '{regex}'"
+            "the origin '{origin}' allows no web site, because a regular expression has no slashes around it: write '{regex}'{}",
+            lost_plus::sending_advice(regex)
         ));
     }
     let fixed = if is_plain(origin) {
@@ -65,7 +74,8 @@ fn with_path(origin: &str, is_only: bool) -> Option<String> {
     };
     Some(format!(
         "the origin '{origin}' allows no web site, because browsers send an origin without a slash or a path at its \
-         end: write '{fixed}'"
+         end: write '{fixed}'{}",
+        lost_plus::sending_advice(fixed)
     ))
 }
 
