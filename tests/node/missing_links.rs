@@ -9,12 +9,13 @@ use serde_json::{Value, json};
 use crate::cluster::is_reached_indirectly;
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::HOUR;
-use crate::harness::fleet::{Fleet, PortForwarder};
+use crate::harness::fleet::{Fleet, PortForwarder, node_name};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
 use crate::harness::relay::Link;
 use crate::lua::plugin_folder::add_route;
 use crate::plugins::logins::{TOKEN, add_app, log_in, log_out, provider_of, status};
+use crate::rate_limits::strict_automatic::until_settled;
 use crate::rate_limits::usage::{admitted, two_limits, usage, without_store};
 use crate::rollouts::{fill, start};
 
@@ -108,6 +109,35 @@ fn changes_counts_logouts_purges_and_a_death_pass_along_a_chain() {
     fleet.until("the death is not known", |fleet| (FIRST..LAST).all(|node| fleet.member_state(node, LAST) == "dead"));
     println!("a death at one end of a chain was known everywhere after {:?}", killed.elapsed());
     assert_eq!(fleet.member_state(FIRST, LAST - 1), "alive");
+}
+
+#[test]
+fn the_status_in_a_chain_names_all_broken_links_and_removes_no_running_node() {
+    let fleet = start_chain(&[]);
+    let unlinked = |node: usize| (FIRST..=LAST).filter(move |other| other.abs_diff(node) > 1).map(node_name);
+    let lists_all = |node: usize| {
+        let members = fleet.cluster_view(node)["nodes"].take();
+        (FIRST..=LAST).all(|other| {
+            let member = members.as_array().unwrap().iter().find(|it| it["node_id"] == node_name(other));
+            member.is_some_and(|it| it["broken_links"] == json!(Vec::from_iter(unlinked(other))))
+        })
+    };
+    until(&fleet, "a broken link is not listed", || (FIRST..=LAST).all(lists_all));
+
+    let problems = || fleet.cluster_view(FIRST)["problems"].to_string();
+    fleet.relay.heal();
+    fleet.until("a repaired link is listed", |_| !problems().contains("link_broken"));
+
+    let limit = json!({"year": 100, "policy": "cluster", "guarantee": "strict"});
+    add_route(&fleet.nodes[FIRST], "strict", "http://app.test", &[("rate-limiting", limit)]);
+    fleet.nodes[FIRST].admin_ok("POST", "/cluster/strict", &Value::Null);
+    until_settled(&fleet, &Vec::from_iter(FIRST..=LAST));
+    for near in FIRST..LAST {
+        (near + 2..=LAST).for_each(|far| fleet.relay.cut(near, far));
+    }
+    let link = "let UDP pass on the links between node-0 and each of node-3, node-4";
+    fleet.until("the links of strict limits are not named", |_| problems().contains(link));
+    assert!(!problems().contains("cluster remove"), "{}", problems());
 }
 
 #[test]

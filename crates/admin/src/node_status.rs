@@ -3,6 +3,7 @@
 
 use tidegate_base::problem_codes::DATABASE_UNREACHABLE;
 use tidegate_cluster::core::configuration_groups::{self, ConfigurationGroups};
+use tidegate_cluster::core::peer_links;
 use tidegate_cluster::core::view::{Attendance, Cluster, ClusterView};
 use tidegate_store::ledger::Ledger;
 
@@ -30,6 +31,7 @@ pub fn configuration_groups(ledger: &Ledger, cluster: &dyn Cluster, view: &Clust
 /// Returns the cluster as it should be. Without a database, it is converged only if the configurations are equal.
 pub(crate) fn attendance(handles: &AdminHandles) -> Attendance {
     let mut attendance = handles.cluster.attendance();
+    peer_links::add_reported(&mut attendance, &handles.cluster.published(peer_links::KEY));
     if let Some(groups) = configuration_groups(&handles.ledger, &*handles.cluster, &attendance.view) {
         groups.apply_to(&mut attendance.view);
     }

@@ -8,6 +8,7 @@ use tidegate_base::lock::Lock;
 use tidegate_base::node_files::NODE_FILES;
 use tidegate_base::problem_codes;
 use tidegate_base::write_watch;
+use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::escrow::Surroundings;
 use tokio::time::Instant;
 
@@ -49,13 +50,17 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path) {
             dismiss_failed_writes(prefix);
         }
 
-        let me = context.cluster.view().me;
+        let view = context.cluster.view();
+        let alive = view.nodes.into_iter().filter(|node| node.state == MemberState::Alive);
+        let running = Vec::from_iter(alive.map(|node| node.node_id));
         let peers = context.escrow.read(|escrow, _| escrow.donors());
         let without_weights = why_no_weights(context);
-        let around = Surroundings { me: &me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
+        let around = Surroundings { me: &view.me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
         // The problem of the disk is reported with those of all other files.
-        for (code, sentence) in
-            condition.problems(&around).into_iter().filter(|(code, _)| *code != problem_codes::STRICT_DISK)
+        for (code, sentence) in condition
+            .problems_among(&around, &running)
+            .into_iter()
+            .filter(|(code, _)| *code != problem_codes::STRICT_DISK)
         {
             if sentence.is_none() {
                 since.remove(code);

@@ -1,4 +1,5 @@
-//! Publishes the problems of this node and the digest of its configuration, so that any peer can answer for it.
+//! Publishes the problems and broken links of this node and the digest of its configuration, so that any peer can answer
+//! for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use tidegate_base::clock::{self, unix_ms};
 use tidegate_base::problem_codes::CONFIGURATIONS_DIFFER;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::configuration_groups::{self, DeploymentWatch};
+use tidegate_cluster::core::peer_links;
 use tidegate_cluster::core::peer_problems::{self, ProblemPublisher};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_store::ledger::Ledger;
@@ -45,6 +47,7 @@ impl StatusGossip {
 
     fn update(&mut self, now_ms: u64) {
         let attendance = self.cluster.attendance();
+        self.cluster.publish(peer_links::KEY, peer_links::published_form(&attendance));
         if let Some(digest) = self.ledger.store().source_digest() {
             self.cluster.publish(configuration_groups::KEY, digest.to_string());
         }

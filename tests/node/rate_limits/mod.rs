@@ -22,7 +22,7 @@ mod served;
 mod starting;
 mod statements;
 mod strict;
-mod strict_automatic;
+pub mod strict_automatic;
 mod strict_moves;
 mod strict_operations;
 mod strict_survival;

@@ -52,7 +52,7 @@ pub(super) fn problem(node: &Node, code: &str) -> Option<String> {
 }
 
 /// Waits until these nodes follow the same weights, and together have the whole of the current window.
-pub(super) fn until_settled(fleet: &Fleet, nodes: &[usize]) {
+pub fn until_settled(fleet: &Fleet, nodes: &[usize]) {
     let is_settled = |fleet: &Fleet, node: usize| {
         let view = fleet.cluster_view(node);
         let alive = view["nodes"].as_array().into_iter().flatten().filter(|node| node["state"] == "alive").count();

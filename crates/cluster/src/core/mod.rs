@@ -15,6 +15,7 @@ pub mod databases;
 pub mod hybrid_clock;
 pub mod member_record;
 pub mod members;
+pub mod peer_links;
 pub mod peer_problems;
 pub mod plausibility;
 pub mod plugin_lists;

@@ -64,21 +64,27 @@ impl StrictFacts {
 impl StrictCondition {
     /// Returns the code of each possible problem, with its sentence if it exists now.
     pub fn problems(&self, around: &Surroundings<'_>) -> [(&'static str, Option<String>); 4] {
+        self.problems_among(around, &[])
+    }
+
+    /// As `problems`. `running` has the ids of the alive nodes, also of those whose permits cannot reach this node. No
+    /// sentence advises to start or remove one of them.
+    pub fn problems_among(&self, around: &Surroundings<'_>, running: &[String]) -> [(&'static str, Option<String>); 4] {
         let is_in_use = !self.periods.is_empty();
         let disk = "strict limits may refuse requests, and a crash loses their permits, until the files strict.json and \
                     leases can be written: check the space and the permissions of the prefix";
         let unconfirmed = "strict limits refuse requests in new windows until this node reaches the database or most \
                            nodes, because it may have been removed while it did not run";
         [
-            (problem_codes::STRICT_WEIGHTS, self.of_weights(around)),
+            (problem_codes::STRICT_WEIGHTS, self.of_weights(around, running)),
             (problem_codes::STRICT_DISK, self.has_disk_failed.then(|| disk.to_owned())),
             (problem_codes::STRICT_UNCONFIRMED, self.is_unconfirmed.then(|| unconfirmed.to_owned())),
-            (problem_codes::STRICT_RIGHTS_MISSING, self.missing_permits(around)),
+            (problem_codes::STRICT_RIGHTS_MISSING, self.missing_permits(around, running)),
         ]
         .map(|(code, sentence)| (code, sentence.filter(|_| is_in_use)))
     }
 
-    fn of_weights(&self, around: &Surroundings<'_>) -> Option<String> {
+    fn of_weights(&self, around: &Surroundings<'_>, running: &[String]) -> Option<String> {
         Some(match &self.status {
             StrictStatus::Standalone | StrictStatus::Active { .. } => return None,
             StrictStatus::Skewed => "strict limits refuse all requests until the clock of this node differs by less \
@@ -89,16 +95,25 @@ impl StrictCondition {
                 "this node has no share of strict limits until the epoch of the strict_weights is greater than \
                  {epoch}, because its disk is new: increase the epoch"
             ),
+            StrictStatus::MissingNode { node, .. } if running.contains(node) => format!(
+                "new strict weights are not applied until they name the node {node}, which had a share and runs: {}",
+                if self.is_automatic { "check its disk and its links" } else { "add it to the strict_weights" }
+            ),
             StrictStatus::MissingNode { node, .. } => format!(
                 "new strict weights are not applied until they name the node {node}, which had a share: start it, or \
                  if it will never run again, {}",
                 self.removal_of(&[node])
             ),
             StrictStatus::Waiting { nodes, .. } => {
-                let others: Vec<&String> = nodes.iter().filter(|node| *node != around.me).collect();
-                let way_out = match others.is_empty() {
-                    true => "check its disk and the database".to_owned(),
-                    false => format!("start each, or if it will never run again, {}", self.removal_of(&others)),
+                let others = nodes.iter().filter(|node| *node != around.me);
+                let (alive, absent): (Vec<&String>, Vec<&String>) = others.partition(|node| running.contains(node));
+                let way_out = if !absent.is_empty() {
+                    let which = if alive.is_empty() { "each".to_owned() } else { names(absent.iter().copied()) };
+                    format!("start {which}, or if it will never run again, {}", self.removal_of(&absent))
+                } else if alive.is_empty() {
+                    "check its disk and the database".to_owned()
+                } else {
+                    format!("check their disks, the database, and {}", links(around.me, &alive))
                 };
                 let subject = subject(nodes.iter());
                 format!("a part of each strict limit cannot be used until {subject} confirmed the weights: {way_out}")
@@ -107,7 +122,7 @@ impl StrictCondition {
     }
 
     /// Returns a sentence if the connected nodes together have less than the whole of a limit in its current window.
-    fn missing_permits(&self, around: &Surroundings<'_>) -> Option<String> {
+    fn missing_permits(&self, around: &Surroundings<'_>, running: &[String]) -> Option<String> {
         // Peers of another version do not report their shares.
         let peers: Option<Vec<&StrictFacts>> = around.peers.values().map(Option::as_ref).collect();
         let all: Vec<&StrictFacts> = peers?.into_iter().chain([&self.facts]).collect();
@@ -119,12 +134,20 @@ impl StrictCondition {
         let percent = held(period) * 100 / u64::from(SHARE_PLACES);
         let part = format!("strict limits per {period} admit only {percent} % of their requests");
         let is_absent = |node: &&String| *node != around.me && !around.peers.contains_key(*node);
-        let absent: Vec<&String> = self.listed.iter().filter(is_absent).collect();
+        let (distant, absent): (Vec<&String>, Vec<&String>) =
+            self.listed.iter().filter(is_absent).partition(|node| running.contains(node));
         if !absent.is_empty() {
             let remove = self.removal_of(&absent);
             return Some(format!(
                 "{part} until {} returned with the rest: if a node will never run again, {remove}",
                 subject(absent.into_iter())
+            ));
+        }
+        if !distant.is_empty() {
+            return Some(format!(
+                "{part} until the rest can reach this node: its holders run, but permits pass through at most one other \
+                 node, so let UDP pass on {}",
+                links(around.me, &distant)
             ));
         }
         let until = match i64::try_from(Window::at(period, around.now_s).end_s()).map(Timestamp::from_second) {
@@ -154,11 +177,26 @@ impl StrictCondition {
 
 /// Returns "the node a has" or "the nodes a, b have".
 fn subject<'a>(nodes: impl ExactSizeIterator<Item = &'a String>) -> String {
+    match nodes.len() {
+        1 => format!("the node {} has", names(nodes)),
+        _ => format!("the nodes {} have", names(nodes)),
+    }
+}
+
+/// Returns "the link between a and b" or "the links between a and each of b, c".
+fn links(me: &str, peers: &[&String]) -> String {
+    match peers {
+        [peer] => format!("the link between {me} and {peer}"),
+        _ => format!("the links between {me} and each of {}", names(peers.iter().copied())),
+    }
+}
+
+/// Returns "a, b", or "a, b and 3 more" if there are too many.
+fn names<'a>(nodes: impl ExactSizeIterator<Item = &'a String>) -> String {
     let count = nodes.len();
     let names = nodes.take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
     match count {
-        1 => format!("the node {names} has"),
-        ..=NAMED_MAX => format!("the nodes {names} have"),
-        _ => format!("the nodes {names} and {} more have", count - NAMED_MAX),
+        ..=NAMED_MAX => names,
+        _ => format!("{names} and {} more", count - NAMED_MAX),
     }
 }
