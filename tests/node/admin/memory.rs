@@ -1,7 +1,9 @@
 //! Hostile request bodies to the Admin API take little memory. Without limits in the parsers, they would take hundreds
-//! of times their length.
+//! of times their length. Reads that show little hold no copy of the configuration.
 
 use std::time::Duration;
+
+use serde_json::json;
 
 use crate::harness::process::Node;
 use crate::scenario::client::Client;
@@ -18,6 +20,10 @@ const IDLE_MB: f64 = 30.0;
 
 /// Time limit for a response. A configuration is parsed on a thread of low priority.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(600);
+
+/// Makes a node return freed memory to the system at once.
+const RETURN_MEMORY: &str = "export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0";
+const TOKEN: &str = "a-token-that-is-long-enough-for-the-node";
 
 const JSON: &str = "application/json";
 const YAML: &str = "text/yaml";
@@ -121,7 +127,7 @@ fn memory_mb(node: &Node, name: &str) -> f64 {
 fn start(database: &str) -> Node {
     let config = "{_format_version: '3.0', consumers: [{username: first}]}";
     let mut node = Node::new([("database", database), ("declarative_config_string", config)]);
-    node.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
+    node.limits = Some(RETURN_MEMORY.to_owned());
     node.start();
     node.wait_ready(Duration::from_secs(60));
     node
@@ -144,6 +150,45 @@ fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
         assert!(taken <= REQUEST_MB_MAX, "{taken} MB for {name}");
         let has_message = response.json().is_some_and(|json| json["message"].is_string());
         assert!((400..500).contains(&response.status) && has_message, "{name}: {}", response.text());
+    }
+}
+
+#[test]
+fn reads_of_the_history_and_of_a_rollout_do_not_copy_all_plugins() {
+    let plugins =
+        ["key-auth", "cors", "correlation-id", "bot-detection"].map(|it| json!({"name": it, "tags": ["shop"]}));
+    let route = |number| json!({"paths": [format!("/{number}/")], "tags": ["shop"], "plugins": plugins});
+    let mut node = Node::new([("database", "embedded"), ("admin_token", TOKEN)]);
+    let file = node.prefix().join("import.json");
+    let routes = Vec::from_iter((0..2_000).map(route));
+    std::fs::write(&file, json!({"_format_version": "3.0", "routes": routes}).to_string()).unwrap();
+    assert!(node.command("config db_import").arg(&file).output().unwrap().status.success());
+    node.limits = Some(RETURN_MEMORY.to_owned());
+    node.start();
+    node.wait_ready(RESPONSE_LIMIT);
+
+    let call = |token: &str, method: &str, path: &str, body: &str| {
+        let headers = [("Content-Type", JSON), ("Kong-Admin-Token", token)].map(|(a, b)| (a.to_owned(), b.to_owned()));
+        let mut client = Client::new(node.admin, false);
+        let response = client.request(method, path, &headers, body.as_bytes(), RESPONSE_LIMIT).unwrap();
+        assert!(response.status < 300, "{path}: {}", response.text());
+        response.json().unwrap()
+    };
+    let import = call(TOKEN, "GET", "/history", "")["data"][0]["id"].take();
+    let team = call(TOKEN, "POST", "/admin_tokens", r#"{"name": "shop", "role": "read", "scope": {"tags": ["shop"]}}"#);
+    call(TOKEN, "POST", "/rollouts", r#"{"name": "next"}"#);
+
+    for (token, path, mb_max) in [
+        (team["token"].as_str().unwrap(), format!("/history/{}?size=1", import.as_str().unwrap()), 2.0),
+        (TOKEN, "/debug/match?url=/7/&rollout=next".to_owned(), 3.0),
+    ] {
+        std::fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").unwrap();
+        // The code that the first call loads does not count.
+        let before = memory_mb(&node, "VmRSS") - memory_mb(&node, "RssFile");
+        call(token, "GET", &path, "");
+        let taken = memory_mb(&node, "VmHWM") - memory_mb(&node, "RssFile") - before;
+        println!("{taken:.1} MB for {path}");
+        assert!(taken <= mb_max, "{taken} MB for {path}");
     }
 }
 

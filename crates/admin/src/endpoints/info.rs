@@ -100,9 +100,9 @@ impl NodeInfo {
             return names.clone();
         }
         let instances: Vec<_> = handles.ledger.read(|catalog| catalog.all(Kind::PLUGINS).cloned().collect());
-        let names: BTreeSet<String> =
-            instances.iter().filter_map(|entity| Some(entity.doc().get("name")?.as_str()?.to_owned())).collect();
-        let names: Vec<String> = names.into_iter().collect();
+        let mut names = BTreeSet::new();
+        names.extend(instances.iter().filter_map(|entity| entity.text_member("name")));
+        let names: Vec<String> = names.into_iter().map(String::from).collect();
         *cached = Some((revision, names.clone()));
         names
     }

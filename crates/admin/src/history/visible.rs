@@ -1,6 +1,7 @@
 //! Which changes of an entry a caller sees.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
 
 use tidegate_access::right::Right;
 use tidegate_access::scope::{EntityStates, ScopeView, is_part};
@@ -8,6 +9,7 @@ use tidegate_access::token::Role;
 use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::declare::FieldType;
 use tidegate_entity::history::format::{HistoryEntry, StoredHistory};
 use tidegate_entity::history::lines::ChangeLine;
 use tidegate_entity::{Entity, Kind};
@@ -15,11 +17,20 @@ use tidegate_store::ledger::Ledger;
 
 use crate::caller::Caller;
 
+/// The names of the kinds to which a foreign key refers.
+static REFERENCED_KINDS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+    let fields = Kind::all().iter().flat_map(|kind| kind.declaration().fields);
+    fields
+        .filter_map(|it| if let FieldType::Foreign { kind, .. } = it.field_type { Some(kind) } else { None })
+        .collect()
+});
+
 /// Judges the lines of one entry, in their order.
 pub(super) struct ChangeSieve<'a> {
     caller: &'a Caller,
     ledger: &'a Ledger,
-    /// The owners that earlier lines have shown to be in the scope. They may be deleted by now.
+    /// The owners that earlier lines have shown to be in the scope, and that have left it or were deleted since. The
+    /// catalog has the others, so an import needs no copy of its entities here.
     owners: EntityStates,
 }
 
@@ -40,11 +51,13 @@ impl<'a> ChangeSieve<'a> {
             Entity::from_doc(kind, &doc)
         });
         let Some(mut states) = states.collect::<Option<Vec<_>>>() else { return false };
-        let is_seen = self.ledger.read(|catalog| {
+        let may_own = !is_part(kind) && REFERENCED_KINDS.contains(kind.name);
+        let (is_seen, is_former_owner) = self.ledger.read(|catalog| {
             let view = ScopeView { scope, draft: &Draft::new(catalog, unix_s()), states: Some(&self.owners) };
-            !states.is_empty() && states.iter().all(|state| view.contains(state))
+            let is_seen = !states.is_empty() && states.iter().all(|state| view.contains(state));
+            (is_seen, is_seen && may_own && !view.draft.get(kind, line.id).is_some_and(|now| view.contains(&now)))
         });
-        if is_seen && !is_part(kind) {
+        if is_former_owner {
             self.owners.insert((kind, line.id), states.pop().map(Arc::new));
         }
         is_seen

@@ -9,7 +9,6 @@ use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
 use tidegate_cluster::core::view::Member;
 use tidegate_entity::Kind;
-use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::rollout::changes;
 use tidegate_entity::syntax::misspelling;
@@ -110,20 +109,32 @@ pub(crate) fn confirm(mut reply: Reply, rollout: Option<&OpenRollout>) -> Reply 
 }
 
 /// Returns what `explain` needs to answer as if the rollout were committed: a snapshot, and a temporary ledger with its
-/// services, routes and plugins. Do not write to that ledger, because it shares the real store.
-pub(crate) async fn preview(handles: &AdminHandles, rollout: Arc<OpenRollout>) -> Option<(Arc<Snapshot>, Arc<Ledger>)> {
+/// services and routes, and with the plugins that can apply to the route that `route_in` returns. Do not write to that
+/// ledger, because it shares the real store.
+pub(crate) async fn preview(
+    handles: &AdminHandles,
+    rollout: Arc<OpenRollout>,
+    route_in: impl FnOnce(&Snapshot) -> Option<Uuid>,
+) -> Option<(Arc<Snapshot>, Arc<Ledger>)> {
     let (sender, snapshot) = oneshot::channel();
     // Nothing answers before the first snapshot.
     handles.live.load()?;
     handles.live.previews.get()?.send((rollout.states.clone(), sender)).await.ok()?;
+    let snapshot = snapshot.await.ok()?;
+    let route = route_in(&snapshot);
+
     let ledger = Arc::clone(&handles.ledger);
     let copy = pace::run_in_background(move || {
-        let entities = ledger.read(|catalog| {
+        let mut entities: Vec<_> = ledger.read(|catalog| {
             let draft = Draft::following(catalog, &rollout.states, unix_s());
-            let all = |kind| draft.page(kind, &ListFilter::default(), None, catalog.count(kind) + rollout.states.len());
-            [Kind::SERVICES, Kind::ROUTES, Kind::PLUGINS].into_iter().flat_map(|kind| all(kind).entities).collect()
+            [Kind::SERVICES, Kind::ROUTES, Kind::PLUGINS]
+                .into_iter()
+                .flat_map(|it| draft.visible(it))
+                .cloned()
+                .collect()
         });
+        entities.retain(|entity| entity.reference("route").is_none_or(|id| Some(id) == route));
         Ledger::new(Arc::clone(ledger.store()), StoreContents { entities, ..StoreContents::default() })
     });
-    Some((Arc::new(snapshot.await.ok()?), Arc::new(copy.await.ok()?)))
+    Some((Arc::new(snapshot), Arc::new(copy.await.ok()?)))
 }

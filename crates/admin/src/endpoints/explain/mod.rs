@@ -62,7 +62,8 @@ pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: 
         Some(Err(ambiguous)) => return ambiguous.reply(),
         Some(Ok(None)) | None => {}
     }
-    let (snapshot, ledger) = match configuration(handles, caller, arguments).await {
+    let route_in = |snapshot: &Snapshot| Some(snapshot.find(&request.route_query())?.plan.route_id);
+    let (snapshot, ledger) = match configuration(handles, caller, arguments, route_in).await {
         Ok(configuration) => configuration,
         Err(refusal) => return refusal,
     };
@@ -86,7 +87,7 @@ pub(crate) async fn match_all(
     arguments: &QueryArguments,
     body: Bytes,
 ) -> Reply {
-    let (snapshot, ledger) = match configuration(handles, caller, arguments).await {
+    let (snapshot, ledger) = match configuration(handles, caller, arguments, |_| None).await {
         Ok(configuration) => configuration,
         Err(refusal) => return refusal,
     };
@@ -95,18 +96,20 @@ pub(crate) async fn match_all(
     pace::run_in_background(respond).await.unwrap_or_else(|panic| reply::unexpected(&panic))
 }
 
-/// Returns the live configuration, or that of the rollout in the arguments or in the caller's header.
+/// Returns the live configuration, or that of the rollout in the arguments or in the caller's header. For a rollout,
+/// `route_in` returns the only route whose plugins will be read.
 async fn configuration(
     handles: &AdminHandles,
     caller: &Caller,
     arguments: &QueryArguments,
+    route_in: impl FnOnce(&Snapshot) -> Option<Uuid>,
 ) -> Result<(Arc<Snapshot>, Arc<Ledger>), Reply> {
     let rollout = match arguments.first("rollout") {
         Some(name) => header::reading(handles, caller, name)?.rollout,
         None => caller.rollout.clone(),
     };
     let configuration = match rollout {
-        Some(rollout) => header::preview(handles, rollout).await,
+        Some(rollout) => header::preview(handles, rollout, route_in).await,
         None => handles.live.load().map(|snapshot| (snapshot, Arc::clone(&handles.ledger))),
     };
     configuration
