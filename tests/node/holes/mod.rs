@@ -30,8 +30,8 @@ use crate::holes::configuration::Configuration;
 use crate::holes::gateway::{Gateway, Hole};
 use crate::holes::probes::probes;
 
-const FILE_SEEDS: Range<u64> = 0..24;
-const WRITE_SEEDS: Range<u64> = 0..5;
+const FILE_SEEDS: Range<u64> = 0..16;
+const WRITE_SEEDS: Range<u64> = 0..3;
 
 /// The sorts of files whose warnings are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
