@@ -31,7 +31,7 @@ const ADMIN_READS: &[&str] = &[
     "/usage/statements",
 ];
 /// Beginnings of the paths whose members are also recorded from the OpenAPI description.
-const DESCRIBED_PATHS: &[&str] = &["/api-keys", "/cluster/", "/debug/routes", "/history", "/rollouts", "/usage"];
+const DESCRIBED_PATHS: &[&str] = &["/api-keys", "/cluster", "/debug/routes", "/history", "/rollouts", "/usage"];
 /// Paths of the status listener.
 const STATUS_PATHS: &[&str] = &["/status", "/status/ready", "/status/dns", "/metrics", "/cluster", "/cluster/limits"];
 
