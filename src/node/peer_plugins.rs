@@ -18,6 +18,8 @@ use tidegate_plugins::installed;
 const PLAN_OPTIONS: &str = "quota.stack";
 /// A published entry that is no plugin: the limits of the node support `ipv6_prefix`.
 const IPV6_PREFIX: &str = "limits.ipv6_prefix";
+/// A published entry that is no plugin: the node applies the blocks of users to `jwt`, `oauth2` and `mtls-auth`.
+const VERIFIED_USERS: &str = "blocks.verified_users";
 
 /// Compares written plugins with those of the peers.
 struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);
@@ -25,8 +27,9 @@ struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);
 /// Publishes the plugins that this node runs. Returns `plugins` with the warnings about peers.
 pub fn share(plugins: Plugins, cluster: &Arc<dyn Cluster>) -> Plugins {
     let names = plugins.iter().map(|plugin| plugin.name).filter(|name| installed::can_run(name));
-    let names: Vec<&str> =
-        names.chain([plugin_lists::HASHED_KEYS, plugin_lists::BLOCKS, PLAN_OPTIONS, IPV6_PREFIX]).collect();
+    let names: Vec<&str> = names
+        .chain([plugin_lists::HASHED_KEYS, plugin_lists::BLOCKS, PLAN_OPTIONS, IPV6_PREFIX, VERIFIED_USERS])
+        .collect();
     let custom: Vec<&str> = registry::all().iter().map(|plugin| plugin.declaration.name).collect();
     cluster.publish(plugin_lists::KEY, plugin_lists::published_form(&names, &custom));
     let review = Arc::new(PeerPlugins(AssertUnwindSafe(cluster.clone())));
@@ -37,6 +40,16 @@ impl EntityReview for PeerPlugins {
     fn notice(&self, kind: Kind, doc: &Doc) -> Option<&'static str> {
         if kind == Kind::BLOCKS && lacking_blocks(&**self.0).is_some() {
             return Some("the cluster has nodes of an earlier version, which admit blocked clients: upgrade them");
+        }
+        if kind == Kind::BLOCKS && doc.get("subject").is_some_and(Value::is_string) {
+            let view = self.0.view();
+            let published = self.0.published(plugin_lists::KEY);
+            if !PeerPluginLists::new(&view, &published).lacking(VERIFIED_USERS).is_empty() {
+                return Some(
+                    "the cluster has nodes of an earlier version, which admit this user with jwt, oauth2 and \
+                     mtls-auth: upgrade them",
+                );
+            }
         }
         let is_rejected = kind == Kind::KEYAUTH_CREDENTIALS && is_hashed(doc) && lacking_hashes(&**self.0).is_some();
         is_rejected.then_some("the cluster has nodes of an earlier version, which reject hashed keys: upgrade them")

@@ -16,6 +16,7 @@ use tidegate_base::clock::unix_s;
 use tidegate_core::router::flavor::RouteOrder;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::history::format::HistoryAuthor;
+use tidegate_entity::write::twins;
 use tidegate_entity::{Change, Entity, Kind};
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
@@ -105,12 +106,14 @@ impl Caller {
         edits::check_in(self.route_order, token, edits, draft).map_err(forbidden)
     }
 
-    /// Returns the warnings about the requests that lose a protection by the edits, if the caller may read routes.
+    /// Returns the warnings about the twins that the edits miss. If the caller may read routes, also those about the
+    /// requests that lose a protection.
     pub(crate) fn review_edits(&self, edits: &[EntityEdit], draft: &Draft<'_>) -> Vec<String> {
-        if !self.identity.has(Right::ROUTING, false) {
-            return Vec::new();
+        let mut warnings = twins::of_edits(edits, draft, |twin| self.sees(twin, draft));
+        if self.identity.has(Right::ROUTING, false) {
+            warnings.extend(review::warnings(self.route_order, draft, edits, self.identity.scope()));
         }
-        review::warnings(self.route_order, draft, edits, self.identity.scope())
+        warnings
     }
 
     /// The part of `check_edits` that precedes the response about one entity. A batch could otherwise write what it may

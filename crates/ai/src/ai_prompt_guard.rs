@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -144,7 +145,7 @@ impl Plugin for Guard {
         // The message does not tell clients that there is a guard.
         let conclude = move |verdict: Result<(), &str>| {
             verdict
-                .inspect_err(|reason| tracing::info!(reason, "ai-prompt-guard: request refused"))
+                .inspect_err(|reason| log_throttled!(info, by: reason, reason, "ai-prompt-guard: request refused"))
                 .map_or_else(|_| Refusal::bad_request("bad request").respond(format), |()| Step::Continue)
         };
         let texts = match body.map(|body| prompt::texts(&body)) {

@@ -22,6 +22,11 @@ pub(crate) fn digest_id<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> U
     Uuid::from_bytes(digest(parts).first_chunk().copied().unwrap_or_default())
 }
 
+/// Returns the id of the user with this name at an issuer. Stored counts and usage depend on the result.
+pub(crate) fn user_id(issuer: &str, name: &str) -> Uuid {
+    Uuid::new_v5(&Uuid::new_v5(&Uuid::NAMESPACE_URL, issuer.as_bytes()), name.as_bytes())
+}
+
 /// Returns `digest` as 43 characters that need no escaping in a URL.
 pub(crate) fn digest_text<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> String {
     URL_SAFE_NO_PAD.encode(digest(parts))

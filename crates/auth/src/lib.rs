@@ -7,6 +7,7 @@ mod digest;
 mod facts;
 pub mod forward_auth;
 pub mod hmac_auth;
+pub mod identification;
 pub mod jwt;
 pub mod key_auth;
 pub mod ldap_auth;
@@ -18,6 +19,7 @@ pub mod session;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod testing;
+mod verified_users;
 
 /// The sentences about the plugins of this crate and their fields, for `Descriptions::parse`.
 pub const DESCRIPTIONS: &str = concat!(

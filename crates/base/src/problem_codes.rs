@@ -51,6 +51,12 @@ declare! {
                   A key that was removed on one node may be valid on another. The sentence names the groups of nodes",
         way_out: "Give all nodes the same file and run `tidegate reload`, or send the same `POST /config` to each",
     }
+    CONFLICTS = "conflicts" {
+        meaning: "Nodes with the embedded store have accepted \
+                  [conflicting writes](cluster.md#how-are-conflicting-changes-resolved): an entity refers to a \
+                  deleted one, or several entities have one name, of which a block or a deletion reaches only one",
+        way_out: "List the entities with `GET /cluster/conflicts`, and rename, correct or delete them by their ids",
+    }
     COUNTERS_FULL = "counters_full" {
         meaning: "Within the last ten minutes, the tables of rate limits had no room, and the node dropped the smallest \
                   counts. Their clients may exceed their limits",

@@ -3,6 +3,7 @@
 use std::task::Poll;
 
 use mlua::{Function, IntoLuaMulti, Lua, MultiValue};
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::{Exchange, Resume, Step};
 
 use crate::call::{LuaCall, LuaEnd, LuaPhase};
@@ -40,7 +41,10 @@ pub(super) fn run(
     let result = evaluate(lua, origin, function, arguments, &mut call).and_then(|_| finish(&mut call));
     if let Err(reason) = &result {
         let request_id = call.exchange.details.request_id();
-        tracing::error!(plugin = %origin, phase = call.phase.name(), request_id, "a function failed: {reason}");
+        log_throttled!(
+            error, by: (origin.instance, reason), plugin = %origin, phase = call.phase.name(), request_id,
+            "a function failed: {reason}"
+        );
     }
     result.is_ok()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tidegate_auth::openid_connect::{self, users};
 use tidegate_base::pace;
-use tidegate_core::plugin::directory::blocks::{BlockIndex, BlockTarget, BlockTerm};
+use tidegate_core::plugin::directory::blocks::{BlockIndex, BlockSelector, BlockTally, BlockTarget, BlockTerm};
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kinds::block::Block;
@@ -27,6 +27,7 @@ pub(crate) struct BlockLinks {
 #[derive(Clone)]
 pub(crate) struct CompiledBlock {
     term: BlockTerm,
+    tally: Arc<BlockTally>,
     targets: Vec<BlockTarget>,
     /// The subject, if the block has no issuer. All `targets` after the first are then derived from it.
     of_any_provider: Option<Box<str>>,
@@ -64,12 +65,19 @@ impl BlockLinks {
     pub(crate) fn index(&self) -> Option<BlockIndex> {
         let blocks = self.blocks.compiled();
         let mut targets = blocks.flat_map(|block| block.targets.iter().map(|target| (target, block.term))).peekable();
-        targets.peek().is_some().then(|| BlockIndex::new(targets))
+        let tallies = self.blocks.compiled().map(|block| (block.term.id, Arc::clone(&block.tally)));
+        targets.peek().is_some().then(|| BlockIndex::new(targets).with_tallies(tallies))
     }
 }
 
 fn compile(entity: &Entity) -> Result<CompiledBlock, Box<str>> {
     let Block { id, consumer, subject, issuer, ip, expires_at, .. } = entity.read()?;
+    let selector = match (&consumer, &subject) {
+        (Some(_), _) => BlockSelector::Consumer,
+        (None, Some(_)) => BlockSelector::User,
+        (None, None) => BlockSelector::Ip,
+    };
+    let tally = Arc::new(BlockTally::new(selector));
     let mut targets = match (&subject, &issuer) {
         (Some(subject), Some(issuer)) => credentials(&json!({ "issuer": issuer }), subject).collect(),
         (Some(subject), None) => vec![BlockTarget::Subject(Arc::from(ExternalUser::subject_of(subject)))],
@@ -82,7 +90,7 @@ fn compile(entity: &Entity) -> Result<CompiledBlock, Box<str>> {
 
     let until_s = expires_at.map_or(u64::MAX, |end_s| end_s.try_into().unwrap_or(0));
     let of_any_provider = subject.filter(|_| issuer.is_none() && targets.len() == 1).map(Box::from);
-    Ok(CompiledBlock { term: BlockTerm { id, until_s }, targets, of_any_provider })
+    Ok(CompiledBlock { term: BlockTerm { id, until_s }, tally, targets, of_any_provider })
 }
 
 fn credentials(provider: &Value, subject: &str) -> impl Iterator<Item = BlockTarget> + use<> {

@@ -57,7 +57,7 @@ pub(crate) struct BlockedClient {
     /// The user of an identity provider with this subject
     #[arg(long, value_name = "SUBJECT", value_parser = subject)]
     pub user: Option<String>,
-    /// Only the user of the OpenID provider with this issuer
+    /// Only the user of the provider with this issuer
     #[arg(long, value_name = "URL", requires = "user", conflicts_with_all = ["consumer", "ip"])]
     pub issuer: Option<String>,
     /// The clients with this IP address, or in this range

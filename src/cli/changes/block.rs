@@ -5,7 +5,7 @@ use ipnet::IpNet;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_base::order::Order;
-use tidegate_entity::kinds::block::AddressRange;
+use tidegate_entity::kinds::block::{AddressRange, stray_bits_warning};
 use uuid::Uuid;
 
 use crate::cli::arguments::GlobalOptions;
@@ -87,14 +87,10 @@ fn described(client: &BlockedClient) -> Result<String, String> {
 /// Refuses a range with bits set after its prefix, because a mistyped prefix would block strangers.
 fn described_addresses(text: &str) -> Result<String, String> {
     let Ok(range) = text.parse::<IpNet>() else { return Ok(format!("the address {text}")) };
-    let (network, address, first, last) = (range.trunc(), range.addr(), range.network(), range.broadcast());
-    if address != first {
-        return Err(format!(
-            "'{text}' has bits set after its prefix: write {network} for all addresses from {first} to {last}, \
-             or {address} for this address alone, or correct the prefix"
-        ));
+    if let Some(warning) = stray_bits_warning(text) {
+        return Err(warning);
     }
-    Ok(format!("the range {network}, from {first} to {last}"))
+    Ok(format!("the range {range}, from {} to {}", range.network(), range.broadcast()))
 }
 
 /// Returns a line about the consumer whose username is in `--user`, if the caller can see one.

@@ -44,7 +44,8 @@ use crate::node::tasks::key_uses::KeyUseMap;
 use crate::node::tasks::purge_map::PurgeMap;
 use crate::node::tasks::sessions::SessionMap;
 use crate::node::tasks::{
-    cache_purges, failing_files, retire, session_tickets, snapshot_writer, status_gossip, sweep, undone_changes,
+    cache_purges, conflicts, failing_files, retire, session_tickets, snapshot_writer, status_gossip, sweep,
+    undone_changes,
 };
 use crate::node::{cluster, erasures, limits, peer_plugins, rollouts};
 use crate::settings::Settings;
@@ -269,6 +270,9 @@ impl Node {
         let cluster = &self.cluster;
         failing_files::start(&self.settings.node.prefix, ledger.problems(), supervisor);
         status_gossip::start(ledger, cluster, supervisor);
+        if matches!(self.settings.database, Database::Embedded) {
+            conflicts::start(ledger, supervisor);
+        }
         if let Some(saver) = opened.saver {
             undone_changes::start(ledger, self.settings.node.prefix.clone(), opened.moved_from, supervisor);
             let state = (ledger.clone(), Arc::new(Mutex::new(saver)), supervisor.stopping(), self.draining.clone());

@@ -2,6 +2,7 @@
 
 mod build_problem;
 pub(super) mod cache_purges;
+pub(super) mod conflicts;
 pub(super) mod failing_files;
 pub(super) mod follow;
 pub(super) mod full_node;

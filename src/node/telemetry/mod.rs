@@ -28,6 +28,9 @@ use crate::node::telemetry::feed_layer::FeedLayer;
 use crate::node::telemetry::kong_line::KongLineFormat;
 use crate::settings::general::LogSettings;
 
+/// The libraries that warn of single invalid frames or packets, of which any client can send a flood.
+const PROTOCOL_LIBRARIES: [&str; 2] = ["h2", "quinn_proto"];
+
 /// Handles to the error log for the rest of the node.
 #[derive(Clone)]
 pub struct Telemetry {
@@ -158,7 +161,7 @@ impl LogLevel for ErrorLogLevel {
 
 /// Returns the filter for one of Kong's log levels. Libraries log less than tidegate. At level `debug`, their events
 /// from `info` on are logged; at `error`, `crit`, `alert` and `emerg` only errors; at all other levels warnings and
-/// errors.
+/// errors. The warnings of `PROTOCOL_LIBRARIES` are logged only at level `debug`.
 fn targets(level: &str) -> Targets {
     let (tidegate_level, library_level) = match level {
         "debug" => (LevelFilter::DEBUG, LevelFilter::INFO),
@@ -166,7 +169,9 @@ fn targets(level: &str) -> Targets {
         "error" | "crit" | "alert" | "emerg" => (LevelFilter::ERROR, LevelFilter::ERROR),
         _ => (LevelFilter::INFO, LevelFilter::WARN),
     };
-    Targets::new().with_default(library_level).with_target("tidegate", tidegate_level)
+    let protocol_level = if level == "debug" { library_level } else { LevelFilter::ERROR };
+    let targets = Targets::new().with_default(library_level).with_target("tidegate", tidegate_level);
+    targets.with_targets(PROTOCOL_LIBRARIES.map(|library| (library, protocol_level)))
 }
 
 /// Logs panics. A panic ends only its task, so it would otherwise go unnoticed.
@@ -199,6 +204,8 @@ mod tests {
     fn libraries_log_less_than_tidegate() {
         check("notice", &[("tidegate::node", Level::INFO), ("hyper", Level::WARN)], &[("hyper", Level::INFO)]);
         check("debug", &[("tidegate::node", Level::DEBUG)], &[("hyper", Level::DEBUG)]);
+        check("notice", &[("h2::proto", Level::ERROR)], &[("h2::proto", Level::WARN), ("quinn_proto", Level::WARN)]);
+        check("debug", &[("h2::proto", Level::WARN)], &[]);
         check("crit", &[("tidegate", Level::ERROR)], &[("tidegate", Level::WARN)]);
     }
 }

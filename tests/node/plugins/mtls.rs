@@ -235,6 +235,13 @@ fn clients_are_identified_by_their_certificates() {
         assert!(response.status == 200 && head.contains(expected) && !head.contains("forged"), "{owner}: {head}");
     }
 
+    for subject in ["ann", "ann@example.test"] {
+        let block = post("/blocks", json!({ "subject": subject }));
+        assert_refused(&clients.curl("a.any.test", "ann", &[]), 403, "This client is blocked");
+        assert_eq!(clients.curl("closed.test", "old", &[]).status, 200);
+        node.admin_ok("DELETE", &format!("/blocks/{}", block["id"].as_str().unwrap()), &Value::Null);
+    }
+
     let served = service.request_count();
     assert_refused(&clients.curl("closed.test", "", &[]), 401, MISSING);
     assert_refused(&clients.curl("closed.test", "stranger", &[]), 401, FAILED);

@@ -15,6 +15,7 @@ use tidegate_admin_http::query::{QueryArguments, link};
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::server::service::{ClientIp, OwnPagesOnly};
 use tidegate_base::clock::unix_s;
+use tidegate_core::log_throttled;
 use tidegate_core::router::flavor::RouteOrder;
 use tokio::sync::Semaphore;
 
@@ -168,9 +169,10 @@ impl Console {
         if head.method != Method::POST {
             return response::html(StatusCode::OK, layout::sign_in(next, false), &head.headers);
         }
-        let client = head.extensions.get::<ClientIp>().map(|client| tracing::field::display(client.0));
+        let client_ip = head.extensions.get::<ClientIp>().map(|client| client.0);
+        let client = client_ip.map(tracing::field::display);
         let Some(cookie) = self.keys.sign_in(token, unix_s().unsigned_abs()) else {
-            tracing::info!(client, "console: sign-in with a wrong token");
+            log_throttled!(info, by: client_ip, client, "console: sign-in with a wrong token");
             return unauthorized(head, next, true);
         };
         tracing::info!(client, "console: signed in");

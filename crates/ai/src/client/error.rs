@@ -5,6 +5,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 
 use crate::chat::event::ModelError;
@@ -78,7 +79,7 @@ impl Refusal {
 
     /// Returns the refusal for a fault that the operator has to mend, and logs the reason.
     pub(crate) fn internal(reason: &str) -> Self {
-        tracing::error!(reason, "cannot call the LLM: responding with status 500");
+        log_throttled!(error, by: reason, reason, "cannot call the LLM: responding with status 500");
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "LLM request failed before proxying")
     }
 

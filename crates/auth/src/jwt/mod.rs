@@ -37,6 +37,7 @@ use crate::jwt::token::{JsonWebToken, TokenTimes, TokenUser};
 use crate::jwt::verification_key::VerificationKey;
 use crate::jwt::verified_tokens::TokenOptions;
 use crate::login::{find_scheme, strip_scheme};
+use crate::verified_users;
 
 /// The definition of `jwt`.
 pub static PLUGIN: PluginDefinition =
@@ -207,6 +208,7 @@ impl Plugin for Jwt {
             |exchange| {
                 let token = self.token(exchange)?;
                 let credential = self.credential(&token, exchange.directory, exchange.now_s)?;
+                let user = if verified_users::are_needed(exchange) { TokenUser::of(&token) } else { None };
                 let received = exchange.request.header_map().get(AUTHORIZATION).and_then(bearer);
                 if let Some(token) = received.filter(|received| **received == *token) {
                     self.cookie_names.iter().for_each(|name| remove_other_cookies(exchange, name, token));
@@ -218,6 +220,9 @@ impl Plugin for Jwt {
                     accept_token(exchange, token);
                 }
                 set_consumer(exchange, &credential);
+                if let Some(TokenUser { subject, id }) = user {
+                    verified_users::add(exchange, [subject.as_str()], id);
+                }
                 Ok(())
             },
             |rejection| self.response(&rejection),

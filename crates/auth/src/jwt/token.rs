@@ -10,6 +10,9 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use smallvec::SmallVec;
 use tidegate_plugin_kit::decode::lenient_base64::{self, URL_SAFE};
+use uuid::Uuid;
+
+use crate::digest::user_id;
 
 /// A token of the form `HEADER.CLAIMS.SIGNATURE`, with its parts decoded from base64.
 pub(crate) struct JsonWebToken<'t> {
@@ -35,6 +38,14 @@ pub(super) struct TokenClaims<'j> {
 pub(super) struct TokenTimes {
     pub(super) expires_at: Option<f64>,
     pub(super) not_before: Option<f64>,
+}
+
+/// The user that a token names.
+pub(super) struct TokenUser {
+    /// The claim `sub`.
+    pub(super) subject: String,
+    /// Derived from `iss` and `sub`. `None` without the claim `iss`.
+    pub(super) id: Option<Uuid>,
 }
 
 // Kong's texts for the invalid part of a token.
@@ -64,6 +75,20 @@ impl<'t> JsonWebToken<'t> {
         let times = TokenTimes { expires_at: number(expires_at), not_before: number(not_before) };
         let algorithm = algorithm.and_then(string).ok_or(INVALID_ALGORITHM)?;
         Ok(TokenClaims { algorithm, key: key.or(key_in_header), times })
+    }
+}
+
+impl TokenUser {
+    /// Reads the user of a verified token. Some issuers send a number as `sub`, which counts by its digits.
+    #[inline(never)]
+    pub(super) fn of(text: &[u8]) -> Option<Self> {
+        let token = JsonWebToken::decode(text).ok()?;
+        let [subject, issuer] = members(&token.claims, ["sub", "iss"], INVALID_CLAIMS).ok()?;
+        let subject = subject?;
+        let is_number = subject.get().starts_with(|first: char| first == '-' || first.is_ascii_digit());
+        let subject = if is_number { subject.get().to_owned() } else { string(subject)?.into_owned() };
+        let id = issuer.and_then(string).map(|issuer| user_id(&issuer, &subject));
+        Some(Self { subject, id })
     }
 }
 

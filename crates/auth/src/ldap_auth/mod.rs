@@ -15,6 +15,7 @@ use std::time::Duration;
 use http::HeaderValue;
 use serde::Deserialize;
 use smallvec::SmallVec;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
 use tidegate_core::plugin::tools::outbound::{Outbound, RemoteServer, StartTls, TcpCall};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Resume, Step};
@@ -270,9 +271,14 @@ impl LdapLogin {
         let result = message::bind_result(&reply).ok_or_else(|| format!("{server} sent no response to the bind"))?;
         match result.code {
             message::SUCCESS => {}
-            message::INVALID_CREDENTIALS => tracing::info!(%server, base_dn, "ldap-auth: login rejected: {result}"),
+            message::INVALID_CREDENTIALS => {
+                log_throttled!(info, by: base_dn, %server, base_dn, "ldap-auth: login rejected: {result}");
+            }
             _ if result.is_server_failure() => return Err(format!("{server} cannot check the login: {result}")),
-            _ => tracing::error!(%server, base_dn, "ldap-auth: the directory server refused the bind: {result}"),
+            _ => log_throttled!(
+                error, by: (base_dn, result.code), %server, base_dn,
+                "ldap-auth: the directory server refused the bind: {result}"
+            ),
         }
         Ok(result.code)
     }
@@ -331,7 +337,7 @@ impl LdapLogin {
 fn is_tls_accepted(reply: &[u8]) -> bool {
     let Some(result) = message::start_tls_result(reply) else { return false };
     if result.code != message::SUCCESS {
-        tracing::error!("ldap-auth: the directory server refused StartTLS: {result}");
+        log_throttled!(error, "ldap-auth: the directory server refused StartTLS: {result}");
     }
     result.code == message::SUCCESS
 }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use serde::Deserialize;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, GroupList};
 use tidegate_core::plugin::directory::{CredentialData, CredentialKind, CredentialRef, Directory, Principal};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Step};
@@ -37,6 +38,7 @@ use crate::mtls_auth::chain::VerifiedChain;
 use crate::mtls_auth::declaration::{ConsumerField, DECLARATION, GroupSource, MtlsConfig};
 use crate::mtls_auth::revocation::{RevocationCheck, RevocationLists};
 use crate::mtls_auth::subject::{SubjectName, credential_key};
+use crate::verified_users;
 
 /// The definition of `mtls-auth`.
 pub static PLUGIN: PluginDefinition =
@@ -156,6 +158,10 @@ impl MtlsRules {
             return self.refuse(exchange, &CertificateRefusal::Invalid(reason));
         }
         record_verdict(exchange, Ok(()));
+        if verified_users::are_needed(exchange) {
+            let names = chain.subject.names.iter().map(|name| &*name.text);
+            verified_users::add(exchange, chain.subject.common_name.as_deref().into_iter().chain(names), None);
+        }
         if self.config.skip_consumer_lookup {
             self.pass_subject(exchange, chain);
             return Step::Continue;
@@ -213,7 +219,8 @@ impl MtlsRules {
 
     fn refuse(&self, exchange: &mut Exchange<'_>, refusal: &CertificateRefusal) -> Step {
         if let CertificateRefusal::Invalid(reason) = *refusal {
-            tracing::info!(reason, request_id = exchange.details.request_id(), "mtls-auth: the certificate is refused");
+            let request_id = exchange.details.request_id();
+            log_throttled!(info, by: reason, reason, request_id, "mtls-auth: the certificate is refused");
             record_verdict(exchange, Err(reason));
         }
         if let Some(anonymous) = &self.config.anonymous {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use tidegate_core::plugin::{PluginResponse, Step};
 use tidegate_entity::{Doc, Kind};
@@ -114,7 +115,7 @@ pub(super) fn write_failed(error: &EntityWriteError, respond: impl FnOnce(OauthE
     match error {
         EntityWriteError::Rejected(_) => Step::Fail("oauth2 cannot store a token or code: it was refused".into()),
         EntityWriteError::Unavailable(reason) => {
-            tracing::error!(reason, "oauth2 cannot store a token or code");
+            log_throttled!(error, by: reason, reason, "oauth2 cannot store a token or code");
             Step::Respond(respond(STORE_UNAVAILABLE))
         }
     }

@@ -17,6 +17,7 @@ use crate::oauth2::error::OauthError;
 use crate::oauth2::lookup::{by_access_token, is_of_service};
 use crate::oauth2::parameters::Parameters;
 use crate::oauth2::server::AuthorizationServer;
+use crate::verified_users;
 
 /// Name of the query argument and of the body field with an access token.
 const PARAMETER: &str = "access_token";
@@ -98,6 +99,9 @@ impl AuthorizationServer {
         let credential = directory.find_credential_by_id(Kind::OAUTH2_CREDENTIALS, token.credential.id);
         set_consumer(exchange, &*credential.ok_or(INVALID_TOKEN)?);
         accept_token(exchange, token.id.as_bytes()[..].into());
+        if verified_users::are_needed(exchange) {
+            verified_users::add(exchange, token.authenticated_userid.as_deref(), None);
+        }
         let value = |text: &Option<String>| HeaderValue::from_str(text.as_deref()?).ok();
         let headers = &mut exchange.request_edits.headers;
         headers.set_trusted_spelled(&AUTHENTICATED_SCOPE, value(&token.scope));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::Method;
 use regex::bytes::RegexSet;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::{Exchange, Resume, Step};
 use tidegate_entity::syntax::path_readings::other_readings;
@@ -121,7 +122,7 @@ fn with_session(
         },
         move |engine, exchange, (admitted, session)| match admitted {
             Err(ref failure @ AuthFailure::Invalid(ref reason)) => {
-                tracing::info!("openid-connect: a session has ended: {reason}");
+                log_throttled!(info, by: reason, "openid-connect: a session has ended: {reason}");
                 if let Some(sessions) = engine.sessions.as_ref().filter(|_| engine.refusals.ends_session(failure)) {
                     sessions.delete(exchange);
                 }
@@ -300,7 +301,7 @@ fn accept(
 fn refuse_return(engine: &OpenidEngine, exchange: &mut Exchange<'_>, failure: AuthFailure, client: usize) -> Step {
     match (&engine.recovery_uri, &failure) {
         (Some(uri), AuthFailure::Invalid(reason)) => {
-            tracing::info!("openid-connect: a login has failed: {reason}");
+            log_throttled!(info, by: reason, "openid-connect: a login has failed: {reason}");
             redirect(uri)
         }
         _ => refuse(engine, exchange, failure, None, client),

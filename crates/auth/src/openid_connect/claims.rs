@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use serde_json::Value;
+use tidegate_core::log_throttled;
 use tidegate_entity::Doc;
 
 /// The documents with verified claims.
@@ -61,7 +62,10 @@ impl VerifiedClaims {
 pub(crate) fn claim_header(name: &str, text: &str) -> Option<HeaderValue> {
     let value = HeaderValue::from_bytes(text.as_bytes()).ok().filter(|_| text.trim_ascii() == text);
     if value.is_none() {
-        tracing::warn!("openid-connect: a claim is left out of {name}: it has control characters, or spaces at an end");
+        log_throttled!(
+            warn, by: name,
+            "openid-connect: a claim is left out of {name}: it has control characters, or spaces at an end"
+        );
     }
     value
 }

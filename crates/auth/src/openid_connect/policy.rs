@@ -11,11 +11,11 @@ use tidegate_core::plugin::exchange::external_user::ExternalUser;
 use tidegate_plugin_kit::identity_names::AUTHENTICATED_GROUPS;
 
 use crate::authentication::set_external_user;
+use crate::digest::user_id;
 use crate::openid_connect::claims::{VerifiedClaims, claim_header};
 use crate::openid_connect::config::{AuthMethod, EngineConfig};
 use crate::openid_connect::failure::{AuthFailure, AuthResult, ensure};
 use crate::openid_connect::tokens::UnverifiedToken;
-use crate::openid_connect::users::credential_id;
 use crate::openid_connect::verifier::Evidence;
 
 /// A path of member names.
@@ -135,7 +135,7 @@ impl ClaimPolicy {
         let identifier = claims.name(&self.identifier_claim);
         let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
         ClaimedIdentity {
-            user: ExternalUser::new(credential_id(issuer, subject), subject),
+            user: ExternalUser::new(user_id(issuer, subject), subject),
             identifier: identifier.as_deref().or(name).and_then(|text| claim_header("x-credential-identifier", text)),
             consumer_names: self
                 .consumer_claims

@@ -8,6 +8,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::json;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelled_name::SpelledName;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 
@@ -78,14 +79,14 @@ impl RefusalOptions {
                 (StatusCode::FORBIDDEN, &self.forbidden, Some("invalid_token"), reason)
             }
             AuthFailure::Ambiguous(reason) => {
-                tracing::info!("openid-connect: request refused: {reason}");
+                log_throttled!(info, by: reason, "openid-connect: request refused: {reason}");
                 return self.response(StatusCode::BAD_REQUEST, Some("invalid_request"), reason);
             }
             AuthFailure::Provider(reason) => return self.unexpected(&reason, client),
             AuthFailure::Busy => return unavailable("Too many requests wait for the identity provider"),
             AuthFailure::SessionAway => return unavailable("The node that has the session does not answer"),
         };
-        tracing::info!("openid-connect: request refused: {reason}");
+        log_throttled!(info, by: reason, "openid-connect: request refused: {reason}");
         if let Some(uri) = of_client(&refusal.redirect_uris, client) {
             return redirect(uri);
         }
@@ -105,7 +106,7 @@ impl RefusalOptions {
         let Some(uri) = of_client(&self.unexpected_uris, client) else {
             return Step::Fail(format!("openid-connect: {reason}").into());
         };
-        tracing::error!("openid-connect: {reason}");
+        log_throttled!(error, by: reason, "openid-connect: {reason}");
         redirect(uri)
     }
 }

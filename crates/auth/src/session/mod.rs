@@ -3,7 +3,7 @@
 //! `access` runs before the authentication plugins. With a valid cookie it sets the consumer, so that plugins with the
 //! option `anonymous` are skipped. When one of them has identified a consumer, `header_filter` starts a session.
 //!
-//! The cookie contains the encrypted ticket and the groups of the login. Its format differs from Kong's, so sessions that
+//! The cookie contains the encrypted ticket, groups and users. Its format differs from Kong's, so sessions that
 //! Kong started are not accepted. A logout leaves a mark in the cluster's sessions, which ends every copy of the cookie.
 //! With `storage: kong`, a session also needs an entity of the kind `sessions`, so that a logout reaches nodes without a
 //! mesh. No response waits for that entity: until it is written, a record in the cluster's sessions stands in for it.
@@ -51,6 +51,7 @@ use crate::session::groups::LoginGroups;
 use crate::session::property::{SessionFacts, SessionProperty};
 use crate::session::seal::Sealer;
 use crate::session::ticket::{SessionTicket, SessionUse, Timeouts};
+use crate::verified_users::MayStartSession;
 
 /// The definition of `session`.
 pub static PLUGIN: PluginDefinition =
@@ -248,6 +249,7 @@ impl Session {
             exchange.request_edits.headers.set_trusted_spelled(property.header(), None);
         }
 
+        exchange.extensions.insert(MayStartSession);
         let Some(opened) = self.open(exchange) else { return Step::Continue };
         if self.is_logout(exchange) {
             exchange.extensions.insert(SessionState::Ended);

@@ -18,6 +18,7 @@ use tidegate_proto::rollout::OutcomeCounts;
 use tidegate_proto::trial::{ExchangeTally, TallyPair, TrialOutcome};
 use uuid::Uuid;
 
+use crate::traffic::blocked::BlockedRequests;
 use crate::traffic::connection_waits::ConnectionWaits;
 use crate::traffic::durations::{self, BUCKETS, Durations};
 use crate::traffic::failures::RecentFailures;
@@ -37,6 +38,7 @@ pub struct TrafficHistory {
     pub(super) streams: StreamTraffic,
     pub(super) models: ModelHistory,
     pub(super) shed: ShedRequests,
+    pub(super) blocked: BlockedRequests,
     pub(super) failures: RecentFailures,
     pub(super) connection_waits: ConnectionWaits,
 }

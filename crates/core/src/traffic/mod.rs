@@ -1,6 +1,7 @@
 //! The traffic of this node, for operators: connection counts, the last minutes by route, and single requests as they
 //! end. The proxy records it, and the Admin API shows it.
 
+pub mod blocked;
 pub mod cause;
 pub mod connection_waits;
 pub mod durations;
@@ -18,6 +19,7 @@ pub mod with_rollout;
 
 use std::sync::atomic::AtomicU64;
 
+use crate::traffic::blocked::BlockedRequests;
 use crate::traffic::connection_waits::ConnectionWaits;
 use crate::traffic::failures::RecentFailures;
 use crate::traffic::history::TrafficHistory;
@@ -78,6 +80,11 @@ impl Traffic {
     /// Returns the counts of shed requests, which are stored like those of streams.
     pub fn shed(&self) -> &ShedRequests {
         &self.history.shed
+    }
+
+    /// Returns the counts of blocked requests, which are stored like those of streams.
+    pub fn blocked(&self) -> &BlockedRequests {
+        &self.history.blocked
     }
 
     /// Returns the last failures of each route, which are stored like the counts of streams.

@@ -7,19 +7,23 @@
 //!
 //! Newer writes take precedence, because users expect their latest change to take effect.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
 
 use crate::catalog::Catalog;
+use crate::catalog::draft::Draft;
 use crate::catalog::journal::JournalPosition;
-use crate::catalog::keys::{foreign_keys, index_keys};
+use crate::catalog::keys::{foreign_keys, index_keys, index_text, key_text};
 use crate::catalog::table::KindTable;
 use crate::declare::OnKeyConflict;
 use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::stored::{Change, Entity};
+
+/// Number of entities whose references one step of a `ConflictWatch` checks, while it reads the whole catalog.
+const SEARCHED_PER_STEP: usize = 500;
 
 /// A unique key that several entities have.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +57,104 @@ pub struct DanglingReference {
     pub to_id: Uuid,
 }
 
+/// Follows a catalog, and counts its conflicts. After one pass over all entities, the work follows the changes.
+#[derive(Debug, Default)]
+pub struct ConflictWatch {
+    position: Option<JournalPosition>,
+    is_searching: bool,
+    /// The last entity that the pass has checked.
+    searched: Option<(&'static str, Uuid)>,
+    /// The entities that refer to deleted ones.
+    dangling: BTreeSet<(Kind, Uuid)>,
+}
+
+impl ConflictWatch {
+    /// Does a bounded part of the work. Returns whether the watch is up to date.
+    pub fn step(&mut self, catalog: &Catalog) -> bool {
+        let position = self.position.replace(catalog.journal.position());
+        match position.and_then(|position| catalog.journal.since(&position)) {
+            Some(changed) => self.add_suspects(catalog, changed),
+            None => {
+                self.is_searching = true;
+                self.searched = None;
+            }
+        }
+
+        let is_dangling = |entity: &Entity| !catalog.dangling_of(entity).is_empty();
+        self.dangling.retain(|(kind, id)| catalog.get(*kind, *id).is_some_and(|entity| is_dangling(entity)));
+        if self.is_searching {
+            self.is_searching = false;
+            for entity in catalog.after(self.searched).take(SEARCHED_PER_STEP) {
+                self.is_searching = true;
+                self.searched = Some((entity.kind().name, entity.id()));
+                if is_dangling(entity) {
+                    self.dangling.insert((entity.kind(), entity.id()));
+                }
+            }
+        }
+        !self.is_searching
+    }
+
+    /// Returns the number of unique keys that several entities have, for each kind with such keys.
+    pub fn contested_keys(catalog: &Catalog) -> BTreeMap<&'static str, usize> {
+        let tables = catalog.tables.values().filter(|table| !table.contested.is_empty());
+        tables.map(|table| (table.kind.name, table.contested.len())).collect()
+    }
+
+    /// Returns the number of entities that refer to deleted ones, for each kind with such entities.
+    pub fn dangling(&self) -> BTreeMap<&'static str, usize> {
+        let mut counts = BTreeMap::new();
+        for (kind, _) in &self.dangling {
+            *counts.entry(kind.name).or_default() += 1;
+        }
+        counts
+    }
+
+    /// A reference begins to dangle when it is written, or when the entity that it refers to is deleted.
+    fn add_suspects(&mut self, catalog: &Catalog, changed: BTreeSet<(Kind, Uuid)>) {
+        let draft = Draft::new(catalog, 0);
+        for (kind, id) in changed {
+            if catalog.get(kind, id).is_some() {
+                self.dangling.insert((kind, id));
+            } else {
+                self.dangling.extend(draft.referrers(kind, id).into_iter().map(|(kind, id, _)| (kind, id)));
+            }
+        }
+    }
+}
+
+impl Draft<'_> {
+    /// Whether several entities had the same unique key before the transaction.
+    pub(crate) fn has_key_conflicts(&self) -> bool {
+        self.catalog.tables.values().any(|table| !table.contested.is_empty())
+    }
+
+    /// Returns the entities that share a unique key with `entity` and that the transaction has left unchanged, each
+    /// with the names of the key's fields. This is no lookup.
+    pub(crate) fn twins_of(&self, entity: &Entity) -> Vec<(&Arc<Entity>, String)> {
+        let kind = entity.kind();
+        let Some(table) = self.catalog.table(kind).filter(|table| !table.contested.is_empty()) else {
+            return Vec::new();
+        };
+        let is_twin = |other: &&Arc<Entity>| other.id() != entity.id() && !self.hidden.contains(&(kind, other.id()));
+        let mut twins = Vec::new();
+        for (key, members) in index_keys(kind, &entity.indexed_members()) {
+            if table.contested.contains(&key) {
+                let set = members.iter().filter(|(_, value)| !value.is_null());
+                let fields = Vec::from_iter(set.map(|(name, _)| name.as_str())).join(" and ");
+                twins.extend(table.with_key(&key).filter(is_twin).map(|twin| (twin, fields.clone())));
+            }
+        }
+        twins
+    }
+}
+
 impl Catalog {
+    /// Returns the ids of all entities that have this value in a unique field. Only a conflict makes them several.
+    pub(crate) fn ids_by_key(&self, kind: Kind, field: &str, value: &str) -> Vec<Uuid> {
+        self.entities_with_key(kind, &index_text(kind, key_text(field, value))).map(|entity| entity.id()).collect()
+    }
+
     /// Returns all unique keys that several entities have, in order of kind and key. Empty when one database checks all
     /// writes.
     pub fn conflicts(&self) -> Vec<KeyConflict> {

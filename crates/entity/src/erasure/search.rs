@@ -37,7 +37,7 @@ pub fn has_erasure(changes: &[Change]) -> bool {
 
 /// Returns the consumers that have this username or `custom_id` now.
 pub fn present_holders<'a>(catalog: &'a Catalog, name: &'a str) -> impl Iterator<Item = Uuid> {
-    NAMES.into_iter().filter_map(move |field| Some(catalog.by_key(Kind::CONSUMERS, field, name)?.id()))
+    NAMES.into_iter().flat_map(move |field| catalog.ids_by_key(Kind::CONSUMERS, field, name))
 }
 
 /// Returns the entities that may have names of these customers, or of any deleted one.

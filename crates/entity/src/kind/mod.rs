@@ -3,6 +3,7 @@
 mod anchor_kind;
 mod erasure_kind;
 mod history_kinds;
+pub mod identification;
 pub mod plugin_declaration;
 pub mod plugin_facts;
 mod rollout_kinds;

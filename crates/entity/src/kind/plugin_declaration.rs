@@ -4,6 +4,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use crate::declare::check;
 use crate::declare::inert::InertFields;
 use crate::declare::rules;
@@ -11,6 +13,7 @@ use crate::declare::violations::Violations;
 use crate::declare::{DocumentRule, FieldMatch, RecordSchema};
 use crate::doc::Doc;
 use crate::kind::Kind;
+use crate::kind::identification::Identification;
 use crate::kind::plugin_facts::PluginFacts;
 
 /// Static description of a plugin, from which its entities are validated and its schema is shown.
@@ -105,6 +108,8 @@ pub struct Plugins {
     inert_fields: &'static [InertFields],
     /// Returns the facts about a bundled plugin by its name.
     facts: Option<fn(&str) -> &'static PluginFacts>,
+    /// Returns what a bundled authentication plugin finds out about a client, by its name and its config.
+    identification: Option<fn(&str, &Value) -> Identification>,
     /// Whether the settings of the node describe a cluster, even one without other members.
     is_in_cluster: bool,
 }
@@ -238,6 +243,17 @@ impl Plugins {
     #[must_use]
     pub fn with_facts(self, facts: fn(&str) -> &'static PluginFacts) -> Self {
         Self { facts: Some(facts), ..self }
+    }
+
+    /// Sets the function that returns what a bundled authentication plugin finds out about a client.
+    #[must_use]
+    pub fn with_identification(self, identification: fn(&str, &Value) -> Identification) -> Self {
+        Self { identification: Some(identification), ..self }
+    }
+
+    /// Returns what an instance of a bundled authentication plugin finds out about a client.
+    pub(crate) fn identification(&self, name: &str, config: &Value) -> Identification {
+        self.identification.map_or(Identification::UserAndIssuer, |of_plugin| of_plugin(name, config))
     }
 
     /// Returns the facts about a plugin; `PluginFacts::UNKNOWN` if it is custom or not enabled.

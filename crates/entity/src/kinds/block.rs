@@ -44,6 +44,7 @@ pub(crate) static DECLARATION: Declaration = Declaration {
         DocumentRule::OnlyOneOf(&["consumer", "subject", "ip"]),
         DocumentRule::Custom { name: "", fields: &["subject", "issuer"], check: check_issuer },
     ],
+    tag_warnings: Some(|block| Vec::from_iter(value_at(block, "ip").as_str().and_then(stray_bits_warning))),
     ttl: true,
     ..Declaration::EMPTY
 };
@@ -104,6 +105,21 @@ impl FromStr for AddressRange {
             network.map_err(|_| format!("'{text}' is no IP address or range: write 203.0.113.7 or 203.0.113.0/24"))?;
         Ok(Self { first: Self::number_of(network.network()), last: Self::number_of(network.broadcast()) })
     }
+}
+
+/// Returns a warning about a range with bits set after its prefix, because a mistyped prefix blocks strangers.
+pub fn stray_bits_warning(text: &str) -> Option<String> {
+    let range = text.parse::<IpNet>().ok()?;
+    let address = range.addr();
+    let first = range.network();
+    (address != first).then(|| {
+        format!(
+            "'{text}' has bits set after its prefix: write {} for all addresses from {first} to {}, or {address} for \
+             this address alone, or correct the prefix",
+            range.trunc(),
+            range.broadcast()
+        )
+    })
 }
 
 fn check_range(value: &Value) -> Result<(), String> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::plugin::{BuildContext, Exchange, Step};
 use tidegate_entity::Doc;
@@ -49,7 +50,8 @@ impl PhaseFunctions {
         let name = phase.name();
         let result = crate::run(functions, &mut LuaCall::new(exchange, phase, &self.node, self.plugin));
         if let Err(reason) = &result {
-            tracing::error!(plugin = %self.plugin, phase = name, "a function failed: {reason}");
+            let plugin = self.plugin;
+            log_throttled!(error, by: (plugin, reason), %plugin, phase = name, "a function failed: {reason}");
         }
         result.is_ok()
     }

@@ -9,6 +9,7 @@ use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION};
 use mlua::{Lua, Value};
 use serde_json::json;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::PluginResponse;
 use tidegate_core::plugin::exchange::response_control::ResponseOverride;
 use tidegate_plugin_kit::decode::header_config::is_changeable;
@@ -160,7 +161,9 @@ fn nginx_exit(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> 
 /// and the request would continue.
 fn fail(call: &mut LuaCall<'_, '_>, reason: &str) -> LuaResult {
     let request_id = call.exchange.details.request_id();
-    tracing::error!(plugin = %origin(), phase = call.phase.name(), request_id, "a function failed: {reason}");
+    let plugin = origin().to_string();
+    let phase = call.phase.name();
+    log_throttled!(error, by: (&plugin, reason), %plugin, phase, request_id, "a function failed: {reason}");
     let status = match call.phase {
         LuaPhase::HeaderFilter(_) => no_response(),
         _ => StatusCode::INTERNAL_SERVER_ERROR,

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::{BuildContext, Exchange};
@@ -64,7 +65,10 @@ impl CustomFields {
             let value = field.code.as_ref().map_or(Value::Null, |code| {
                 let mut call = LuaCall::new(exchange, LuaPhase::Log(entry), &self.node, self.plugin);
                 lua::evaluate(code, &mut call).unwrap_or_else(|reason| {
-                    tracing::warn!(plugin = %self.plugin, "the log field {} is left out: {reason}", field.name);
+                    log_throttled!(
+                        warn, by: (self.plugin, &field.name, &reason), plugin = %self.plugin,
+                        "the log field {} is left out: {reason}", field.name
+                    );
                     Value::Null
                 })
             });

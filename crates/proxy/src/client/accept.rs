@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::{Bytes, BytesMut};
 use rustls::server::Acceptor;
 use rustls::{CipherSuite, HandshakeKind, ProtocolVersion};
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 use tidegate_core::traffic::Traffic;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -71,8 +72,8 @@ pub async fn serve(
         let _count = SetupCount::new(&worker.traffic);
         match timeout(worker.options.client_timeouts.handshake, proxy_header::read(&mut stream)).await {
             Ok(Ok(proxied)) => from.proxied_ip = proxied.map(|proxied| proxied.source.ip()),
-            Ok(Err(error)) => return tracing::info!(%error, %peer, "cannot read PROXY protocol header"),
-            Err(_) => return tracing::info!(%peer, "timeout reading PROXY protocol header"),
+            Ok(Err(error)) => return log_throttled!(info, %error, %peer, "cannot read PROXY protocol header"),
+            Err(_) => return log_throttled!(info, %peer, "timeout reading PROXY protocol header"),
         }
     }
     match listener.tls.clone() {

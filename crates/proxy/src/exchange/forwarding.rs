@@ -14,6 +14,7 @@ use tidegate_core::http1::field_list::FieldLine;
 use tidegate_core::http1::fields::HopByHop;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::write::{write_line, write_request_line};
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_snapshot::affinity::{TargetKey, has_affinity, sticky_cookie, target_key};
@@ -288,7 +289,8 @@ fn early_end(record: &ExchangeRecord, destination: &Destination, failure: Upstre
         _ => failure.to_string(),
     };
     let service = destination.id;
-    tracing::info!(reason, request_id = record.facts.id.as_str(), %service, "upstream request failed");
+    let request_id = record.facts.id.as_str();
+    log_throttled!(info, by: (service, &reason), reason, request_id, %service, "upstream request failed");
     record.cause.gateway_answers(record.cause.reason_for(&reason));
     EarlyEnd::Respond(failure.into())
 }

@@ -13,6 +13,7 @@ use http::{HeaderValue, StatusCode};
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::http1::fields::{HopByHop, RequestFields};
 use tidegate_core::http1::request::RequestHead;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::exchange::external_consumers::ExternalConsumers;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
@@ -235,7 +236,8 @@ impl ExchangeRecord {
     /// Logs and notes why the body that the client is receiving breaks off.
     #[cold]
     pub(crate) fn body_failed(&self, fault: &ResponseFault) {
-        tracing::info!(%fault, request_id = self.facts.id.as_str(), "response body is incomplete");
+        let request_id = self.facts.id.as_str();
+        log_throttled!(info, by: fault.to_string(), %fault, request_id, "response body is incomplete");
         if !matches!(fault, ResponseFault::Client(_)) {
             self.note_break(fault);
         }

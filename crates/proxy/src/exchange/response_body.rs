@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes};
 use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::ResponseStream;
 use tidegate_core::plugin::chain::BodyFilters;
@@ -177,7 +178,7 @@ impl ResponseBody {
         let Some(position) = self.filters.iter_mut().position(|filter| filter.report_break(&mut message)) else {
             return Err(fault);
         };
-        tracing::info!(%fault, "response body is incomplete");
+        log_throttled!(info, by: fault.to_string(), %fault, "response body is incomplete");
         self.consumed = 0;
         self.filtered = Vec::new();
         run_filters(&mut self.filters[position + 1..], &message, false, &mut self.filtered)?;

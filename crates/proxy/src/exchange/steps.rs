@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderValue, StatusCode, Version};
 use tidegate_core::http1::body::Slices;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::chain::Selected;
 use tidegate_core::plugin::chain::blocked::BlockRefusal;
 use tidegate_core::plugin::diversion::Diversion;
@@ -204,7 +205,7 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     if let Some(reason) = &found.plan.build_error {
         cold_path();
         let route = found.plan.route_id;
-        tracing::error!(%route, reason = &**reason, "cannot serve route: invalid configuration");
+        log_throttled!(error, by: route, %route, reason = &**reason, "cannot serve route: invalid configuration");
         record.cause.gateway_answers(format!("cannot serve the route {route}: {reason}"));
         return Err(LocalResponse::unexpected().into());
     }
@@ -212,7 +213,10 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
         cold_path();
         let route = other.route_id;
         let request_id = record.facts.id.as_str();
-        tracing::info!(%route, request_id, "request refused: its decoded path belongs to a route with other plugins");
+        log_throttled!(
+            info, by: route, %route, request_id,
+            "request refused: its decoded path belongs to a route with other plugins"
+        );
         return Err(LocalResponse::error(StatusCode::BAD_REQUEST, evaded_route::REFUSAL).into());
     }
     record.set_route(&found);
@@ -342,9 +346,14 @@ pub(super) fn phase_result(
 
 #[cold]
 fn plugin_response(step: Step, record: &ExchangeRecord, plugin: Option<Selected>) -> LocalResponse {
-    match record.plugins.snapshot().directory.blocks().and_then(|_| record.plugins.take::<BlockRefusal>()) {
-        Some(refusal) => {
-            tracing::info!(request_id = record.facts.id.as_str(), "request refused: {refusal}");
+    let blocks = record.plugins.snapshot().directory.blocks();
+    match blocks.and_then(|blocks| Some((blocks, record.plugins.take::<BlockRefusal>()?))) {
+        Some((blocks, refusal)) => {
+            let request_id = record.facts.id.as_str();
+            match blocks.count_refusal(refusal.0, &record.facts.connection.worker.traffic) {
+                Some(count) => tracing::info!(count, request_id, "request refused: {refusal}"),
+                None => tracing::debug!(request_id, "request refused: {refusal}"),
+            }
             record.cause.gateway_answers(refusal.to_string());
             // A block holds with and without the changes of a rollout, so its refusals show nothing about them.
             if let Some(watched) = record.plugins.take() {
@@ -357,7 +366,8 @@ fn plugin_response(step: Step, record: &ExchangeRecord, plugin: Option<Selected>
         Step::Respond(response) => response.into(),
         Step::Fail(reason) => {
             let request_id = record.facts.id.as_str();
-            tracing::error!(reason = &*reason, request_id, "plugin failed: responding with status 500");
+            let reason = &*reason;
+            log_throttled!(error, by: reason, reason, request_id, "plugin failed: responding with status 500");
             LocalResponse::unexpected()
         }
         // Not expected: the callers handle these.

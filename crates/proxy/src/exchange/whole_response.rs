@@ -7,6 +7,7 @@ use std::task::Poll;
 use http::{Method, Version};
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
+use tidegate_core::log_throttled;
 
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
@@ -66,7 +67,8 @@ pub(super) async fn receive<C: ClientExchange>(
 
 /// Returns the end of an exchange whose response body did not arrive.
 fn incomplete(fault: ResponseFault, timing: UpstreamTiming, record: &ExchangeRecord) -> EarlyEnd {
-    tracing::info!(%fault, request_id = record.facts.id.as_str(), "response body is incomplete");
+    let request_id = record.facts.id.as_str();
+    log_throttled!(info, by: fault.to_string(), %fault, request_id, "response body is incomplete");
     record.cause.gateway_answers(format!("response body is incomplete: {fault}"));
     match fault {
         ResponseFault::Client(fault) => fault.into(),

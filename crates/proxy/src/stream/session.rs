@@ -263,9 +263,13 @@ impl StreamRecord {
     /// Returns an error if the client IP is blocked.
     fn check_address(&self) -> Result<(), Refused> {
         let snapshot = self.context.worker.snapshot();
-        let blocks = snapshot.as_ref().and_then(|snapshot| snapshot.directory.blocks());
-        let found = blocks.and_then(|blocks| blocks.of_address(self.facts.client.ip(), unix_ms() / 1_000));
-        found.map_or(Ok(()), |id| Err(self.refusal(403, BlockRefusal(id))))
+        let Some(blocks) = snapshot.as_ref().and_then(|snapshot| snapshot.directory.blocks()) else { return Ok(()) };
+        let Some(id) = blocks.of_address(self.facts.client.ip(), unix_ms() / 1_000) else { return Ok(()) };
+        let refusal = BlockRefusal(id);
+        if let Some(count) = blocks.count_refusal(id, &self.context.worker.traffic) {
+            tracing::info!(count, client = %self.facts.client, "stream refused: {refusal}");
+        }
+        Err(self.refusal(403, refusal))
     }
 
     /// Returns an error if the result of a plugin phase ends the stream.

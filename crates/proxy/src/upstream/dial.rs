@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use http::{HeaderValue, Method};
 use tidegate_core::balancer::selector::TargetLease;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::entry::TryFailureKind;
 use tidegate_core::plugin::trace::report::TryRecord;
 use tidegate_snapshot::affinity::TargetKey;
@@ -147,7 +148,7 @@ impl<'a> StreamTries<'a> {
         }
         if self.permit.is_none() {
             let reason = "too many upstream connections: add nodes, or raise the limit of open files";
-            tracing::warn!(reason, "stream to upstream failed");
+            log_throttled!(warn, reason, "stream to upstream failed");
             let timing = UpstreamTiming { target_chosen_at: began, responded_at: began, tries: 0 };
             return Err(UpstreamFailure::BadResponse { reason: reason.into(), timing });
         }

@@ -29,6 +29,11 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
         ("cpu", &shed.cpu),
     ];
     page.by("limit", shed.map(|(limit, counter)| (limit, counter.load(Relaxed))));
+    let help = "Requests and streams that a block has refused, by what the block names.";
+    page.counter("tidegate_requests_blocked_total", help);
+    let blocked = traffic.blocked();
+    let blocked = [("ip", &blocked.ip), ("consumer", &blocked.consumer), ("user", &blocked.user)];
+    page.by("by", blocked.map(|(by, counter)| (by, counter.load(Relaxed))));
     let help = "HTTP/2 streams refused because their connection held too much memory.";
     page.counter("tidegate_http2_streams_refused_total", help).value(traffic.refused_streams.load(Relaxed));
     let help = "Failed requests to services that were repeated, or not because too many requests to the service were.";

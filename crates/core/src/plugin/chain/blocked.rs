@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::plugin::directory::blocks::BlockIndex;
 use crate::plugin::directory::{CredentialRef, Directory};
-use crate::plugin::exchange::external_user::ExternalUser;
+use crate::plugin::exchange::external_user::{ExternalUser, VerifiedUsers};
 use crate::plugin::{Exchange, PluginResponse, Step};
 
 /// The message for clients. The reason of a block is for operators only.
@@ -95,6 +95,17 @@ impl<'d> BlockCheck<'d> {
     fn look_up(&mut self, exchange: &Exchange<'_>) -> Option<Uuid> {
         let &Exchange { consumer, credential, now_s, .. } = exchange;
         let blocks = self.blocks;
+        // Before the comparison with `checked`, because a login can add a user and keep the credential.
+        if blocks.has_users()
+            && let Some(users) = exchange.extensions.find::<VerifiedUsers>()
+        {
+            let by_subject = users.subjects.iter().find_map(|subject| blocks.of_subject(subject, now_s));
+            let found = by_subject.or_else(|| users.ids.iter().find_map(|id| blocks.of_credential(*id, now_s)));
+            if found.is_some() {
+                return found;
+            }
+        }
+
         let user = ExternalUser::of(exchange.extensions, credential);
         let identity = (consumer.map(|consumer| consumer.id), credential, user.is_some());
         if std::mem::replace(&mut self.checked, identity) == identity {

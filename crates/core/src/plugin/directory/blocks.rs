@@ -4,12 +4,16 @@ use std::cmp::Reverse;
 use std::hash::Hash;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use tidegate_base::pace;
 use tidegate_entity::kinds::block::AddressRange;
 use uuid::Uuid;
+
+use crate::listen::log_interval::LogTally;
+use crate::traffic::Traffic;
 
 /// The clients that a block refuses.
 #[derive(Clone, Debug)]
@@ -30,6 +34,21 @@ pub struct BlockTerm {
     pub until_s: u64,
 }
 
+/// What a block names. The label of the metric of refusals.
+#[derive(Clone, Copy, Debug)]
+pub enum BlockSelector {
+    Ip,
+    Consumer,
+    User,
+}
+
+/// The refusals of one block. Successive indexes share it, so that a write of another block restarts no count.
+#[derive(Debug)]
+pub struct BlockTally {
+    selector: BlockSelector,
+    lines: LogTally,
+}
+
 /// All blocks of a snapshot. Of several with the same target, it has the one that lasts longest.
 #[derive(Default)]
 pub struct BlockIndex {
@@ -40,6 +59,8 @@ pub struct BlockIndex {
     starts: Vec<u128>,
     /// In ascending order of their first addresses, and a range before those within it.
     ranges: Vec<BlockedRange>,
+    /// By the id of the block.
+    tallies: HashMap<Uuid, Arc<BlockTally>, RandomState>,
 }
 
 type Terms<K> = HashMap<K, BlockTerm, RandomState>;
@@ -50,6 +71,12 @@ struct BlockedRange {
     term: BlockTerm,
     /// The position of the smallest other range that contains this one.
     parent: Option<usize>,
+}
+
+impl BlockTally {
+    pub fn new(selector: BlockSelector) -> Self {
+        Self { selector, lines: LogTally::default() }
+    }
 }
 
 impl BlockIndex {
@@ -76,6 +103,31 @@ impl BlockIndex {
             index.ranges.push(BlockedRange { addresses, term, parent });
         }
         index
+    }
+
+    /// Adds the tallies of the blocks, each with the id of its block.
+    #[must_use]
+    pub fn with_tallies(self, tallies: impl Iterator<Item = (Uuid, Arc<BlockTally>)>) -> Self {
+        Self { tallies: tallies.inspect(|_| pace::yield_point()).collect(), ..self }
+    }
+
+    /// Counts a refusal by a block. If the refusal gets a line in the log, returns the number of the block's refusals.
+    pub fn count_refusal(&self, id: Uuid, traffic: &Traffic) -> Option<u64> {
+        let tally = self.tallies.get(&id)?;
+        let blocked = traffic.blocked();
+        let total = match tally.selector {
+            BlockSelector::Ip => &blocked.ip,
+            BlockSelector::Consumer => &blocked.consumer,
+            BlockSelector::User => &blocked.user,
+        };
+        total.fetch_add(1, Relaxed);
+        tally.lines.count()
+    }
+
+    /// Whether any block names a user.
+    #[inline]
+    pub fn has_users(&self) -> bool {
+        self.has_subjects() || !self.credentials.is_empty()
     }
 
     pub fn has_addresses(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use tidegate_counters::counter::users::RecentUsers;
 use uuid::Uuid;
 
@@ -17,6 +18,17 @@ const SUBJECT_CHARS_MAX: usize = 128;
 pub struct ExternalUser {
     credential: CredentialRef,
     subject: Arc<str>,
+}
+
+/// The users that logins have verified behind a credential that many users can share, such as the `sub` of a JWT. In
+/// `Exchange::extensions`. Only blocks read it: limits, usage and logs keep the credential. Session cookies store it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct VerifiedUsers {
+    /// Each in the form of `ExternalUser::subject_of`.
+    pub subjects: Vec<String>,
+    /// The ids that are derived from an issuer and a subject.
+    pub ids: Vec<Uuid>,
 }
 
 impl ExternalUser {

@@ -18,6 +18,7 @@ use serde::Deserialize;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::http1::spelling::GivenSpelling;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpProxy, Outbound, RemoteServer, spelling_names};
@@ -293,7 +294,8 @@ impl Plugin for AwsLambda {
             return refuse(StatusCode::PAYLOAD_TOO_LARGE, "");
         }
         if body.is_none() {
-            tracing::warn!(bytes_max = self.body_bytes_max, "aws-lambda: request body left out because it is too long");
+            let bytes_max = self.body_bytes_max;
+            log_throttled!(warn, bytes_max, "aws-lambda: request body left out because it is too long");
         }
         let payload = payload(exchange, body.filter(|body| !body.is_empty()), self.payload);
         let function = Arc::clone(&self.function);

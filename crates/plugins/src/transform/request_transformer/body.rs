@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{Method, StatusCode};
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_core::plugin::{Exchange, PluginResponse};
 use tidegate_plugin_kit::decode::body::{forwarded_body, has_foreign_charset};
@@ -102,7 +103,8 @@ pub(super) fn change(
         Ok(None) => {}
         Err(refusal) if restricts => return Err(refusal),
         Err(BodyRefusal::TooLong) => {
-            tracing::warn!(bytes_max = BODY_BYTES_MAX, "request-transformer: the body is too long to be changed");
+            let bytes_max = BODY_BYTES_MAX;
+            log_throttled!(warn, bytes_max, "request-transformer: the body is too long to be changed");
         }
         Err(_) => {}
     }

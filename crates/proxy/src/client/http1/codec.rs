@@ -16,6 +16,7 @@ use tidegate_core::http1::head_memory::mapped_head_bytes;
 use tidegate_core::http1::request::{HeadScan, RequestHead, skip_empty_lines};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::{InvalidHead, ParsedHead};
+use tidegate_core::log_throttled;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -217,7 +218,8 @@ impl<S: Transport> Http1Client<S> {
         if let Err(invalid) = fields {
             cold_path();
             let peer = self.connection.peer_ip;
-            tracing::info!(reason = invalid.reason(), %peer, "invalid request head from client");
+            let reason = invalid.reason();
+            log_throttled!(info, by: reason, reason, %peer, "invalid request head from client");
         }
         self.prepare_body(&fields, head.version);
         Some(NextRequest::Received(ReceivedRequest { head, fields: fields.map_err(Into::into) }))

@@ -11,6 +11,7 @@ use h2::Reason;
 use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
+use tidegate_core::log_throttled;
 
 use crate::grpc::GrpcStatus;
 use crate::io::deadline::{Deadline, IdleTime};
@@ -202,7 +203,7 @@ impl Http2Download {
         if !self.is_call {
             return Err(fault);
         }
-        tracing::info!(%fault, "gRPC call is incomplete");
+        log_throttled!(info, by: fault.to_string(), %fault, "gRPC call is incomplete");
         // Clients take an exceeded deadline as final, but reconnect after `UNAVAILABLE`. Statistics and prices keep the
         // timeout, so that a client cannot make its messages free by falling silent.
         let is_idle = fault == ResponseFault::Timeout && !is_expired;
