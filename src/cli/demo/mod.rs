@@ -156,7 +156,7 @@ impl Demo {
         for (path, form) in shop::entities(&self.ports()).into_iter().chain(of_guide) {
             let written = client(admin).post(&path, "application/x-www-form-urlencoded", form).await;
             self.check_all_running()?;
-            written?.json()?;
+            written?.warned().json()?;
         }
         let prepared = mistake::prepare(&client(admin)).await;
         self.check_all_running()?;

@@ -22,6 +22,11 @@ const SLIDING_LIMIT: &str = "name=rate-limiting-advanced&config.limit[]=6&config
 const STRICT_LIMIT: &str =
     "name=rate-limiting&config.hour=5&config.limit_by=ip&config.policy=cluster&config.guarantee=strict";
 
+/// Keeps the clients of the open routes from forging the headers in which `key-auth` names a consumer to the same app.
+const NO_IDENTITY: &str = "name=request-transformer&config.remove.headers[]=X-Consumer-ID\
+    &config.remove.headers[]=X-Consumer-Custom-ID&config.remove.headers[]=X-Consumer-Username\
+    &config.remove.headers[]=X-Credential-Identifier";
+
 /// Returns the paths and forms of all POST requests, in order.
 pub fn entities(regions: &[DemoRegion]) -> Vec<(&'static str, String)> {
     let targets = regions.iter().map(|region| {
@@ -31,15 +36,16 @@ pub fn entities(regions: &[DemoRegion]) -> Vec<(&'static str, String)> {
     entities.extend(targets);
     let rest = [
         ("/services", "name=hello&url=http://hello"),
-        ("/services/hello/routes", "name=hello&paths[]=/"),
         ("/services/hello/plugins", "name=key-auth&config.key_names[]=apikey"),
+        ("/services/hello/routes", "name=hello&paths[]=/"),
         ("/services", "name=open&url=http://hello"),
-        ("/services/open/routes", "name=search&paths[]=/search"),
+        ("/services/open/plugins", NO_IDENTITY),
+        ("/services/open/routes", "name=search&paths[]=/search&strip_path=false&tags[]=intent:public"),
         ("/routes/search/plugins", SLIDING_LIMIT),
-        ("/services/open/routes", "name=login&paths[]=/login"),
-        ("/routes/login/plugins", STRICT_LIMIT),
-        ("/services/open/routes", "name=news&paths[]=/news"),
+        ("/services/open/routes", "name=login&paths[]=/login&strip_path=false&tags[]=intent:public"),
         ("/cluster/strict", ""),
+        ("/routes/login/plugins", STRICT_LIMIT),
+        ("/services/open/routes", "name=news&paths[]=/news&strip_path=false&tags[]=intent:public"),
         ("/consumers", "username=ann"),
         ("/consumers/ann/key-auth", "key=key-of-ann"),
         (

@@ -233,6 +233,12 @@ fn the_printed_commands_work() {
     assert!(mistake.contains("it is aborted: on the node fra") && mistake.contains("got 401"), "{mistake}");
     assert!(mistake.contains(" in fra, 0 in iad, 0 in syd.") && !mistake.contains(": 0 in fra"), "{mistake}");
 
+    let [proxy, admin] = [0, 1].map(|at| format!("http://127.0.0.1:{}", demo.ports()[at]));
+    let routes = json(&format!("{} routes --check --json --admin {admin}", Path::new(&program()).display()));
+    assert!(routes["data"].as_array().unwrap().iter().all(|route| route["forgeable_headers"][0].is_null()), "{routes}");
+    let received = json(&format!("curl -s {proxy}/news/shop/cart -H 'X-Consumer-Username: ann'"));
+    assert!(received["request"] == "GET /news/shop/cart" && received["consumer"].is_null(), "{received}");
+
     demo.clock.reserve(3 * MINUTE, HOUR);
     demo.clock.next_window(MINUTE);
     // It concerns only the shop, so the other commands run meanwhile.
