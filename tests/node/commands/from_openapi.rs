@@ -20,6 +20,8 @@ paths:
   /users/{id}: {get: {security: []}}
   /users/me: {get: {}}
   /users/{id}/orders: {get: {}}
+  /files/{name}: {get: {}}
+  /files/logo: {get: {security: []}}
   /users/{id}:export: {get: {security: [{login: [admin]}]}}
   /größe/{name}.{ext}: {put: {}}
 ";
@@ -40,6 +42,7 @@ fn requests_reach_the_service_as_the_document_allows() {
     let config = String::from_utf8(output.stdout).unwrap() + CONSUMERS;
     std::fs::write(node.prefix().join("tidegate.yml"), &config).unwrap();
     check(&node, "config parse --strict tidegate.yml", 0, "parse successful", "");
+    check(&node, "routes tidegate.yml --check", 0, "a tag says that this is intended", "");
 
     node.change_setting("declarative_config_string", &config);
     let node = node.into_ready();
@@ -48,6 +51,8 @@ fn requests_reach_the_service_as_the_document_allows() {
         ("GET", "/v1/users/7", 200, 200),
         ("GET", "/v1/users/ann%40example.test", 200, 200),
         ("GET", "/v1/users/me", 401, 200),
+        ("GET", "/v1/files/logo", 200, 200),
+        ("GET", "/v1/files/plan", 401, 200),
         ("GET", "/v1/users/me?X-Key=ann-key", 401, 200),
         ("PUT", "/v1/gr%C3%B6%C3%9Fe/a%20b.png", 401, 200),
         ("GET", "/v1/users/7:export", 403, 403),
@@ -66,4 +71,14 @@ fn requests_reach_the_service_as_the_document_allows() {
             assert!(status != 200 || backend.last_head().starts_with(&format!("{method} {path} HTTP/1.1")), "{path}");
         }
     }
+}
+
+#[test]
+fn an_operation_without_security_is_not_public_on_purpose() {
+    let node = Node::new([("database", "off")]);
+    std::fs::write(node.prefix().join("openapi.yaml"), DOCUMENT.replace("\nsecurity: [{key: []}]", "")).unwrap();
+    let mut command = node.command("config from-openapi - --url http://app.test");
+    let output = command.stdin(File::open(node.prefix().join("openapi.yaml")).unwrap()).output().unwrap();
+    std::fs::write(node.prefix().join("tidegate.yml"), output.stdout).unwrap();
+    check(&node, "routes tidegate.yml --check", 1, "OPEN", "routes that are or may be open");
 }

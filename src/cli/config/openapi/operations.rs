@@ -47,6 +47,8 @@ pub(super) struct ApiOperation<'d> {
     /// The plugins of the operation, and then those of its path.
     pub plugins: Vec<StatedPlugin<'d>>,
     pub guard: RouteGuard,
+    /// Whether the document states that it needs no credentials. A missing `security` states nothing.
+    pub is_public: bool,
     pub strictness: Strictness,
 }
 
@@ -148,12 +150,15 @@ impl<'d> Reader<'_, 'd> {
         let template = PathTemplate::parse(&format!("{}{}", server.base_path, item.path), &mut warn);
         let template = template.map_err(|problem| part.error(problem))?;
         let running = most_specific(&Vec::from_iter(plugins.iter().chain(&self.plugins).filter(|plugin| plugin.runs)));
-        let guard = match security.as_ref().or(self.security.as_ref()) {
+        let security = security.as_ref().or(self.security.as_ref());
+        let guard = match security {
             Some(security) => security.guard(&running, &mut warn),
             None => RouteGuard::Nothing,
         };
         let strictness = strictness(&guard, &running);
-        Ok(ApiOperation { part: part.clone(), label, name, method, server, template, plugins, guard, strictness })
+        let is_public = security.is_some_and(|it| it.is_optional) && strictness.authentications == 0;
+        let part = part.clone();
+        Ok(ApiOperation { part, label, name, method, server, template, plugins, guard, is_public, strictness })
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) struct SecurityRequirement {
     /// Without the empty alternative `{}`.
     alternatives: Vec<Alternative>,
     /// Whether the list is empty, or has the empty alternative.
-    is_optional: bool,
+    pub is_optional: bool,
 }
 
 /// Reads requirements, and the schemes that they name.

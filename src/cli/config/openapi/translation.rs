@@ -124,6 +124,9 @@ fn route(
     if routed.priority > 0 {
         route["regex_priority"] = routed.priority.into();
     }
+    if operation.is_public {
+        route["tags"] = json!(["intent:public"]);
+    }
 
     let mut stated = most_specific(&Vec::from_iter(operation.plugins.iter().chain(moved.iter().copied())));
     let plugins = match &operation.guard {
