@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use crate::catalog::draft::Draft;
 use crate::catalog::search::PluginPlace;
+use crate::declare::{FieldType, PluginFields};
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::Plugins;
 use crate::kind::plugin_facts::PluginFacts;
@@ -30,13 +31,8 @@ use crate::validate::rejection::Rejection;
 const COMPARED_MAX: usize = 500;
 /// Maximum number of warnings about one instance.
 const WARNINGS_MAX: usize = 4;
-/// The foreign keys of a plugin and their kinds, in the order of their precedence.
-const SCOPES: [(&str, Kind); 4] = [
-    ("consumer", Kind::CONSUMERS),
-    ("consumer_group", Kind::CONSUMER_GROUPS),
-    ("route", Kind::ROUTES),
-    ("service", Kind::SERVICES),
-];
+/// The foreign keys of a plugin, in the order of their precedence.
+const SCOPES: [&str; 4] = ["consumer", "consumer_group", "route", "service"];
 
 /// Returns the entity with a kind and an id.
 type Find<'a> = &'a dyn Fn(Kind, Uuid) -> Option<Arc<Entity>>;
@@ -51,6 +47,7 @@ pub(crate) struct LimitsByScope<'a>(HashMap<(&'static str, ScopeIds), &'a Entity
 #[derive(Clone, Copy)]
 struct Placement<'a> {
     entity: &'a Entity,
+    fields: &'static PluginFields,
     plugin: &'static str,
     scope: ScopeIds,
     /// As `scope`, with the service of the route.
@@ -84,7 +81,7 @@ pub fn of_write(
         return Vec::new();
     }
 
-    let found = draft.peek_found(Kind::PLUGINS, |earlier| own.place.candidates(earlier, is_switched));
+    let found = draft.peek_found(entity.kind(), |earlier| own.place.candidates(earlier, is_switched));
     let places = found.into_iter().filter_map(|other| Placement::of(other, plugins, find));
     let overlapping = places.filter(|other| other.overlaps(&own.place) && is_visible(other.entity));
     let mut others = Vec::from_iter(overlapping.take(COMPARED_MAX).map(|place| LimitInstance::at(place, plugins)));
@@ -154,10 +151,10 @@ impl<'a> Placement<'a> {
     fn of(entity: &'a Entity, plugins: &Plugins, find: Find<'_>) -> Option<Self> {
         let fields = entity.kind().plugin_fields()?;
         let plugin = with_shadow_mode(&entity.text_member(fields.name)?, plugins)?;
-        let scope = SCOPES.map(|(field, _)| entity.reference(field));
+        let scope = SCOPES.map(|field| entity.reference(field));
         let [consumer, group, route, service] = scope;
-        let service = service.or_else(|| find(Kind::ROUTES, route?)?.reference("service"));
-        Some(Self { entity, plugin, scope, reach: [consumer, group, route, service] })
+        let service = service.or_else(|| find(owner_kind(entity, "route")?, route?)?.reference("service"));
+        Some(Self { entity, fields, plugin, scope, reach: [consumer, group, route, service] })
     }
 
     fn is_tier(&self) -> bool {
@@ -171,8 +168,8 @@ impl<'a> Placement<'a> {
         let owners = match self.reach {
             [.., Some(route), service] => Vec::from_iter([route].into_iter().chain(service)),
             [.., None, Some(service)] => {
-                let routes = draft.children(Kind::ROUTES, "service", service);
-                Vec::from_iter([service].into_iter().chain(routes.iter().map(|route| route.id())))
+                let routes = owner_kind(self.entity, "route").map(|kind| draft.children(kind, "service", service));
+                Vec::from_iter([service].into_iter().chain(routes.iter().flatten().map(|route| route.id())))
             }
             [.., None, None] => {
                 ids.extend(draft.plugins_named(PluginPlace::Attached, self.plugin));
@@ -207,14 +204,14 @@ impl<'a> LimitInstance<'a> {
     }
 
     fn at(place: Placement<'a>, plugins: &Plugins) -> Self {
-        let mut members = Value::from(place.entity.members(&["enabled", "config"]));
-        let mut config = members["config"].take();
+        let mut members = Value::from(place.entity.members(&[place.fields.enabled, place.fields.config]));
+        let mut config = members[place.fields.config].take();
         let facts = plugins.facts(place.plugin);
         let layer = facts.layer(&config);
         if let Some(fields) = config.as_object_mut() {
             fields.retain(|name, _| name != "shadow" && name != "namespace");
         }
-        Self { place, facts, is_enabled: members["enabled"] != false, layer, config }
+        Self { place, facts, is_enabled: members[place.fields.enabled] != false, layer, config }
     }
 
     /// Whether this instance runs in place of an overlapping one.
@@ -271,11 +268,18 @@ impl<'a> LimitInstance<'a> {
 
     fn describe(&self, find: Find<'_>) -> String {
         let plugin = self.place.plugin;
-        let owner = SCOPES.into_iter().zip(self.place.scope).find_map(|((_, kind), id)| Some((kind, id?)));
+        let mut owners = SCOPES.into_iter().zip(self.place.scope);
+        let owner = owners.find_map(|(field, id)| owner_kind(self.place.entity, field).zip(id));
         let Some((kind, id)) = owner else { return format!("the global {plugin}") };
         let name = find(kind, id).and_then(|owner| Some(owner.text_member("name")?.into_owned()));
         format!("the {plugin} of /{}/{}", kind.name, name.unwrap_or_else(|| id.to_string()))
     }
+}
+
+/// Returns the kind to which a foreign key of an instance refers.
+fn owner_kind(instance: &Entity, field: &str) -> Option<Kind> {
+    let FieldType::Foreign { kind, .. } = instance.kind().field(field)?.field_type else { return None };
+    Kind::named(kind)
 }
 
 /// Returns the name of a plugin if it is a bundled limit with the field `shadow`.
