@@ -83,7 +83,8 @@ def check_a_grpc_route_needs_no_change_of_the_defaults_for_http(console: Console
 
 def check_open_routes_stand_out(console: Console) -> None:
     page = console.page
-    console.admin("POST", "/services/open/routes", {"name": "audited", "paths": ["/audited/" + "long" * 30]})
+    route = {"name": "audited", "paths": ["/audited/" + "long" * 30], "strip_path": False}
+    console.admin("POST", "/services/open/routes", route)
     console.open("/console/config/routes")
     page.get_by_role("link", name="Which routes are open?").click()
     row = page.locator("tbody tr", has_text="audited")

@@ -20,7 +20,7 @@ PAGES = [
     ("route", "/console/config/routes/invoices", "light", 1420),
     ("explain", "/console/explain?url=localhost/shop/checkout/7", "light", 980),
     ("rollout", "/console/rollouts/login-for-all", "light", 1090),
-    ("publish", "/console/config/publish", "light", 1060),
+    ("publish", "/console/config/publish", "light", 1180),
     ("tokens", "/console/tokens", "light", 760),
     ("form", "/console/config/plugins/new?plugin=rate-limiting", "dark", 780),
     ("history", "/console/history", "light", 760),

@@ -1,10 +1,11 @@
-//! The secrets that a form of the console hides stay with their rows, whatever others change meanwhile.
+//! What the forms of the console write: hidden secrets stay with their rows, and a published service gets the right path.
 
 use std::time::Duration;
 
 use regex::Regex;
 use serde_json::{Value, json};
 
+use crate::harness::backend::Backend;
 use crate::harness::process::Node;
 use crate::scenario::client::{Client, Response};
 
@@ -178,4 +179,53 @@ fn maps_are_guarded_like_lists(node: &Node) {
     form.set("config.headers.1.key", "D");
     assert_eq!(form.save().status, 303);
     assert_eq!(form.config()["headers"], json!({"D": "rotated"}));
+}
+
+/// Sends the form "Publish a service" with these entries, and returns the next page.
+fn publish(node: &Node, app: &Backend, entries: &str) -> String {
+    let path = "/console/config/publish";
+    let opened = node.get(node.admin, path).unwrap();
+    assert!(opened.text().contains(r#"name="strip_path""#) && !opened.text().contains(r#""on" checked"#));
+
+    let mut form = form_urlencoded::Serializer::new(String::new());
+    let form = form.extend_pairs(hidden_fields(&opened)).append_pair("url", &app.url()).finish();
+    let form = format!("{form}&consumer=ann&limit=100&period=hour&{entries}");
+    let page = Client::new(node.admin, false).request("POST", path, &[], form.as_bytes(), Duration::from_secs(60));
+    let page = page.unwrap();
+    assert_eq!(page.status, 200, "{}", page.text());
+    page.text()
+}
+
+#[test]
+fn a_published_app_receives_the_whole_path_unless_the_form_strips_it() {
+    let node = Node::started([("database", "embedded")]);
+    let key = Regex::new(r#"data-copy="([^"]*)""#).unwrap();
+    for (entries, sent, received) in
+        [("name=orders", "/orders/7", "/orders/7"), ("name=carts&strip_path=on", "/carts/7", "/7")]
+    {
+        let app = Backend::responding_ok();
+        let page = publish(&node, &app, &format!("{entries}&_step=publish"));
+        let key = &key.captures(&page).unwrap_or_else(|| panic!("{page}"))[1];
+        assert_eq!(node.get(node.proxy, &format!("{sent}?apikey={key}")).unwrap().status, 200);
+        assert!(app.last_head().starts_with(&format!("GET {received}?")), "{}", app.last_head());
+    }
+}
+
+#[test]
+fn a_hole_is_shown_before_a_service_is_published() {
+    let node = Node::started([("database", "embedded")]);
+    let app = Backend::responding_ok();
+    node.admin_ok("POST", "/services", &json!({"name": "admin", "url": app.url()}));
+    node.admin_ok("POST", "/services/admin/plugins", &json!({"name": "key-auth"}));
+    node.admin_ok("POST", "/services/admin/plugins", &json!({"name": "acl", "config": {"allow": ["admins"]}}));
+    node.admin_ok("POST", "/services/admin/routes", &json!({"paths": ["/admin"], "strip_path": false}));
+    let status = |route: &str| node.get(node.admin, &format!("/routes/{route}")).unwrap().status;
+
+    assert!(!publish(&node, &app, "name=orders&_step=publish").contains("lose the protection"));
+    assert_eq!(status("orders"), 200);
+    for (step, expected) in [("publish", 404), ("publish-anyway", 200)] {
+        let page = publish(&node, &app, &format!("name=carts&strip_path=on&_step={step}"));
+        assert!(page.contains("lose the protection of acl"), "{page}");
+        assert_eq!((status("carts"), page.contains("Publish anyway")), (expected, expected == 404));
+    }
 }

@@ -1,6 +1,7 @@
 //! One form that publishes a service: with a route, a consumer's key, and a limit for the whole cluster.
 //!
-//! `plan` turns the entries into the operations of one `POST /batch`, so a mistake leaves nothing behind.
+//! `plan` turns the entries into the operations of one `POST /batch`, so a mistake leaves nothing behind. If a dry run of
+//! that batch has warnings, the form shows them first.
 
 mod plan;
 
@@ -25,10 +26,13 @@ use crate::console::visit::Visit;
 
 /// The headings of the form, each with its fields.
 const CARDS: [(&str, &[&str]); 3] = [
-    ("Service and route", &["name", "url", "path", "host"]),
+    ("Service and route", &["name", "url", "path", "strip_path", "host"]),
     ("Key and limit", &["consumer", "limit", "period"]),
     ("Tags", &["tags"]),
 ];
+
+/// The step that publishes in spite of warnings.
+const ANYWAY: &str = "publish-anyway";
 
 /// `/console/config/publish`
 pub(super) async fn respond(visit: &Visit) -> Outcome {
@@ -42,25 +46,38 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
             FormEntries::of_document(&form, &begun)
         }
     };
-    if visit.field("_step") != Some("publish") {
-        return Ok(form_page(visit, &form, &entries, &FormProblems::default()));
+    let with_problems = |problems: &FormProblems| form_page(visit, &form, &entries, problems, &[]);
+    let step = visit.field("_step");
+    if !matches!(step, Some("publish" | ANYWAY)) {
+        return Ok(with_problems(&FormProblems::default()));
     }
     let publication = match Publication::of(&form, &entries) {
         Ok(publication) => publication,
-        Err(problems) => return Ok(form_page(visit, &form, &entries, &problems).status(StatusCode::BAD_REQUEST)),
+        Err(problems) => return Ok(with_problems(&problems).status(StatusCode::BAD_REQUEST)),
     };
     let stored = StoredEntities(visit);
     let routes = stored.all(Kind::ROUTES);
     if routes.iter().any(|route| route.contains(&publication.path) && publication.repeats(&route.doc().into())) {
         let mut problems = FormProblems::default();
         problems.add("path", "another route has this path and host: choose another path, or another host");
-        return Ok(form_page(visit, &form, &entries, &problems).status(StatusCode::CONFLICT));
+        return Ok(with_problems(&problems).status(StatusCode::CONFLICT));
     }
     let consumer = stored.find(Kind::CONSUMERS, &publication.consumer).map(|consumer| consumer.id());
     let operations = publication.operations(consumer);
-    let answer = visit.call(Method::POST, "/batch", Some(&plan::batch(&operations))).await;
+    let batch = plan::batch(&operations);
+    if step != Some(ANYWAY) {
+        let tried = visit.call(Method::POST, "/batch?dry_run=1", Some(&batch)).await;
+        if !tried.status.is_success() {
+            return Ok(with_problems(&plan::problems(&operations, &tried.body)).status(tried.status));
+        }
+        let warnings = Vec::from_iter(reply::notices(&tried.headers));
+        if !warnings.is_empty() {
+            return Ok(form_page(visit, &form, &entries, &FormProblems::default(), &warnings));
+        }
+    }
+    let answer = visit.call(Method::POST, "/batch", Some(&batch)).await;
     if !answer.status.is_success() {
-        return Ok(form_page(visit, &form, &entries, &plan::problems(&operations, &answer.body)).status(answer.status));
+        return Ok(with_problems(&plan::problems(&operations, &answer.body)).status(answer.status));
     }
     let created = |kind: Kind| {
         let position = operations.iter().rposition(|operation| operation.kind == kind);
@@ -80,6 +97,11 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
             dl.facts {
                 dt { "Service" } dd { (link(Kind::SERVICES)) }
                 dt { "Route" } dd { (link(Kind::ROUTES)) " at " code { (parts::text(&publication.path)) } }
+                dt { "Your app receives" }
+                dd {
+                    @if publication.strip_path { "The path without " code { (parts::text(&publication.path)) } }
+                    @else { "The whole path that the client sent" }
+                }
                 dt { "Consumer" }
                 dd { (link(Kind::CONSUMERS)) @if consumer.is_some() { " existed already, and has got another key" } }
                 dt { "Limit" }
@@ -93,17 +115,33 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
     Ok(page("The service is published", html! { div.stack.question { (content) } }))
 }
 
-fn form_page(visit: &Visit, form: &FormField, entries: &FormEntries, problems: &FormProblems) -> Page {
+/// `warnings`: those that publishing the entries would cause.
+fn form_page(
+    visit: &Visit,
+    form: &FormField,
+    entries: &FormEntries,
+    problems: &FormProblems,
+    warnings: &[&str],
+) -> Page {
     let shown = FormView { entries, problems, focus: None };
     let content = html! {
         form.stack.editor method="post" action={ (CONFIG_PATH) "/publish" } data-draft=(if visit.is_post() { "posted" } else { "opened" }) {
             (visit.csrf_field())
             (shown.summary())
+            @if !warnings.is_empty() {
+                (parts::card("Nothing is published yet", html! {
+                    div.stack {
+                        @for warning in warnings { (parts::notice(Tone::Warn, parts::text(warning))) }
+                        p { "Change the entries or the configuration, or choose " strong { "Publish anyway" } " below." }
+                    }
+                }))
+            }
             @for (heading, names) in CARDS {
                 (parts::card(heading, shown.members("", form.members().iter().filter(|field| names.contains(&field.name)))))
             }
             div.row.buttons {
                 button.primary name="_step" value="publish" data-saves { "Publish" }
+                @if !warnings.is_empty() { button name="_step" value=(ANYWAY) data-saves { "Publish anyway" } }
                 a.button.quiet href=(CONFIG_PATH) { "Cancel" }
             }
         }

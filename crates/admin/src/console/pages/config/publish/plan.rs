@@ -18,6 +18,7 @@ pub(super) struct Publication {
     name: String,
     url: String,
     pub path: String,
+    pub strip_path: bool,
     host: Option<String>,
     pub consumer: String,
     pub limit: u64,
@@ -44,10 +45,15 @@ pub(super) fn form() -> FormField {
     let periods = FormControl::Choice(ScalarType::String, PERIODS.map(str::to_owned).into());
     let consumer = "Username of the client that gets the first key; it is created if it is new. A key is valid on all \
         routes with `key-auth`, so the keys of other consumers are accepted here too.";
+    let strip_path = "Removes `path` from each request. With the path `/orders`, a request for `/orders/7` then reaches \
+        your app as `/7`. Otherwise your app receives `/orders/7`, as the client sent it.";
+    let url = "Where the gateway sends the requests, such as `http://orders.internal:8080`. If the URL has a path, your \
+        app receives it in front of the request's path.";
     let fields = vec![
         field("name", text(), true, "Name of the service and of its route, such as `orders`."),
-        field("url", text(), true, "Where the gateway sends the requests, such as `http://orders.internal:8080/v1`."),
+        field("url", text(), true, url),
         field("path", text(), false, "The path at which clients reach the service; by default `/` and the name."),
+        FormField { default: false.into(), ..field("strip_path", FormControl::Flag, false, strip_path) },
         field("host", text(), false, "The host name that clients must use; by default any."),
         field("consumer", text(), true, consumer),
         FormField {
@@ -68,6 +74,7 @@ impl Publication {
         let path = text("path");
         let publication = Self {
             path: if path.is_empty() { format!("/{name}") } else { path },
+            strip_path: entries.has("strip_path"),
             host: Some(text("host")).filter(|host| !host.is_empty()),
             consumer: text("consumer"),
             limit: text("limit").parse().unwrap_or_default(),
@@ -127,7 +134,13 @@ impl Publication {
             ),
             create(
                 Kind::ROUTES,
-                json!({ "name": self.name, "service": service, "paths": [self.path], "hosts": hosts }),
+                json!({
+                    "name": self.name,
+                    "service": service,
+                    "paths": [self.path],
+                    "strip_path": self.strip_path,
+                    "hosts": hosts,
+                }),
                 &[("name", "name"), ("paths", "path"), ("hosts", "host")],
             ),
             create(Kind::PLUGINS, json!({ "name": "key-auth", "service": service }), &[]),
