@@ -10,6 +10,8 @@ use crate::harness::manual::{commands_in, read};
 use crate::harness::process::{Node, free_address};
 
 const RECIPE: &str = "docs/recipes/forward-auth.md";
+/// A rule such as the recipe warns of.
+const RULE_FOR_GET: &str = "skip_auth_routes = [\"GET=^/docs\"]\n";
 
 #[test]
 fn the_recipe_of_forward_auth_logs_a_user_in_and_out() {
@@ -35,8 +37,9 @@ fn the_recipe_of_forward_auth_logs_a_user_in_and_out() {
         let output = Command::new("sh").args(["-c", &command]).env_clear().output().unwrap();
         assert!(output.status.success(), "{command}: {output:?}");
     }
+    let public_requests = app.request_count();
     let mut programs = Programs::with(&["oauth2-proxy"]);
-    programs.write("oauth2-proxy.cfg", block("toml\n"));
+    programs.write("oauth2-proxy.cfg", &format!("{}{RULE_FOR_GET}", block("toml\n")));
     programs.serve(login, "oauth2-proxy --config oauth2-proxy.cfg");
 
     let mut visitor = Visitor::default();
@@ -46,7 +49,7 @@ fn the_recipe_of_forward_auth_logs_a_user_in_and_out() {
     let returned = at_provider.get(provider.address, location(&resumed));
     let logged_in = visitor.get(node.proxy, location(&returned));
     assert_eq!(location(&logged_in), format!("http://{}/headers?a=1", node.proxy), "{}", programs.read("log"));
-    assert_eq!(app.request_count(), 0);
+    assert_eq!(app.request_count(), public_requests);
 
     assert_eq!(visitor.send(node.proxy, "POST", "/headers", "a=1").text(), "ok", "{}", programs.read("log"));
     let received = app.last_head().to_lowercase();
@@ -57,5 +60,11 @@ fn the_recipe_of_forward_auth_logs_a_user_in_and_out() {
 
     visitor.get(node.proxy, "/oauth2/sign_out");
     assert_eq!(visitor.get(node.proxy, "/headers").status, 302);
-    assert_eq!(app.request_count(), 1);
+    assert_eq!(app.request_count(), public_requests + 1);
+
+    for (method, path, status) in
+        [("GET", "/anything/articles/1", 200), ("DELETE", "/anything/articles/1", 302), ("DELETE", "/docs/1", 200)]
+    {
+        assert_eq!(Visitor::default().send(node.proxy, method, path, "").status, status, "{method} {path}");
+    }
 }
