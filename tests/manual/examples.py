@@ -1,7 +1,8 @@
 """examples.py PROGRAM [PAGE...]: types the examples of the recipes and concepts into a shell, and checks their output.
 
 Each page gets a network of its own with the ports that it names: httpbin on port 3000, and an empty gateway unless the
-page starts one with `tidegate start &`. transcript.py says how a page is read.
+page starts one with `tidegate start &`. transcript.py says how a page is read, and surprises.py what it
+must show.
 """
 
 import os
@@ -13,10 +14,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import surprises
 from launcher import WAIT_S, Process
 from transcript import Step, steps_of
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
+APP = Path(__file__).with_name("app.py")
 APP_PORT = 3000
 # The argument with which this script runs one page in its namespaces.
 INSIDE = "--inside"
@@ -42,7 +45,8 @@ def script_of(steps: list[Step]) -> str:
 
 
 def run_steps(program: Path, steps: list[Step], folder: Path) -> str:
-    """Returns the output of all steps."""
+    """Returns the output of all steps. The gateway and the app keep running."""
+    (folder / "arrivals").touch()
     (folder / "bin").mkdir()
     (folder / "bin/tidegate").symlink_to(program)
     (folder / ".curlrc").write_text(CURL_OPTIONS)
@@ -50,7 +54,7 @@ def run_steps(program: Path, steps: list[Step], folder: Path) -> str:
     variables = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder), "TZ": "UTC"}
 
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    app = Process([sys.executable, "-m", "httpbin.core", "--host", "0.0.0.0", "--port", APP_PORT], folder / "app.log")
+    app = Process([sys.executable, "-B", APP, APP_PORT, folder / "arrivals"], folder / "app.log")
     app.wait_for_port(APP_PORT)
     if any(re.search(r"\b429\b", line) for step in steps for line in step.shown):
         left_s = 60 - time.time() % 60
@@ -61,23 +65,49 @@ def run_steps(program: Path, steps: list[Step], folder: Path) -> str:
     return (folder / "output").read_text(errors="replace")
 
 
+def surprises_of(program: Path, steps: list[Step], folder: Path) -> list[str]:
+    """Returns the surprises in the app's requests, the log, the running gateway, and the declarative files."""
+    shown = "\n".join(line for step in steps for line in step.shown)
+    found = list(surprises.changed_paths((folder / "arrivals").read_text(), shown))
+    found += surprises.losses((folder / "gateway.log").read_text(), shown)
+
+    files = [[file] for file in sorted(folder.glob("*.y*ml")) if "_format_version" in file.read_text()]
+    for source in [[], *files]:
+        command = [program, "routes", "--json", *source]
+        table = subprocess.run(command, cwd=folder, env={}, stdout=subprocess.PIPE, text=True, check=True)
+        found += surprises.holes(table.stdout, shown)
+    return found
+
+
 def check_inside(program: Path, page: Path) -> None:
     """The end of this process ends all that the page has started."""
     steps = steps_of(page.read_text())
     if not any(map(starts_gateway, steps)):
         steps.insert(0, Step("tidegate start &"))
 
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        parts = STEP_END.split(run_steps(program, steps, Path(folder)))
-        log = (Path(folder) / "gateway.log").read_text()
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as name:
+        folder = Path(name)
+        output = run_steps(program, steps, folder)
+        found = compare(page, steps, output, (folder / "gateway.log").read_text())
+        found += surprises_of(program, steps, folder)
+    if found:
+        sys.exit("\n".join(dict.fromkeys(found)))
+
+
+def compare(page: Path, steps: list[Step], whole_output: str, log: str) -> list[str]:
+    """Exits if a step has another result than the page shows. Returns the surprises in the output."""
+    parts = STEP_END.split(whole_output)
+    found: list[str] = []
     results = list(zip(parts[1::2], parts[::2], strict=False))
     for step, (status, output) in zip(steps, results, strict=False):
         if difference := step.difference(int(status), output):
             sys.exit(f"$ {step.command}\n{output}\n{difference}")
         if page.parent.name == "recipes" and WARNING in output and not any("Warning" in line for line in step.shown):
             sys.exit(f"$ {step.command}\n{output}\nthe command causes a warning that the page does not show")
+        found += surprises.losses(output, "\n".join(step.shown))
     if len(results) < len(steps):
         sys.exit(f"$ {steps[len(results)].command}\n{parts[-1]}\nthe shell has ended; the gateway's log:\n{log}")
+    return found
 
 
 def check(program: Path, page: Path) -> bool:

@@ -1,4 +1,5 @@
-//! The commands in README.md and docs/ must work, and so must those of the last release.
+//! The commands in README.md and docs/ must work, and so must those of the last release. No example may lose a
+//! protection, unless its page shows that.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -6,12 +7,14 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::time::Duration;
 
+use regex::Regex;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::commands::demo::Demo;
 use crate::harness::backend::Backend;
 use crate::harness::clock::MINUTE;
-use crate::harness::manual::{commands, expected_statuses, is_status, pages};
+use crate::harness::manual::{commands, expected_statuses, is_status, pages, read};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, program, settings_of};
 
@@ -62,6 +65,10 @@ const DEMO_PORTS: [u16; 6] = [8000, 8001, 8010, 8011, 8020, 8021];
 const PROGRAMS: &str = "bin";
 /// The beginning of the line in which curl states its status.
 const STATUS_MARK: &str = "curl-status=";
+/// The beginning of the line in which curl repeats the header `Warning`.
+const WARNING_MARK: &str = "curl-warning=";
+/// The beginning of a warning about a lost protection.
+const LOSS: &str = r"requests (of|to) .*? lose (part of )?the protection of [a-z0-9-]+";
 
 /// The node on which the commands of one page are executed, in order.
 struct PageRun {
@@ -71,6 +78,8 @@ struct PageRun {
     demo: Option<Demo>,
     /// Working directory of the commands.
     folder: TempDir,
+    /// What the commands have printed.
+    output: String,
 }
 
 impl PageRun {
@@ -89,7 +98,8 @@ impl PageRun {
         settings.push(("dns_resolver".to_owned(), free_address().to_string()));
         let folder = tempfile::tempdir().unwrap();
         // Makes curl fail on status 400 and above.
-        let options = format!("fail-with-body\nwrite-out = \"%{{stderr}}\\n{STATUS_MARK}%{{http_code}}\\n\"\n");
+        let report = format!("%{{stderr}}\\n{STATUS_MARK}%{{http_code}}\\n{WARNING_MARK}%header{{warning}}\\n");
+        let options = format!("fail-with-body\nwrite-out = \"{report}\"\n");
         std::fs::write(folder.path().join(".curlrc"), options).unwrap();
         std::fs::create_dir(folder.path().join(PROGRAMS)).unwrap();
         symlink(std::path::absolute(&program).unwrap(), folder.path().join(PROGRAMS).join("tidegate")).unwrap();
@@ -97,7 +107,7 @@ impl PageRun {
         let mut node = Node::new(settings);
         node.program = Some(program);
         assert!(node.command("migrations bootstrap").output().unwrap().status.success());
-        Self { node: node.into_ready(), backend: Backend::responding_ok(), demo: None, folder }
+        Self { node: node.into_ready(), backend: Backend::responding_ok(), demo: None, folder, output: String::new() }
     }
 
     /// Executes a command. It must succeed, unless its comment contains HTTP statuses: these must then occur in the
@@ -122,13 +132,23 @@ impl PageRun {
         let output = self.shell(&localized).output().unwrap();
         let text = [output.stdout, output.stderr].concat();
         let text = String::from_utf8_lossy(&text);
-        let mut statuses = text.split_whitespace().filter(is_status);
+        self.output += &text;
+        let lines = text.lines().filter(|line| !line.starts_with(WARNING_MARK));
+        let mut statuses = lines.flat_map(str::split_whitespace).filter(is_status);
         let all_occur = expected.iter().all(|expected| statuses.any(|status| status == *expected));
         let succeeded = output.status.success() || !expected.is_empty();
         assert!(succeeded && all_occur, "{command}: {}\n{text}", output.status);
 
         let of_curl = text.lines().filter(|line| line.starts_with(STATUS_MARK)).map(str::to_owned);
         of_curl.chain([output.status.to_string()]).collect()
+    }
+
+    /// Returns the warnings about lost protections that the commands have caused, and that a page does not show.
+    fn hidden_losses(&self, page: &str) -> Vec<String> {
+        let page = Vec::from_iter(page.split_whitespace()).join(" ");
+        let loss = Regex::new(LOSS).unwrap();
+        let is_hidden = |line: &&str| loss.find_iter(line).any(|found| !page.contains(found.as_str()));
+        self.output.lines().filter(is_hidden).map(str::to_owned).collect()
     }
 
     /// Replaces documented addresses by those of this test.
@@ -162,6 +182,16 @@ impl PageRun {
     }
 }
 
+/// Runs `tidegate routes --json`, and returns the holes whose example request a page does not show.
+fn hidden_holes(mut routes: Command, page: &str) -> Vec<String> {
+    let output = routes.output().unwrap();
+    let Ok(table) = serde_json::from_slice::<Value>(&output.stdout) else {
+        return vec![format!("the routes are not listed: {output:?}")];
+    };
+    let holes = table["data"].as_array().unwrap().iter().flat_map(|route| route["exposes"].as_array().unwrap());
+    holes.filter(|hole| !page.contains(hole["example"].as_str().unwrap())).map(Value::to_string).collect()
+}
+
 /// Pages have moved between releases.
 fn file_name(page: &str) -> &str {
     page.rsplit('/').next().unwrap()
@@ -177,26 +207,56 @@ fn is_executed_here(page: &str) -> bool {
 fn documented_commands_work() {
     let selected = std::env::var("PAGE").unwrap_or_default();
     let mut unused: BTreeSet<&str> = NOT_EXECUTED.iter().map(|(beginning, _)| *beginning).collect();
+    let mut open_doors = Vec::new();
     for page in pages().into_iter().filter(|page| is_executed_here(page) && page.contains(&selected)) {
+        let text = read(&page);
+        let commands = commands(&page);
+        // Later commands may stop the node.
+        let last_call = commands.iter().rposition(|it| it.starts_with("curl") && it.contains("localhost:8001"));
         let mut run = None;
-        for command in commands(&page) {
+        let mut found = Vec::new();
+        for (at, command) in commands.iter().enumerate() {
             match NOT_EXECUTED.iter().find(|(beginning, _)| command.starts_with(beginning)) {
                 Some((beginning, _)) => {
                     unused.remove(beginning);
                 }
                 None => {
                     println!("{page}: {command}");
-                    run.get_or_insert_with(|| PageRun::start(&page, program())).execute(&command);
+                    let run = run.get_or_insert_with(|| PageRun::start(&page, program()));
+                    run.execute(command);
+                    if last_call == Some(at) {
+                        found = hidden_holes(run.shell("tidegate routes --json"), &text);
+                    }
                 }
             }
         }
+        found.extend(run.iter().flat_map(|run| run.hidden_losses(&text)));
+        open_doors.extend(found.iter().map(|finding| format!("{page}: {finding}")));
     }
+    assert!(open_doors.is_empty(), "{}", open_doors.join("\n"));
     assert!(unused.is_empty() || !selected.is_empty(), "no page contains these commands any more: {unused:?}");
+}
+
+#[test]
+fn documented_files_have_no_holes() {
+    let node = Node::new([("database", "off")]);
+    let mut holes = Vec::new();
+    for page in pages().into_iter().filter(|page| is_executed_here(page)) {
+        let text = read(&page);
+        let blocks = text.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
+        for file in blocks.filter(|block| block.contains("_format_version") && block.contains("routes:")) {
+            std::fs::write(node.prefix().join("example.yml"), file).unwrap();
+            let mut routes = node.command("routes --json");
+            routes.arg(node.prefix().join("example.yml"));
+            holes.extend(hidden_holes(routes, &text).iter().map(|hole| format!("{page}: {hole}")));
+        }
+    }
+    assert!(holes.is_empty(), "{}", holes.join("\n"));
 }
 
 mod upgrade {
     use super::*;
-    use crate::harness::manual::{commands_in, read, root};
+    use crate::harness::manual::{commands_in, root};
     use crate::harness::process::released_program;
 
     /// Commands of earlier manuals that are not executed, besides `NOT_EXECUTED`.
