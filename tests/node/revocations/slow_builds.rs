@@ -55,6 +55,9 @@ fn a_key_that_the_first_write_after_a_start_deletes_is_refused_at_once() {
     node.wait_ready(LIMIT);
     assert_eq!(with_key(&node, "first"), Some(200));
 
-    write(&node, "DELETE", "/consumers/ann", "");
+    // The new routes keep the build from winning the race against the next request.
+    let add = |number| json!({"method": "POST", "path": "/routes", "body": {"paths": [format!("~/n{number}/[^/]+$")]}});
+    let operations = (0..50).map(add).chain([json!({"method": "DELETE", "path": "/consumers/ann"})]);
+    write(&node, "POST", "/batch", &Value::from_iter(operations).to_string());
     assert_eq!(with_key(&node, "first"), Some(401));
 }
