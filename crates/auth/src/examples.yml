@@ -222,6 +222,17 @@ session:
   purpose: >-
     Lets users of the service `dashboard` log in once with a password, and continue with a session cookie.
   file: |
+    consumers:
+      - username: dana
+        basicauth_credentials:
+          - username: dana
+            password: "{vault://env/dana-password}"
+      - username: guest
+        plugins:
+          - name: request-termination
+            config:
+              status_code: 401
+              message: Please log in
     services:
       - name: dashboard
         url: http://dashboard.internal:8080
@@ -236,17 +247,6 @@ session:
             config:
               anonymous: guest
               hide_credentials: true
-    consumers:
-      - username: dana
-        basicauth_credentials:
-          - username: dana
-            password: "{vault://env/dana-password}"
-      - username: guest
-        plugins:
-          - name: request-termination
-            config:
-              status_code: 401
-              message: Please log in
   notes: >-
     `basic-auth` lets a request with a session through only if its `anonymous` is set. Requests with neither a session
     nor a password then continue as the consumer `guest`, so the example rejects that consumer with

@@ -182,12 +182,13 @@ rate-limiting-advanced:
 
 redirect:
   purpose: >-
-    Redirects every request for the host `old.example.com` to the same path and query on `https://www.example.com`.
+    Redirects every request below `old.example.com/blog` to the same path and query on `https://www.example.com`.
     The plugin answers the request itself, so the route needs no service.
   file: |
     routes:
       - name: old-domain
         hosts: [old.example.com]
+        paths: [/blog]
         plugins:
           - name: redirect
             config:
