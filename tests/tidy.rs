@@ -543,7 +543,8 @@ fn generic_code_names_no_entity_kind() {
     let own = ["kind/mod.rs", "kinds/", "catalog/billing_dates.rs", "erasure/", "history/", "kong_merge/", "rollout/"]
         .map(|path| format!("crates/entity/src/{path}"));
     // Only the kinds that direct requests are indexed for searches.
-    let searches = ["search", "neighbours", "arrivals"].map(|name| format!("crates/entity/src/catalog/{name}.rs"));
+    let searches = ["search", "neighbours", "arrivals", "arrival_index"]
+        .map(|name| format!("crates/entity/src/catalog/{name}.rs"));
     let is_kinds_own_file = |path: &str| own.iter().chain(&searches).any(|own| path.starts_with(own));
     let constant = |rest: &str| rest.chars().take(2).filter(char::is_ascii_uppercase).count() == 2;
     let named = ["\"services\"", "\"routes\"", "\"consumers\"", "\"plugins\"", "\"config\""];

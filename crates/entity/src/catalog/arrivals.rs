@@ -5,41 +5,19 @@
 //! `Locator`. The catalog builds the index at its first use, and later locates only the routes that a write has concerned.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
+use crate::catalog::arrival_index::{ArrivalIndex, CachedIndex, RouteArrival, RouteClass, owner};
 use crate::catalog::draft::Draft;
 use crate::catalog::search::shortened;
 use crate::kind::Kind;
-use crate::stored::Entity;
-
-/// Maximum number of outdated routes and services that are remembered. With more, the next use builds a new index.
-const OUTDATED_MAX: usize = 4_096;
 
 /// Passes the arrival of each of these routes to the callback, unless the route forwards no request. The result may depend
 /// only on the route, its service, and the plugins for all consumers that are attached to these two.
 pub type Locator = fn(&Draft<'_>, &[Uuid], &mut dyn FnMut(Uuid, RouteArrival));
-
-#[derive(Clone, Debug)]
-pub struct RouteArrival {
-    pub class: RouteClass,
-    /// Routes with the same number are known to have no path at the server in common. `None` makes no such claim.
-    pub family: Option<u64>,
-    /// Texts of which one begins each forwarded path.
-    pub beginnings: Vec<Arc<[u8]>>,
-}
-
-/// The routes that lead to one server, and whose plugins treat a client without a credential alike.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RouteClass {
-    /// A hash of the service's host.
-    pub host: u64,
-    pub port: u16,
-    /// A hash of the plugins.
-    pub plugins: u64,
-}
 
 /// The index of a draft: that of its catalog, and a second one for the routes that the draft has concerned.
 pub struct Arrivals {
@@ -49,37 +27,16 @@ pub struct Arrivals {
     hidden: BTreeSet<Uuid>,
 }
 
-/// The index of a catalog. `None` before its first use.
-#[derive(Debug, Default)]
-pub(super) struct ArrivalCache(Mutex<Option<CachedIndex>>);
-
-#[derive(Debug)]
-struct CachedIndex {
-    index: Arc<ArrivalIndex>,
-    /// The routes and services that were written since the last use, or whose plugins were.
-    outdated: BTreeSet<Uuid>,
-}
-
-#[derive(Clone, Debug, Default)]
-struct ArrivalIndex {
-    /// The family of each route, by its class, a beginning and its id.
-    entries: BTreeMap<EntryKey, Option<u64>>,
-    of_route: BTreeMap<Uuid, RouteArrival>,
-}
-
-type EntryKey = (RouteClass, Arc<[u8]>, Uuid);
-
 impl Draft<'_> {
     /// All callers must pass the same `locator`. This is no lookup.
     pub fn arrivals(&self, locator: Locator) -> Arrivals {
-        let committed = Draft::new(self.catalog, self.beginning().1);
-        let unchanged = self.catalog.arrivals.current(&committed, locator);
+        let unchanged = committed_index(&Draft::new(self.catalog, self.beginning().1), locator);
 
         let replaced = self.hidden.iter().filter_map(|(kind, id)| self.catalog.get(*kind, *id));
         let owners = BTreeSet::from_iter(replaced.chain(self.written.everything()).filter_map(|it| owner(it)));
         let hidden = concerned_routes(self, owners);
         let mut written = ArrivalIndex::default();
-        written.locate(self, &hidden, locator);
+        locate(&mut written, self, &hidden, locator);
         Arrivals { unchanged, written, hidden }
     }
 }
@@ -159,72 +116,27 @@ impl Arrivals {
     }
 }
 
-impl ArrivalCache {
-    /// To be called for each entity that the catalog adds or removes.
-    pub(super) fn outdate(&mut self, entity: &Entity) {
-        let Ok(cached) = self.0.get_mut() else { return *self = Self::default() };
-        let Some(CachedIndex { outdated, .. }) = cached else { return };
-        outdated.extend(owner(entity));
-        if outdated.len() > OUTDATED_MAX {
-            *cached = None;
-        }
+/// Brings the index of a catalog up to date. `draft` has no changes.
+fn committed_index(draft: &Draft<'_>, locator: Locator) -> Arc<ArrivalIndex> {
+    let mut cached = draft.catalog.arrivals.0.locked();
+    // The index is taken out, so that no half-updated one remains if the locator panics.
+    let (mut index, routes) = match cached.take() {
+        Some(CachedIndex { index, outdated }) => (index, concerned_routes(draft, outdated)),
+        None => (Arc::default(), draft.peek_all(Kind::ROUTES).map(|route| route.id()).collect()),
+    };
+    if !routes.is_empty() {
+        locate(Arc::make_mut(&mut index), draft, &routes, locator);
     }
-
-    fn current(&self, catalog: &Draft<'_>, locator: Locator) -> Arc<ArrivalIndex> {
-        let mut cached = self.0.locked();
-        // If the locator panics, no half-updated index remains.
-        let (mut index, routes) = match cached.take() {
-            Some(CachedIndex { index, outdated }) => (index, concerned_routes(catalog, outdated)),
-            None => (Arc::default(), catalog.peek_all(Kind::ROUTES).map(|route| route.id()).collect()),
-        };
-        if !routes.is_empty() {
-            Arc::make_mut(&mut index).locate(catalog, &routes, locator);
-        }
-        *cached = Some(CachedIndex { index: Arc::clone(&index), outdated: BTreeSet::new() });
-        index
-    }
+    *cached = Some(CachedIndex { index: Arc::clone(&index), outdated: BTreeSet::new() });
+    index
 }
 
-impl ArrivalIndex {
-    fn locate(&mut self, draft: &Draft<'_>, routes: &BTreeSet<Uuid>, locator: Locator) {
-        for id in routes {
-            let Some(RouteArrival { class, beginnings, .. }) = self.of_route.remove(id) else { continue };
-            for beginning in beginnings {
-                self.entries.remove(&(class, beginning, *id));
-            }
-        }
-        locator(draft, &Vec::from_iter(routes.iter().copied()), &mut |id, mut arrival| {
-            for beginning in &mut arrival.beginnings {
-                if shortened(beginning).len() < beginning.len() {
-                    *beginning = shortened(beginning).into();
-                }
-                self.entries.insert((arrival.class, Arc::clone(beginning), id), arrival.family);
-            }
-            self.of_route.insert(id, arrival);
-        });
+fn locate(index: &mut ArrivalIndex, draft: &Draft<'_>, routes: &BTreeSet<Uuid>, locator: Locator) {
+    let routes = Vec::from_iter(routes.iter().copied());
+    for route in &routes {
+        index.remove(*route);
     }
-}
-
-impl RouteClass {
-    /// Returns the least greater class of the same host.
-    fn successor(self) -> Option<Self> {
-        match self.plugins.checked_add(1) {
-            Some(plugins) => Some(Self { plugins, ..self }),
-            None => Some(Self { port: self.port.checked_add(1)?, plugins: u64::MIN, ..self }),
-        }
-    }
-}
-
-/// Returns the route or the service whose arrivals depend on an entity.
-fn owner(entity: &Entity) -> Option<Uuid> {
-    match entity.kind() {
-        kind if kind == Kind::ROUTES || kind == Kind::SERVICES => Some(entity.id()),
-        kind if kind == Kind::PLUGINS => {
-            let is_personal = ["consumer", "consumer_group"].iter().any(|field| entity.reference(field).is_some());
-            if is_personal { None } else { entity.reference("route").or_else(|| entity.reference("service")) }
-        }
-        _ => None,
-    }
+    locator(draft, &routes, &mut |route, arrival| index.insert(route, arrival));
 }
 
 /// Adds the routes of the services among `owners`. The ids of the services remain, because a route may have the same id.

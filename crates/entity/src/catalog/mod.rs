@@ -8,6 +8,7 @@
 //!
 //! These rules are not constraints in the database, so that all stores behave alike and report Kong's error texts.
 
+pub mod arrival_index;
 pub mod arrivals;
 pub mod billing_dates;
 mod cascade;
@@ -32,7 +33,7 @@ use tidegate_base::pace;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
-use crate::catalog::arrivals::ArrivalCache;
+use crate::catalog::arrival_index::ArrivalCache;
 use crate::catalog::journal::{Journal, JournalPosition};
 use crate::catalog::keys::{index_text, key_text, tags};
 pub use crate::catalog::keys::{references, unique_keys};

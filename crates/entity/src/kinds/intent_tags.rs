@@ -1,47 +1,8 @@
-//! Parses the tags with which users state that a route is open on purpose.
+//! Warns of mistakes in the tags with which users state that a route is open on purpose.
 
 use crate::doc::Doc;
 use crate::kinds::setting_tags::{INTENT, MIRRORS, tags};
-use crate::stored::Entity;
 use crate::syntax::misspelling;
-
-/// What the tags of a route state.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RouteIntent {
-    /// Whether the paths that the route names are public on purpose.
-    pub is_public: bool,
-    /// The names or ids of the routes whose paths this one offers with fewer protections. `*` stands for all.
-    mirrored: Vec<String>,
-}
-
-impl RouteIntent {
-    pub fn of(route: &Entity) -> Self {
-        if !route.contains(INTENT.prefix) && !route.contains(MIRRORS.prefix) {
-            return Self::default();
-        }
-        let doc = route.members(&["tags"]);
-        Self {
-            is_public: INTENT.is_set_to(&doc, "public"),
-            mirrored: MIRRORS.values(&doc).map(str::to_owned).collect(),
-        }
-    }
-
-    /// Whether the route has one of the two tags.
-    pub fn is_stated(&self) -> bool {
-        self.is_public || !self.mirrored.is_empty()
-    }
-
-    pub fn mirrors_all(&self) -> bool {
-        self.mirrored.iter().any(|key| key == "*")
-    }
-
-    pub fn mirrors(&self, route: &Entity) -> bool {
-        let is_named =
-            |key: &String| key.parse() == Ok(route.id()) || route.text_member("name").is_some_and(|it| it == *key);
-        self.mirrors_all() || self.mirrored.iter().any(is_named)
-    }
-}
 
 /// Returns the warning about a tag `intent` of a route that has no effect.
 pub(super) fn notice(route: &Doc) -> Option<&'static str> {

@@ -14,7 +14,7 @@ pub mod consumer_group_consumer;
 pub mod credentials;
 pub(super) mod enterprise;
 pub mod filter_chain;
-pub mod intent_tags;
+mod intent_tags;
 pub mod key;
 pub mod key_set;
 pub(crate) mod limit_credit;

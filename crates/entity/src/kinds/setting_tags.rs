@@ -207,7 +207,7 @@ pub(crate) const BILLING_DAY: SettingTag = SettingTag {
     warning: "the tag billing-day must occur once, with a day from 1 to 31 such as billing-day:15",
 };
 
-pub(crate) const INTENT: SettingTag = SettingTag {
+pub const INTENT: SettingTag = SettingTag {
     prefix: "intent:",
     kinds: &["routes"],
     effects: &[("public", "The paths of the route are public on purpose. Warnings and `routes --check` accept that")],
@@ -215,7 +215,7 @@ pub(crate) const INTENT: SettingTag = SettingTag {
     warning: "the tag intent must have the value public",
 };
 
-pub(crate) const MIRRORS: SettingTag = SettingTag {
+pub const MIRRORS: SettingTag = SettingTag {
     prefix: "mirrors:",
     kinds: &["routes"],
     effects: &[

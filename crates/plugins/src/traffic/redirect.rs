@@ -8,7 +8,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
+use tidegate_entity::kind::plugin_facts::forwarding::{ForwardedPath, Forwarding};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_entity::syntax::path;
@@ -27,7 +27,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: false,
-    forwarding: Some(Forwarding::REPLACES_SERVICE),
+    forwarding: Some(Forwarding { path: |_| ForwardedPath::Answered, ..Forwarding::UNCHANGED }),
     protection: None,
     counting: None,
 };

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use serde_json::Value;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::search::PluginPlace;
+use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind::{self, Authentication, Code, Limit, Restriction};
 use tidegate_entity::kind::plugin_facts::stranger::{Stranger, StrangerFate};
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
-use tidegate_entity::kinds::intent_tags::RouteIntent;
 use tidegate_plugins::installed;
 use uuid::Uuid;
 
@@ -19,6 +19,7 @@ use crate::effects::attached::{AttachedPlugin, PluginAudience, PluginIndex};
 use crate::effects::harm::Harm;
 use crate::effects::review::example::Examples;
 use crate::effects::review::finding::{Finding, Loss};
+use crate::effects::review::intent::RouteIntent;
 use crate::effects::review::passage::{guest_named, is_blocked, refusals};
 use crate::effects::route_map::{RouteMap, RoutedSet};
 use crate::effects::transition::WriteSide::{self, After, Before};
@@ -192,6 +193,24 @@ impl<'a> Analysis<'a> {
             Some(Code) => plugin.is_custom() || refusals(plugin) > 0,
             None => false,
         }
+    }
+
+    /// Whether the requests of a route reach any server after the write. A redirect or a fixed response opens nothing.
+    pub(super) fn reaches_server(&self, route: Attachment) -> Result<bool, Harm> {
+        let running = self.plugins.running(After, route, PluginAudience::All)?;
+        Ok(match running.iter().map(|it| it.forwarded_path()).max() {
+            Some(ForwardedPath::Diverted) => true,
+            Some(ForwardedPath::Answered) => false,
+            _ => route.service.is_some() || running.iter().any(|it| it.facts.protection_kind() == Some(Code)),
+        })
+    }
+
+    /// Whether a login refuses strangers on a route after the write.
+    pub(super) fn has_login(&self, route: Attachment, clients: PluginAudience) -> Result<bool, Harm> {
+        let running = self.plugins.running(After, route, clients)?;
+        Ok(running
+            .iter()
+            .any(|it| it.facts.protection_kind() == Some(Authentication) && self.keeps_out(After, it, route)))
     }
 
     /// Adds a finding, or its route to an earlier one. Returns whether the finding takes further routes.

@@ -112,7 +112,8 @@ impl<'a> Examples<'a> {
 
         // The whole router is expensive, and needed only if several routes may match. Other routes decide whether
         // one with `snis` does.
-        let mut rivals = self.with_router(side, &routes, |router| request.ask(|query| router.explain(query)))?;
+        let router = self.router_of(side, &routes)?;
+        let mut rivals = request.ask(|query| router.explain(query));
         rivals.retain(|rival| rival.mismatches.iter().all(|field| *field == "snis"));
         match rivals.iter().find(|rival| routes[rival.rule] == route) {
             None => Ok(false),
@@ -143,19 +144,20 @@ impl<'a> Examples<'a> {
         route: Uuid,
         request: &ExampleRequest,
     ) -> Result<bool, Harm> {
-        let found = self.with_router(side, routes, |router| request.ask(|query| router.find(query)))?;
+        let router = self.router_of(side, routes)?;
+        let found = request.ask(|query| router.find(query));
         Ok(found.and_then(|found| routes.get(found.rule)) == Some(&route))
     }
 
-    /// Builds a router of only `routes`, in which each is identified by its index, and calls `then` with it.
-    fn with_router<T>(&self, side: WriteSide, routes: &[Uuid], then: impl FnOnce(&Router) -> T) -> Result<T, Harm> {
+    /// Builds a router of only `routes`, in which each is identified by its index.
+    pub(super) fn router_of(&self, side: WriteSide, routes: &[Uuid]) -> Result<Router, Harm> {
         let write = self.write;
         write.spend(STEP_COST * routes.len())?;
         let mut cache = self.rules.borrow_mut();
         let rule =
             |id: &Uuid| cache.entry((side, *id)).or_insert_with(|| compile(write, side, write.order, *id)).clone();
         let rules = Vec::from_iter(routes.iter().map(rule).enumerate().filter(|(_, rule)| rule.is_some()));
-        Ok(then(&Router::in_order(write.order).with_changes(&rules)))
+        Ok(Router::in_order(write.order).with_changes(&rules))
     }
 }
 
@@ -282,12 +284,7 @@ pub(super) fn shown_path(path: &str) -> String {
 }
 
 /// Returns `None` for a route that the router does not have.
-pub(super) fn compile(
-    write: &ScopedWrite<'_>,
-    side: WriteSide,
-    order: RouteOrder,
-    id: Uuid,
-) -> Option<Arc<CompiledRule>> {
+fn compile(write: &ScopedWrite<'_>, side: WriteSide, order: RouteOrder, id: Uuid) -> Option<Arc<CompiledRule>> {
     write.served(side, id)?;
     let route = write.state(side).get(Kind::ROUTES, id)?;
     let compiled = match rule_of(&route) {

@@ -28,6 +28,8 @@ pub(super) enum Loss {
     Rerouted {
         to: Uuid,
         trap: Option<RouteTrap>,
+        /// Whether the tag `intent:public` on that route would end the finding.
+        is_exception: bool,
     },
     /// The requests of the route `by` arrive at the server like theirs. Without a `hole`, they only may.
     Exposed {

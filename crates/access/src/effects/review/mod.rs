@@ -17,6 +17,7 @@ pub mod files;
 mod finding;
 mod holes;
 mod instances;
+mod intent;
 mod moves;
 mod passage;
 pub mod rollout;

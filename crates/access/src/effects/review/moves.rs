@@ -1,13 +1,12 @@
 //! Finds the requests that lose a protection because they go to another route or service.
 
-use tidegate_entity::kinds::intent_tags::RouteIntent;
-
 use crate::effects::harm::Harm;
 use crate::effects::reordering;
 use crate::effects::review::analysis::{Analysis, Purpose};
 use crate::effects::review::example::ExampleRequest;
 use crate::effects::review::finding::{Finding, Loss, RouteTrap};
-use crate::effects::review::route_traps::outranking;
+use crate::effects::review::intent::RouteIntent;
+use crate::effects::review::route_traps::{has_same_server, outranking};
 use crate::effects::route_map::RoutedSet;
 use crate::effects::transition::WriteSide::{After, Before};
 
@@ -33,13 +32,17 @@ fn judge(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet, changed: &Ro
     let remains = |trap: &RouteTrap| *trap == RouteTrap::Fields || !analysis.routes.changed.contains(&from.route.id());
     let trap = if is_warning { outranking(analysis, from, to)?.filter(remains) } else { None };
     let is_outranking = trap.is_some();
-    if is_warning && is_intended(from, to, is_outranking) {
-        return Ok(());
-    }
 
     let mut gaps = analysis.gaps_on_move((Before, from.attachment), to.attachment)?;
     gaps.retain(|gap| analysis.counts(gap) || (is_outranking && gap.is_certain));
     if gaps.is_empty() || analysis.routes.is_outranked(from, to)? {
+        return Ok(());
+    }
+
+    let is_exception = !is_outranking && is_exception(analysis, from, to);
+    let intent = RouteIntent::of(&to.route);
+    let is_intended = intent.mirrors(&from.route) || (intent.is_public && is_exception);
+    if is_warning && (is_intended || !analysis.reaches_server(to.attachment)?) {
         return Ok(());
     }
 
@@ -54,7 +57,7 @@ fn judge(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet, changed: &Ro
 
     let cause = analysis.cause_of_change(changed);
     for gap in gaps {
-        let loss = if old == new { Loss::OtherService } else { Loss::Rerouted { to: new, trap } };
+        let loss = if old == new { Loss::OtherService } else { Loss::Rerouted { to: new, trap, is_exception } };
         let routes = vec![old];
         analysis.add(Finding {
             cause,
@@ -68,10 +71,8 @@ fn judge(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet, changed: &Ro
     Ok(())
 }
 
-/// Whether the tags of `to` state that it gets these requests on purpose. A public route excuses only the paths that it
-/// names, and so not those of a longer path that is deleted or outranked.
-fn is_intended(from: &RoutedSet, to: &RoutedSet, is_outranking: bool) -> bool {
-    let intent = RouteIntent::of(&to.route);
-    let names_paths = !is_outranking && to.requests.literal.len().max(1) >= from.requests.literal.len();
-    intent.mirrors(&from.route) || (intent.is_public && names_paths)
+/// Whether the tag `intent:public` of `to` would state that it gets these requests on purpose. Within one app, a public route
+/// excuses only the paths that it names, and so not those of a longer path that is deleted.
+fn is_exception(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet) -> bool {
+    to.requests.literal.len().max(1) >= from.requests.literal.len() || !has_same_server(analysis, from, to)
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use tidegate_entity::Kind;
-use tidegate_entity::kinds::intent_tags::RouteIntent;
+use tidegate_entity::kind::plugin_facts::protection::ProtectionKind::Authentication;
 use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
@@ -11,6 +11,7 @@ use crate::effects::harm::Harm;
 use crate::effects::review::analysis::Analysis;
 use crate::effects::review::example::{ExampleRequest, Examples};
 use crate::effects::review::finding::{Finding, Loss, RouteTrap};
+use crate::effects::review::intent::RouteIntent;
 use crate::effects::route_map::RoutedSet;
 use crate::effects::transition::Attachment;
 use crate::effects::transition::WriteSide::After;
@@ -89,7 +90,7 @@ pub(super) fn outranking(
     Ok((is_part || has_same_server(analysis, specific, wide)).then_some(trap))
 }
 
-fn has_same_server(analysis: &Analysis<'_>, one: &RoutedSet, other: &RoutedSet) -> bool {
+pub(super) fn has_same_server(analysis: &Analysis<'_>, one: &RoutedSet, other: &RoutedSet) -> bool {
     if one.attachment.service == other.attachment.service {
         return one.attachment.service.is_some();
     }
@@ -131,7 +132,14 @@ fn report(
     gaps.retain(|gap| gap.is_certain && plugin.is_none_or(|id| id == gap.lost.entity.id()));
     // A limit for only one method is ordinary.
     gaps.retain(|gap| trap != RouteTrap::OtherMethod || !gap.is_of_limit());
-    if gaps.is_empty() || RouteIntent::of(&wide.route).mirrors(&own.route) {
+    // As for holes, all kinds of login count as one.
+    if !gaps.is_empty() && analysis.has_login(wide.attachment, PluginAudience::All)? {
+        gaps.retain(|gap| gap.lost.facts.protection_kind() != Some(Authentication));
+    }
+    if gaps.is_empty()
+        || RouteIntent::of(&wide.route).mirrors(&own.route)
+        || !analysis.reaches_server(wide.attachment)?
+    {
         return Ok(());
     }
 
@@ -140,7 +148,7 @@ fn report(
         analysis.add(Finding {
             cause: (Kind::ROUTES, route),
             lost: gap.lost,
-            loss: Loss::Rerouted { to, trap: Some(trap) },
+            loss: Loss::Rerouted { to, trap: Some(trap), is_exception: false },
             clients: PluginAudience::All,
             routes: vec![route],
             example: Some(example.clone()),

@@ -10,6 +10,7 @@ use crate::effects::harm::Harm;
 use crate::effects::review::analysis::{Analysis, Purpose};
 use crate::effects::review::finding::Loss;
 use crate::effects::review::holes::search::{FoundHole, HoleSearch, Role};
+use crate::effects::review::intent::RouteIntent;
 use crate::effects::review::{holes, route_traps, wording};
 use crate::effects::transition::ScopedWrite;
 use crate::token::TokenScope;
@@ -17,6 +18,8 @@ use crate::token::TokenScope;
 #[derive(Default)]
 #[non_exhaustive]
 pub struct RouteReview {
+    /// Whether a tag states that the route is open on purpose.
+    pub is_intended: bool,
     /// The first few routes whose protection a client evades through this one.
     pub exposes: Vec<Exposure>,
     /// The first few routes through which a client evades a protection of this one.
@@ -50,7 +53,8 @@ pub fn of(draft: &Draft<'_>, snapshot: &Snapshot, routes: &[Uuid], scope: Option
     let search = holes::can_exist(&analysis).then(|| HoleSearch::new(&analysis));
 
     let review = |route: &Uuid| {
-        let mut review = RouteReview::default();
+        let is_intended = draft.get(Kind::ROUTES, *route).is_some_and(|route| RouteIntent::of(&route).is_stated());
+        let mut review = RouteReview { is_intended, ..RouteReview::default() };
         review.is_complete = search.as_ref().is_none_or(|search| fill(&mut review, &analysis, search, *route).is_ok());
         review
     };
@@ -66,7 +70,7 @@ fn fill(review: &mut RouteReview, analysis: &Analysis<'_>, search: &HoleSearch<'
     let outcome = route_traps::find_as_protected(analysis, [route].into_iter(), None);
     let mut takers = Vec::new();
     for finding in analysis.take_findings() {
-        let Loss::Rerouted { to, trap: Some(trap) } = finding.loss else { continue };
+        let Loss::Rerouted { to, trap: Some(trap), .. } = finding.loss else { continue };
         if finding.lost.facts.protection_kind() == Some(ProtectionKind::Limit) {
             continue;
         }

@@ -75,11 +75,7 @@ fn is_partial(analysis: &Analysis<'_>, finding: &Finding) -> bool {
     match &finding.loss {
         Loss::Weakened(weakening) if weakening.field == "anonymous" => {
             let mut routes = finding.routes.iter().filter_map(|id| analysis.write.served(After, *id));
-            routes.all(|route| {
-                let running = analysis.plugins.running(After, route, finding.clients).unwrap_or_default();
-                let is_login = |it: &AttachedPlugin| it.facts.protection_kind() == Some(ProtectionKind::Authentication);
-                running.iter().any(|it| is_login(it) && analysis.keeps_out(After, it, route))
-            })
+            routes.all(|route| analysis.has_login(route, finding.clients).unwrap_or_default())
         }
         loss => matches!(loss, Loss::Weakened(_) | Loss::Regrouped { .. }),
     }
@@ -88,7 +84,7 @@ fn is_partial(analysis: &Analysis<'_>, finding: &Finding) -> bool {
 fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String) {
     let lost = &finding.lost;
     let (reason, undoing) = match &finding.loss {
-        Loss::Rerouted { to, trap: Some(trap) } => {
+        Loss::Rerouted { to, trap: Some(trap), .. } => {
             let (reason, fix) = trap_and_fix(*trap);
             return (format!("{} {reason}", label(write, Kind::ROUTES, *to)), fix.to_owned());
         }
@@ -115,9 +111,15 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String
             };
             return (reason, hole_fix(write, hole.as_ref().map_or(HoleFix::Protect, |hole| hole.fix), routes, lost));
         }
-        Loss::Rerouted { to, .. } => {
+        Loss::Rerouted { to, is_exception, .. } => {
             let reason = format!("they go to {} instead", label(write, Kind::ROUTES, *to));
-            return (reason, "add the plugin to that route, or the tag intent:public if that is intended".to_owned());
+            if *is_exception {
+                return (
+                    reason,
+                    "add the plugin to that route, or the tag intent:public if that is intended".to_owned(),
+                );
+            }
+            (reason, "add the plugin to that route".to_owned())
         }
         Loss::OtherService => {
             ("the route gets another service".to_owned(), "add the plugin to that service".to_owned())

@@ -4,7 +4,6 @@ use std::rc::Rc;
 
 use tidegate_access::effects::review::routes::{Exposure, RouteReview};
 use tidegate_base::pace;
-use tidegate_entity::kinds::intent_tags::RouteIntent;
 use tidegate_entity::kinds::route::{Route, RouteAddress};
 use tidegate_entity::{Entity, Kind};
 use tidegate_plugins::installed;
@@ -22,7 +21,7 @@ pub(super) fn of(survey: &RouteSurvey<'_>, route: &Entity, verdict: AccessVerdic
     let mut row = ListedRoute {
         id: route.id(),
         name: route.text_member("name").map(Into::into),
-        intended: RouteIntent::of(route).is_stated(),
+        intended: review.is_intended,
         exposes: review.exposes.into_iter().map(|it| exposure(survey, it)).collect(),
         exposed_by: review.exposed_by.into_iter().map(|it| exposure(survey, it)).collect(),
         forgeable_headers: review.forgeable_headers,

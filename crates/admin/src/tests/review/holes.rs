@@ -72,6 +72,18 @@ async fn each_write_that_can_make_a_hole_names_it() {
 }
 
 #[tokio::test]
+async fn a_regex_that_strips_all_of_a_path_leads_to_the_path_of_its_service() {
+    let writes = [
+        service("part", "http://blog.test/api"),
+        stripping("part", "home", "~/home$"),
+        login("/routes/home"),
+        stripping("part", "files", "~/files/.*"),
+    ];
+    check(&writes, "(example: GET example.com/files/x), because the open route 'files' forwards that request as /api,")
+        .await;
+}
+
+#[tokio::test]
 async fn a_restriction_behind_a_common_login_can_have_a_hole() {
     let writes = [
         login("/services/app"),
@@ -169,6 +181,17 @@ async fn a_protected_path_that_moves_to_another_app_has_a_warning() {
         "(example: GET example.com/site/users), because they go to the route 'users'",
     )
     .await;
+}
+
+#[tokio::test]
+async fn a_host_of_its_own_is_quiet_if_it_is_public_or_reaches_no_server() {
+    let writes = [
+        login("/services/app"),
+        route("blog", "blog", json!({"hosts": ["blog.test"], "tags": ["intent:public"]})),
+        write("POST /routes", json!({"name": "old", "hosts": ["old.test"]})),
+        plugin("/routes/old", "redirect", json!({"location": "https://new.test"})),
+    ];
+    assert_quiet(&site().await, &writes).await;
 }
 
 #[tokio::test]

@@ -20,8 +20,16 @@ pub enum ForwardedPath {
     Fixed(String),
     /// A template or code decides the path, the method or the server.
     Unknown,
-    /// The plugin responds itself, or sends the request to a server of its own.
-    NotForwarded,
+    /// The plugin responds itself, and calls no server.
+    Answered,
+    /// The plugin sends the request to a server of its own.
+    Diverted,
+}
+
+impl ForwardedPath {
+    pub fn reaches_service(&self) -> bool {
+        *self < Self::Answered
+    }
 }
 
 impl Forwarding {
@@ -30,5 +38,5 @@ impl Forwarding {
         Self { path: |_| ForwardedPath::Unchanged, identity_headers: |_| Vec::new(), removed_headers: |_| Vec::new() };
 
     /// The facts of a plugin that takes the place of the service.
-    pub const REPLACES_SERVICE: Self = Self { path: |_| ForwardedPath::NotForwarded, ..Self::UNCHANGED };
+    pub const REPLACES_SERVICE: Self = Self { path: |_| ForwardedPath::Diverted, ..Self::UNCHANGED };
 }

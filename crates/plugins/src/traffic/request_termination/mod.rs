@@ -45,7 +45,7 @@ pub(crate) static FACTS: PluginFacts = PluginFacts {
     skips_streams: false,
     forwarding: Some(Forwarding {
         path: |config| {
-            if config.text("trigger").is_some() { ForwardedPath::Unchanged } else { ForwardedPath::NotForwarded }
+            if config.text("trigger").is_some() { ForwardedPath::Unchanged } else { ForwardedPath::Answered }
         },
         ..Forwarding::UNCHANGED
     }),

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::arrivals::Arrivals;
 use tidegate_entity::catalog::draft::EntityEdit;
-use tidegate_entity::kinds::intent_tags::RouteIntent;
 use uuid::Uuid;
 
 use crate::effects::attached::PluginAudience;
@@ -14,6 +13,7 @@ use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::review::analysis::Analysis;
 use crate::effects::review::holes::classes::{Outline, can_matter};
 use crate::effects::review::holes::servers::{Address, ServiceHost, hosts_beside_upstream, upstream_host};
+use crate::effects::review::intent::RouteIntent;
 use crate::effects::transition::WriteSide::{After, Before};
 use crate::effects::transition::changes;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tidegate_base::pace;
 use tidegate_core::router::flavor::RouteOrder;
-use tidegate_entity::catalog::arrivals::{RouteArrival, RouteClass};
+use tidegate_entity::catalog::arrival_index::{RouteArrival, RouteClass};
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_facts::PluginFacts;

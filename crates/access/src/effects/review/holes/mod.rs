@@ -18,7 +18,6 @@ mod way;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
-use tidegate_entity::kinds::intent_tags::RouteIntent;
 use tidegate_plugins::installed;
 use uuid::Uuid;
 
@@ -27,6 +26,7 @@ use crate::effects::harm::Harm;
 use crate::effects::review::analysis::{Analysis, Purpose};
 use crate::effects::review::finding::{Finding, Loss};
 use crate::effects::review::holes::search::{FoundHole, HoleSearch, Role, Selection};
+use crate::effects::review::intent::RouteIntent;
 
 /// Finds all holes of the later state.
 pub(super) fn find_all(analysis: &Analysis<'_>) -> Result<(), Harm> {

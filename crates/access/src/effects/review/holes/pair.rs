@@ -156,7 +156,7 @@ impl RoutePair<'_> {
     ) -> Result<(), Harm> {
         for path in paths {
             for client in clients {
-                let Some(arrival) = door.way.arrival(self.analysis.write, &client.with_path(normalised(&path)))? else {
+                let Some(arrival) = door.way.arrival(self.analysis, &client.with_path(normalised(&path)))? else {
                     continue;
                 };
                 if !arrivals.contains(&arrival) {
@@ -178,7 +178,7 @@ impl RoutePair<'_> {
     ) -> Result<Vec<ExampleRequest>, Harm> {
         let mut requests = Vec::new();
         for request in paths.iter().flat_map(|path| clients.iter().map(|client| client.with_path(path.clone()))) {
-            if door.way.arrival(self.analysis.write, &request)?.as_deref() == Some(arrival) {
+            if door.way.arrival(self.analysis, &request)?.as_deref() == Some(arrival) {
                 requests.push(request);
             }
         }
@@ -260,9 +260,9 @@ impl Door<'_> {
         if splits_segments || tail == "/" {
             tails.extend(tail.strip_prefix('/'));
         }
-        // A third route may have the path itself, which matters only if all requests arrive alike.
-        if self.joining.has_one_arrival(self.set) {
-            tails.push("/x");
+        // Longer paths may reach the stem too: if a plugin replaces them, or if a regex such as `/a/.*` strips them whole.
+        if matches!(tail, "" | "/") {
+            tails.extend(["/x", "/x/"]);
         }
         let samples = self.set.sample_paths();
         tails.iter().flat_map(|tail| samples.iter().map(move |sample| normalised(&format!("{sample}{tail}")))).collect()

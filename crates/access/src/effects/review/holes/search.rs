@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use tidegate_entity::Kind;
-use tidegate_entity::catalog::arrivals::{Arrivals, RouteArrival, RouteClass};
+use tidegate_entity::catalog::arrival_index::{RouteArrival, RouteClass};
+use tidegate_entity::catalog::arrivals::Arrivals;
 use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use uuid::Uuid;
@@ -133,7 +134,7 @@ impl<'s> HoleSearch<'s> {
     pub(in crate::effects::review) fn forgeable_headers(&self, route: Uuid) -> Result<Vec<String>, Harm> {
         let Some(arrival) = self.arrivals.of_route(route) else { return Ok(Vec::new()) };
         let own = self.passage(After, route)?;
-        if !own.is_open() || own.path == ForwardedPath::NotForwarded {
+        if !own.is_open() || !own.path.reaches_service() {
             return Ok(Vec::new());
         }
 
@@ -141,7 +142,7 @@ impl<'s> HoleSearch<'s> {
             Vec::from_iter(own.running.iter().flat_map(|it| [it.identity_headers(), it.removed_headers()].concat()));
         let mut forgeable = Vec::new();
         let classes = self.classes_beside(route, arrival.class)?;
-        let forwarding = classes.iter().filter(|class| class.passage.path != ForwardedPath::NotForwarded);
+        let forwarding = classes.iter().filter(|class| class.passage.path.reaches_service());
         // The config of a foreign plugin is not for the caller to see.
         let plugins = forwarding.flat_map(|class| &class.passage.running).filter(|plugin| !plugin.is_foreign);
         for name in plugins.flat_map(|plugin| plugin.identity_headers()) {
@@ -214,7 +215,7 @@ impl<'s> HoleSearch<'s> {
         let is_judged = match (&open.path).max(&protected.path) {
             ForwardedPath::Unchanged | ForwardedPath::Fixed(_) => true,
             ForwardedPath::Unknown => self.analysis.purpose == Purpose::Rollout,
-            ForwardedPath::NotForwarded => false,
+            ForwardedPath::Answered | ForwardedPath::Diverted => false,
         };
         if is_judged { open.lacks(protected) } else { None }
     }
@@ -280,7 +281,7 @@ impl<'s> HoleSearch<'s> {
         Ok(has_server
             && passage.path < ForwardedPath::Unknown
             && passage.is_within(&open.passage)
-            && way.arrival(write, request)?.as_deref() == Some(arrival)
+            && way.arrival(self.analysis, request)?.as_deref() == Some(arrival)
             && self.analysis.examples.gets(Before, route, request)?)
     }
 }

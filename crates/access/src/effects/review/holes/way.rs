@@ -10,7 +10,6 @@ use tidegate_core::router::flavor::RouteOrder;
 use tidegate_core::router::{RouteRule, Router};
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
-use tidegate_entity::kinds::intent_tags::RouteIntent;
 use tidegate_entity::syntax::path;
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};
@@ -19,7 +18,9 @@ use uuid::Uuid;
 use crate::area::{RouteArea, host_covers};
 use crate::effects::harm::Harm;
 use crate::effects::request_set::{MATCH_FIELDS, RequestSet};
-use crate::effects::review::example::{ExampleRequest, compile};
+use crate::effects::review::analysis::Analysis;
+use crate::effects::review::example::ExampleRequest;
+use crate::effects::review::intent::RouteIntent;
 use crate::effects::transition::{STEP_COST, ScopedWrite, WriteSide};
 
 pub(super) struct Way {
@@ -78,11 +79,16 @@ impl Way {
     }
 
     /// Returns the path with which a request reaches the server if this route gets it. `None` if the route does not match.
-    pub(super) fn arrival(&self, write: &ScopedWrite<'_>, request: &ExampleRequest) -> Result<Option<String>, Harm> {
-        write.spend(STEP_COST / 10)?;
-        let build =
-            || Router::in_order(write.order).with_changes(&[(0, compile(write, self.side, write.order, self.id()))]);
-        let found = request.ask(|query| self.router.get_or_init(build).find(query));
+    pub(super) fn arrival(&self, analysis: &Analysis<'_>, request: &ExampleRequest) -> Result<Option<String>, Harm> {
+        analysis.write.spend(STEP_COST / 10)?;
+        let router = match self.router.get() {
+            Some(router) => router,
+            None => {
+                let router = analysis.examples.router_of(self.side, &[self.id()])?;
+                self.router.get_or_init(|| router)
+            }
+        };
+        let found = request.ask(|query| router.find(query));
         Ok(found.map(|found| self.joining.apply(request.path.as_bytes(), found.matched_len)))
     }
 

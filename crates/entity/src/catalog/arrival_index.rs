@@ -1,0 +1,106 @@
+//! The entries of the index that `arrivals` searches, and the record of which of them are outdated.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use uuid::Uuid;
+
+use crate::catalog::search::shortened;
+use crate::kind::Kind;
+use crate::stored::Entity;
+
+/// Maximum number of outdated routes and services that are remembered. With more, the next use builds a new index.
+const OUTDATED_MAX: usize = 4_096;
+
+#[derive(Clone, Debug)]
+pub struct RouteArrival {
+    pub class: RouteClass,
+    /// Routes with the same number are known to have no path at the server in common. `None` makes no such claim.
+    pub family: Option<u64>,
+    /// Texts of which one begins each forwarded path.
+    pub beginnings: Vec<Arc<[u8]>>,
+}
+
+/// The routes that lead to one server, and whose plugins treat a client without a credential alike.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RouteClass {
+    /// A hash of the service's host.
+    pub host: u64,
+    pub port: u16,
+    /// A hash of the plugins.
+    pub plugins: u64,
+}
+
+/// The index of a catalog. `None` before its first use.
+#[derive(Debug, Default)]
+pub(super) struct ArrivalCache(pub Mutex<Option<CachedIndex>>);
+
+#[derive(Debug)]
+pub(super) struct CachedIndex {
+    pub index: Arc<ArrivalIndex>,
+    /// The routes and services that were written since the last use, or whose plugins were.
+    pub outdated: BTreeSet<Uuid>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ArrivalIndex {
+    /// The family of each route, by its class, a beginning and its id.
+    pub entries: BTreeMap<EntryKey, Option<u64>>,
+    pub of_route: BTreeMap<Uuid, RouteArrival>,
+}
+
+type EntryKey = (RouteClass, Arc<[u8]>, Uuid);
+
+impl ArrivalCache {
+    /// To be called for each entity that the catalog adds or removes.
+    pub(super) fn outdate(&mut self, entity: &Entity) {
+        let cached = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let Some(CachedIndex { outdated, .. }) = cached else { return };
+        outdated.extend(owner(entity));
+        if outdated.len() > OUTDATED_MAX {
+            *cached = None;
+        }
+    }
+}
+
+impl ArrivalIndex {
+    /// The route must have no entries.
+    pub(super) fn insert(&mut self, route: Uuid, mut arrival: RouteArrival) {
+        for beginning in &mut arrival.beginnings {
+            if shortened(beginning).len() < beginning.len() {
+                *beginning = shortened(beginning).into();
+            }
+            self.entries.insert((arrival.class, Arc::clone(beginning), route), arrival.family);
+        }
+        self.of_route.insert(route, arrival);
+    }
+
+    pub(super) fn remove(&mut self, route: Uuid) {
+        let Some(RouteArrival { class, beginnings, .. }) = self.of_route.remove(&route) else { return };
+        for beginning in beginnings {
+            self.entries.remove(&(class, beginning, route));
+        }
+    }
+}
+
+impl RouteClass {
+    /// Returns the least greater class of the same host.
+    pub(super) fn successor(self) -> Option<Self> {
+        match self.plugins.checked_add(1) {
+            Some(plugins) => Some(Self { plugins, ..self }),
+            None => Some(Self { port: self.port.checked_add(1)?, plugins: u64::MIN, ..self }),
+        }
+    }
+}
+
+/// Returns the route or the service whose arrivals depend on an entity.
+pub(super) fn owner(entity: &Entity) -> Option<Uuid> {
+    match entity.kind() {
+        kind if kind == Kind::ROUTES || kind == Kind::SERVICES => Some(entity.id()),
+        kind if kind == Kind::PLUGINS => {
+            let is_personal = ["consumer", "consumer_group"].iter().any(|field| entity.reference(field).is_some());
+            if is_personal { None } else { entity.reference("route").or_else(|| entity.reference("service")) }
+        }
+        _ => None,
+    }
+}
