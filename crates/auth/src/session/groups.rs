@@ -98,4 +98,12 @@ mod tests {
         assert_eq!(LoginGroups::decode_with_ticket(alone), Some((ticket, LoginGroups::default())));
         assert_eq!(LoginGroups::default().encode_after(&ticket).unwrap(), alone);
     }
+
+    #[test]
+    fn the_sample_with_users_opens() {
+        let sample = include_bytes!("../../../../tests/releases/session-users-1.bin");
+        let (ticket, groups) = LoginGroups::decode_with_ticket(sample).unwrap();
+        assert_eq!(groups.encode_after(&ticket).unwrap(), sample);
+        assert_eq!(groups.users.unwrap().subjects, ["auth0|7f3a"]);
+    }
 }
