@@ -188,8 +188,8 @@ declare! {
     }
     STRICT_RIGHTS_MISSING = "strict_rights_missing" {
         meaning: "The connected nodes have only a part of the permits of strict limits in a current window",
-        way_out: "Start the absent nodes. If they are gone, remove them, and start nodes with their disks or run \
-                  `tidegate limits reclaim`",
+        way_out: "If the sentence names links, let UDP pass on them. Otherwise start the absent nodes. If they are gone, \
+                  remove them, and start nodes with their disks or run `tidegate limits reclaim`",
     }
     STRICT_TABLE_FULL = "strict_table_full" {
         meaning: "Strict limits refuse further consumers or client IPs. A node has a quarter of `limit_counters_max` \
