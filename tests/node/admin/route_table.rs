@@ -235,7 +235,7 @@ fn a_page_takes_no_memory_for_the_routes_that_it_does_not_show() {
     let plugins = json!([{"name": "key-auth"}, {"name": "rate-limiting", "config": {"minute": 5, "policy": "local"}}]);
     let route =
         |number: usize| json!({"name": format!("r{number}"), "paths": [format!("/{number}/")], "plugins": plugins});
-    let routes = Vec::from_iter((0..4_000).map(route));
+    let routes = Vec::from_iter((0..2_000).map(route));
     let mut node = Node::new([("database", "off")]);
     let file = node.prefix().join("file.json");
     fs::write(&file, json!({"_format_version": "3.0", "services": [{"host": "a.test", "routes": routes}]}).to_string())
@@ -247,10 +247,12 @@ fn a_page_takes_no_memory_for_the_routes_that_it_does_not_show() {
     node.wait_ready(10 * TIMEOUT);
 
     fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").unwrap();
-    let before = node.memory_mb("VmHWM");
-    assert_eq!(node.admin_ok("GET", "/debug/routes?size=10", &Value::Null)["total"], 4_000);
-    let growth = node.memory_mb("VmHWM") - before;
-    assert!(growth < 12.0, "{growth} MB");
+    // Code that runs for the first time becomes resident too.
+    let peak_of_data = || node.memory_mb("VmHWM:") - node.memory_mb("RssFile:");
+    let before = peak_of_data();
+    assert_eq!(node.admin_ok("GET", "/debug/routes?size=10", &Value::Null)["total"], 2_000);
+    let growth = peak_of_data() - before;
+    assert!(growth < 5.0, "{growth} MB");
 }
 
 #[test]

@@ -210,22 +210,23 @@ fn additions_that_no_client_meets_need_no_requests() {
     let additions = [
         ("POST /consumers", json!({"username": "ann"})),
         ("POST /consumers/ann/key-auth", json!({})),
-        ("POST /services/shop/routes", json!({"paths": ["/more"]})),
+        ("POST /services/shop/routes", json!({"paths": ["/more"], "strip_path": false})),
         ("POST /upstreams", json!({"name": "pool"})),
         ("POST /upstreams/pool/targets", json!({"target": backend.address})),
         ("POST /services", json!({"name": "new", "host": "pool"})),
-        ("POST /services/new/routes", json!({"name": "new", "paths": ["/new"]})),
+        ("POST /services/new/routes", json!({"name": "new", "paths": ["/new"], "strip_path": false})),
         ("POST /routes/new/plugins", json!({"name": "key-auth", "config": {"anonymous": "guest"}})),
     ];
     assert_eq!(try_out(&node, "additions", &additions, &[]), "");
     until(&node, "additions", "committed", || {});
 
-    let route = |path: &str| json!({"name": "next", "paths": [path]});
+    let route = |path: &str| json!({"name": "next", "paths": [path], "strip_path": false});
     let twin = ("POST /services", json!({"name": "twin", "host": "pool"}));
     for (name, writes, verdict) in [
         ("taking", vec![("POST /services/shop/routes", route("/shop/1"))], "routes 'next': untried"),
         ("evading", vec![("POST /services/new/routes", route("/back"))], "routes 'next': untried"),
         ("twin", vec![twin, ("POST /services/twin/routes", route("/back"))], "routes 'next': untried"),
+        ("stripping", vec![("POST /services/new/routes", json!({"paths": ["/back"]}))], ": opening"),
         ("guest", vec![("POST /consumers", json!({"username": "guest"}))], ": opening"),
     ] {
         try_out(&node, name, &writes, &[]);

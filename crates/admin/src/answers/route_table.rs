@@ -102,6 +102,8 @@ pub struct RouteExposure {
     pub route: Option<NamedEntity>,
     /// The name of the plugin that is evaded.
     pub plugin: String,
+    /// False if a plugin computes the path of one of the routes, so that a hole can be neither shown nor ruled out.
+    pub certain: bool,
     /// A request that evades the plugin, as `METHOD HOST/PATH`.
     pub example: Option<String>,
     /// A protected request that reaches the server like `example`; null if the other route outranks the protected one.
@@ -208,6 +210,11 @@ impl RouteExposure {
             Some(route) => format!("the route '{}'", route.name.clone().unwrap_or_else(|| route.id.to_string())),
             None => "a route outside the scope".to_owned(),
         };
+        if !self.certain {
+            return format!(
+                "perhaps {relation} {route}: a plugin computes the path, so a request may evade {plugin}; {fix}"
+            );
+        }
         let example = self.example.as_deref().unwrap_or("a request");
         match self.path.as_ref().zip(self.like.as_ref()) {
             Some((path, like)) => {

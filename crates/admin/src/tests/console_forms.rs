@@ -73,7 +73,7 @@ async fn routes_that_open_or_close_are_named_before_the_write() {
     };
     create("/services", json!({ "name": "orders", "host": "a.test" })).await;
     for (path, name) in [("/services/orders/routes", "list"), ("/services/orders/routes", "pay"), ("/routes", "home")] {
-        create(path, json!({ "name": name, "paths": [format!("/{name}")] })).await;
+        create(path, json!({ "name": name, "paths": [format!("/{name}")], "strip_path": false })).await;
     }
     create("/routes/pay/plugins", json!({ "name": "jwt" })).await;
     let id = create("/services/orders/plugins", json!({ "name": "key-auth" })).await;

@@ -14,11 +14,11 @@ use tidegate_core::router::{RouteQuery, RouteRule, Router};
 use tidegate_entity::kind::plugin_facts::config_view::shown;
 use tidegate_entity::kinds::route::Route;
 use tidegate_entity::syntax::path;
-use tidegate_entity::{Entity, Kind};
+use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_snapshot::compiled::Snapshot;
 use uuid::Uuid;
 
-use crate::area::RouteArea;
+use crate::area::{RouteArea, strings};
 use crate::effects::harm::Harm;
 use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::route_map::{RouteMap, RoutedSet};
@@ -43,6 +43,8 @@ pub(super) struct ExampleRequest {
     pub path: String,
     headers: BTreeMap<String, String>,
     sni: Option<String>,
+    /// Whether its route serves no request without TLS.
+    needs_tls: bool,
 }
 
 pub(super) struct Examples<'a> {
@@ -176,13 +178,14 @@ impl WholeRouter {
 
 impl ExampleRequest {
     /// Returns a request for `/` with the headers and the server name that a rule demands.
-    pub(super) fn to(rule: &RouteRule, method: &str, host: String) -> Self {
+    pub(super) fn to(rule: &RouteRule, method: &str, host: String, needs_tls: bool) -> Self {
         Self {
             method: method.to_owned(),
             host,
             path: "/".to_owned(),
             headers: headers_for([rule].into_iter()),
             sni: rule.snis.first().map(|name| instance_of(name)),
+            needs_tls,
         }
     }
 
@@ -220,7 +223,8 @@ impl ExampleRequest {
 
 impl fmt::Display for ExampleRequest {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} {}{}", shown(&self.method), shown_path(&self.host), shown_path(&self.path))?;
+        let scheme = if self.needs_tls { "https://" } else { "" };
+        write!(out, "{} {scheme}{}{}", shown(&self.method), shown_path(&self.host), shown_path(&self.path))?;
         for (name, value) in &self.headers {
             write!(out, " with {}: {}", shown(name), shown(value))?;
         }
@@ -233,6 +237,8 @@ pub(super) fn candidates(sets: [&RoutedSet; 2]) -> Vec<ExampleRequest> {
     let rules = Vec::from_iter(sets.iter().filter_map(|set| rule_of(&set.route)));
     let headers = headers_for(rules.iter());
     let sni = rules.iter().find_map(|rule| rule.snis.first()).map(|name| instance_of(name));
+
+    let needs_tls = sets.iter().any(|set| needs_tls(&set.route.members(&["protocols"])));
 
     let patterns = || sets.iter().filter_map(|set| set.requests.host.as_deref());
     let start = patterns().find_map(|host| host.strip_suffix(".*"));
@@ -262,6 +268,7 @@ pub(super) fn candidates(sets: [&RoutedSet; 2]) -> Vec<ExampleRequest> {
                 path: path.clone(),
                 headers: headers.clone(),
                 sni: sni.clone(),
+                needs_tls,
             });
         }
     }
@@ -272,6 +279,11 @@ pub(super) fn candidates(sets: [&RoutedSet; 2]) -> Vec<ExampleRequest> {
 /// another route may have the first.
 pub(super) fn hosts_for(patterns: &[&str]) -> Vec<String> {
     or_else(patterns.iter().flat_map(|host| [instance_of(host), host.replace('*', "x")]), &ANY_HOST)
+}
+
+/// Whether a route with these members serves only encrypted requests.
+pub(super) fn needs_tls(route: &Doc) -> bool {
+    strings(route, "protocols").all(|protocol| protocol.ends_with('s'))
 }
 
 /// Returns a path as a client can send it.

@@ -75,6 +75,8 @@ pub(super) enum RouteTrap {
     Age,
     /// In the router flavor `traditional`, it is tried first although it has the lower priority.
     Shortlisted,
+    /// One of the two has an expression, so their priorities decide.
+    Expression,
     /// It has a writing method that the protected route lacks.
     OtherMethod,
 }
@@ -89,6 +91,8 @@ pub(super) struct Hole {
     /// The path at the server.
     pub arrival: String,
     pub fix: HoleFix,
+    /// Paths that the server would receive from the open and from the protected route without `strip_path`.
+    pub whole_paths: [String; 2],
 }
 
 /// The smallest change that closes a hole, or states that it is intended.

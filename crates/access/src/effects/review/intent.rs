@@ -1,7 +1,8 @@
 //! The tags with which users state that a route is open on purpose.
 
-use tidegate_entity::Entity;
+use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::kinds::setting_tags::{INTENT, MIRRORS};
+use tidegate_entity::{Entity, Kind};
 
 use crate::area::strings;
 
@@ -29,6 +30,18 @@ impl RouteIntent {
     /// Whether the route has one of the two tags.
     pub(super) fn is_stated(&self) -> bool {
         self.is_public || !self.mirrored.is_empty()
+    }
+
+    /// Whether the route is open on purpose. A tag that names no route of `state` says nothing.
+    pub(super) fn is_valid_in(&self, state: &Draft<'_>) -> bool {
+        let exists = |key: &String| {
+            key.parse()
+                .ok()
+                .and_then(|id| state.get(Kind::ROUTES, id))
+                .or_else(|| state.by_key(Kind::ROUTES, "name", key))
+                .is_some()
+        };
+        self.is_public || self.mirrors_all() || self.mirrored.iter().any(exists)
     }
 
     pub(super) fn mirrors_all(&self) -> bool {

@@ -193,6 +193,7 @@ fn example_of(
         | RouteTrap::RegexPriority
         | RouteTrap::Tie
         | RouteTrap::Age
+        | RouteTrap::Expression
         | RouteTrap::Shortlisted => examples.find([own, wide], is_taken),
         RouteTrap::OtherMethod => {
             let Some(base) = examples.find([own, wide], is_contested)? else { return Ok(None) };

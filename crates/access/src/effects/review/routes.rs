@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use crate::effects::harm::Harm;
 use crate::effects::review::analysis::{Analysis, Purpose};
-use crate::effects::review::finding::Loss;
-use crate::effects::review::holes::search::{FoundHole, HoleSearch, Role};
+use crate::effects::review::finding::{Loss, RouteTrap};
+use crate::effects::review::holes::search::{Evidence, FoundHole, HoleSearch, Role, Selection};
 use crate::effects::review::intent::RouteIntent;
 use crate::effects::review::{holes, route_traps, wording};
 use crate::effects::transition::ScopedWrite;
@@ -36,6 +36,8 @@ pub struct Exposure {
     pub route: Option<Uuid>,
     /// The name of the evaded plugin.
     pub plugin: String,
+    /// False if a plugin computes the path of one of the routes, so that there is no example.
+    pub is_certain: bool,
     /// A request that evades the plugin. The values of headers are left out.
     pub example: Option<String>,
     /// A protected request, and the path with which both reach the server. `None` if the router itself gives the requests
@@ -53,7 +55,8 @@ pub fn of(draft: &Draft<'_>, snapshot: &Snapshot, routes: &[Uuid], scope: Option
     let search = holes::can_exist(&analysis).then(|| HoleSearch::new(&analysis));
 
     let review = |route: &Uuid| {
-        let is_intended = draft.get(Kind::ROUTES, *route).is_some_and(|route| RouteIntent::of(&route).is_stated());
+        let is_intended =
+            draft.get(Kind::ROUTES, *route).is_some_and(|route| RouteIntent::of(&route).is_valid_in(draft));
         let mut review = RouteReview { is_intended, ..RouteReview::default() };
         review.is_complete = search.as_ref().is_none_or(|search| fill(&mut review, &analysis, search, *route).is_ok());
         review
@@ -63,9 +66,11 @@ pub fn of(draft: &Draft<'_>, snapshot: &Snapshot, routes: &[Uuid], scope: Option
 
 fn fill(review: &mut RouteReview, analysis: &Analysis<'_>, search: &HoleSearch<'_>, route: Uuid) -> Result<(), Harm> {
     let write = analysis.write;
+    // Unlike a warning, the table also says what cannot be ruled out, so that a check in CI does not pass by ignorance.
+    let selection = Selection { includes_possible: true, ..Selection::default() };
     review.forgeable_headers = search.forgeable_headers(route)?;
     review.exposes =
-        search.holes(route, Role::Open)?.iter().filter_map(|it| of_hole(write, it, it.protected)).collect();
+        search.holes(route, Role::Open, selection)?.iter().map(|it| of_hole(write, it, it.protected)).collect();
 
     let outcome = route_traps::find_as_protected(analysis, [route].into_iter(), None);
     let mut takers = Vec::new();
@@ -79,6 +84,7 @@ fn fill(review: &mut RouteReview, analysis: &Analysis<'_>, search: &HoleSearch<'
         review.exposed_by.push(Exposure {
             route: is_visible.then_some(to),
             plugin: finding.lost.name.clone(),
+            is_certain: true,
             example: if is_visible { finding.example.as_ref().map(|it| it.without_values()) } else { None },
             like: None,
             fix: wording::trap_and_fix(trap).1.to_owned(),
@@ -86,21 +92,31 @@ fn fill(review: &mut RouteReview, analysis: &Analysis<'_>, search: &HoleSearch<'
     }
     outcome?;
 
-    let holes = search.holes(route, Role::Protected)?;
+    let holes = search.holes(route, Role::Protected, selection)?;
     let further = holes.iter().filter(|it| !takers.contains(&it.open));
-    review.exposed_by.extend(further.filter_map(|it| of_hole(write, it, it.open)));
+    review.exposed_by.extend(further.map(|it| of_hole(write, it, it.open)));
     Ok(())
 }
 
-fn of_hole(write: &ScopedWrite<'_>, found: &FoundHole, other: Uuid) -> Option<Exposure> {
-    let hole = found.hole.as_ref()?;
+/// `other` is the one of the two routes that the review is not about.
+fn of_hole(write: &ScopedWrite<'_>, found: &FoundHole, other: Uuid) -> Exposure {
     let routes = [found.open, found.protected];
-    let is_visible = wording::shows_paths(write, routes);
-    Some(Exposure {
+    let (example, hole) = match &found.evidence {
+        Evidence::Arrivals(hole) => (Some(&hole.example), Some(&**hole)),
+        Evidence::Outranking(request) => (Some(request), None),
+        Evidence::None => (None, None),
+    };
+    let fix = match found.evidence {
+        Evidence::Outranking(_) => wording::trap_and_fix(RouteTrap::Expression).1.to_owned(),
+        Evidence::Arrivals(_) | Evidence::None => wording::hole_fix(write, hole, routes, &found.lost),
+    };
+    let (example, hole) = if wording::shows_paths(write, routes) { (example, hole) } else { (None, None) };
+    Exposure {
         route: (!write.is_foreign(Kind::ROUTES, other)).then_some(other),
         plugin: found.lost.name.clone(),
-        example: is_visible.then(|| hole.example.without_values()),
-        like: is_visible.then(|| (hole.like.without_values(), hole.arrival.clone())),
-        fix: wording::hole_fix(write, hole.fix, routes, &found.lost),
-    })
+        is_certain: !matches!(found.evidence, Evidence::None),
+        example: example.map(|request| request.without_values()),
+        like: hole.map(|hole| (hole.like.without_values(), hole.arrival.clone())),
+        fix,
+    }
 }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::review::analysis::{Analysis, ROUTES_MAX};
 use crate::effects::review::example::shown_path;
-use crate::effects::review::finding::{Finding, HoleFix, Loss, RouteTrap};
+use crate::effects::review::finding::{Finding, Hole, HoleFix, Loss, RouteTrap};
 use crate::effects::transition::ScopedWrite;
 use crate::effects::transition::WriteSide::After;
 
@@ -109,7 +109,7 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String
                 ),
                 _ => format!("{route} forwards requests to the same paths of the same server"),
             };
-            return (reason, hole_fix(write, hole.as_ref().map_or(HoleFix::Protect, |hole| hole.fix), routes, lost));
+            return (reason, hole_fix(write, hole.as_deref(), routes, lost));
         }
         Loss::Rerouted { to, is_exception, .. } => {
             let reason = format!("they go to {} instead", label(write, Kind::ROUTES, *to));
@@ -161,16 +161,30 @@ pub(super) fn shows_paths(write: &ScopedWrite<'_>, routes: [Uuid; 2]) -> bool {
     })
 }
 
-/// Returns the way out of a hole between an open and a protected route.
-pub(super) fn hole_fix(write: &ScopedWrite<'_>, fix: HoleFix, routes: [Uuid; 2], lost: &AttachedPlugin) -> String {
+/// Returns the way out of a hole between an open and a protected route. `None` is a possible hole.
+pub(super) fn hole_fix(
+    write: &ScopedWrite<'_>,
+    hole: Option<&Hole>,
+    routes: [Uuid; 2],
+    lost: &AttachedPlugin,
+) -> String {
     let [open, protected] = routes.map(|id| label(write, Kind::ROUTES, id));
     let plugin = shown(&lost.name);
+    let fix = hole.map_or(HoleFix::Protect, |hole| hole.fix);
+    // The app has to serve another path then, so the advice says which.
+    let keep_path = |at: usize| {
+        let route = [&open, &protected][at];
+        match hole.map(|hole| &hole.whole_paths[at]) {
+            Some(path) if !path.is_empty() && shows_paths(write, routes) => {
+                format!("set strip_path=false on {route} (the app then receives {})", shown_path(path))
+            }
+            _ => format!("set strip_path=false on {route}"),
+        }
+    };
     // A team can neither change a foreign route, nor state that its own evades a foreign plugin on purpose.
     if lost.is_foreign || routes.iter().any(|id| write.is_foreign(Kind::ROUTES, *id)) {
         return match fix {
-            HoleFix::KeepOpenPath if !write.is_foreign(Kind::ROUTES, routes[0]) => {
-                format!("set strip_path=false on {open}")
-            }
+            HoleFix::KeepOpenPath if !write.is_foreign(Kind::ROUTES, routes[0]) => keep_path(0),
             _ => "ask an operator".to_owned(),
         };
     }
@@ -178,10 +192,10 @@ pub(super) fn hole_fix(write: &ScopedWrite<'_>, fix: HoleFix, routes: [Uuid; 2],
     let change = match fix {
         HoleFix::Declare => return format!("add {plugin} to {open}, or the tag intent:public if that is intended"),
         HoleFix::KeepOpenPathAndDeclare => {
-            return format!("set strip_path=false on {open}, and give it the tag intent:public");
+            return format!("{}, and give it the tag intent:public", keep_path(0));
         }
-        HoleFix::KeepOpenPath => return format!("set strip_path=false on {open}"),
-        HoleFix::KeepProtectedPath => format!("set strip_path=false on {protected}"),
+        HoleFix::KeepOpenPath => return keep_path(0),
+        HoleFix::KeepProtectedPath => keep_path(1),
         HoleFix::KeepBothPaths => "set strip_path=false on both routes".to_owned(),
         HoleFix::SameClients => "give both routes the same hosts and headers".to_owned(),
         HoleFix::Protect => format!("add {plugin} to {open}"),
@@ -220,6 +234,10 @@ pub(super) fn trap_and_fix(trap: RouteTrap) -> (&'static str, &'static str) {
             "is tried first in the router flavor traditional, for its host or header, or because some route has its path \
              as a regex",
             "give both routes the same hosts and headers, and write that regex differently",
+        ),
+        RouteTrap::Expression => (
+            "is tried first, although its path is not longer",
+            "give the protected route an expression, and a higher priority than the other",
         ),
         RouteTrap::OtherMethod => {
             ("has a shorter path, and a method that the protected route lacks", "give both routes the same methods")

@@ -65,6 +65,7 @@ fn exposure(survey: &RouteSurvey<'_>, exposure: Exposure) -> RouteExposure {
     RouteExposure {
         route: other.map(|route| NamedEntity { id: route.id(), name: route.text_member("name").map(Into::into) }),
         plugin: exposure.plugin,
+        certain: exposure.is_certain,
         example: exposure.example,
         like,
         path,

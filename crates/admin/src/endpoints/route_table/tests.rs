@@ -129,11 +129,27 @@ fn both_routes_of_a_hole_name_it() {
     ]}]}));
     let [docs, images, private] = &table.data[..] else { panic!() };
     let hole = "GET example.com/docs/private with x-token: ... evades key-auth and arrives as /private, like GET \
-                example.com/private; set strip_path=false on the route 'docs'";
+                example.com/private; set strip_path=false on the route 'docs' (the app then receives /docs)";
     assert_eq!(docs.findings()[0], format!("exposes the route 'private': {hole}"));
     assert_eq!(private.findings()[1], format!("exposed by the route 'docs': {hole}"));
     assert!(private.findings()[0].starts_with("exposed by the route 'images': GET example.com/private/x.png evades"));
     assert!(!docs.is_open_by_mistake() && images.is_open_by_mistake());
+}
+
+#[test]
+fn a_computed_path_may_be_a_hole_until_a_tag_names_the_protected_route() {
+    for (tag, has_hole, is_intended) in
+        [("intent:public", true, true), ("mirrors:admn", true, false), ("mirrors:admin", false, true)]
+    {
+        let rewrite = plugin("request-transformer", json!({"replace": {"uri": "/$(uri_captures.rest)"}}));
+        let table = table_of(json!({"services": [{"host": "a.test", "routes": [
+            {"name": "admin", "paths": ["/admin"], "strip_path": false, "plugins": [{"name": "key-auth"}]},
+            {"name": "open", "paths": ["~/t/(?<rest>.*)"], "plugins": [rewrite], "tags": [tag]},
+        ]}]}));
+        assert!(table.data.iter().all(|route| route.has_hole() == has_hole), "{tag}");
+        assert_eq!(table.data[1].intended, is_intended, "{tag}");
+        assert_eq!(table.data[1].findings()[0].starts_with("perhaps exposes the route 'admin'"), has_hole);
+    }
 }
 
 #[test]

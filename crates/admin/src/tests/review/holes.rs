@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 use tidegate_access::effects::review::rollout;
-use tidegate_core::router::flavor::RouteOrder;
+use tidegate_core::router::flavor::{RouteOrder, RouterFlavor};
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::{Entity, Kind};
+use tidegate_plugins::bundled;
 
 use crate::tests::AdminTestNode;
 use crate::tests::review::{Write, assert_quiet, check, login, plugin, route, site, warnings, write};
@@ -28,7 +29,7 @@ async fn a_stripped_path_is_named_in_either_order_of_the_writes() {
     let writes = [login("/routes/admin"), stripping("app", "docs", "/docs")];
     let expected = "requests to the route 'admin' lose the protection of key-auth (example: GET example.com/docs/site/admin), \
                     because the open route 'docs' forwards that request as /site/admin, like the protected request GET \
-                    example.com/site/admin: set strip_path=false on the route 'docs'";
+                    example.com/site/admin: set strip_path=false on the route 'docs' (the app then receives /docs)";
     check(&writes, expected).await;
     check(&[writes[1].clone(), writes[0].clone()], expected).await;
 }
@@ -46,7 +47,8 @@ async fn each_write_that_can_make_a_hole_names_it() {
     for writes in [
         vec![docs.clone(), edit("docs", json!({"strip_path": true}))],
         vec![docs, rewrite],
-        vec![mirror, edit("docs", json!({"tags": []}))],
+        vec![mirror.clone(), edit("docs", json!({"tags": []}))],
+        vec![mirror, edit("admin", json!({"name": "staff"}))],
         vec![shield, stripping("app", "docs", "/docs"), write("DELETE /routes/shield", Value::Null)],
         vec![of_blog.clone(), edit("docs", json!({"service": {"name": "app"}}))],
         vec![of_blog.clone(), write("PATCH /services/blog", json!({"host": "APP.test"}))],
@@ -81,6 +83,37 @@ async fn a_regex_that_strips_all_of_a_path_leads_to_the_path_of_its_service() {
     ];
     check(&writes, "(example: GET example.com/files/x), because the open route 'files' forwards that request as /api,")
         .await;
+}
+
+#[tokio::test]
+async fn an_example_for_a_route_without_http_has_its_scheme() {
+    let docs = route("app", "docs", json!({"paths": ["/docs"], "strip_path": true, "protocols": ["https"]}));
+    check(&[login("/routes/admin"), docs], "(example: GET https://example.com/docs/site/admin)").await;
+}
+
+#[tokio::test]
+async fn routes_with_expressions_have_holes_and_can_outrank() {
+    let expression = |name: &str, text: &str, priority: u32, strips: bool| {
+        route("app", name, json!({"expression": text, "priority": priority, "strip_path": strips}))
+    };
+    for (open, expected) in [
+        (expression("open", r#"http.path ^= "/docs""#, 1, true), Some("forwards that request as /admin,")),
+        (
+            expression("open", r#"http.path ^= "/""#, 3, false),
+            Some("GET example.com/admin), because the route 'open' is tried"),
+        ),
+        (expression("open", r#"http.path ^= "/""#, 1, false), None),
+        (expression("open", r#"http.path == "/admin/help""#, 3, false), None),
+    ] {
+        let plugins = bundled::declarations().with_kind(RouterFlavor::Expressions.route_kind());
+        let node = AdminTestNode::with_plugins(false, plugins, |_| {});
+        let admin = expression("admin", r#"http.path ^= "/admin""#, 2, false);
+        assert_quiet(&node, &[service("app", "http://app.test"), admin, open.clone()]).await;
+        let (line, body) = login("/routes/admin");
+        let found = warnings(&node.call(&line, body).await);
+        assert_eq!(found.len(), usize::from(expected.is_some()), "{open:?}: {found:?}");
+        assert!(found.iter().zip(expected).all(|(text, part)| text.contains(part)), "{found:?}");
+    }
 }
 
 #[tokio::test]
@@ -138,11 +171,15 @@ async fn the_fix_of_a_warning_ends_it() {
     for (open, fix, (patched, change)) in [
         (
             stripping("blog", "open", "/health"),
-            "on the route 'open', and give it the tag intent:public",
+            "'open' (the app then receives /health), and give it the tag intent:public",
             ("open", both),
         ),
         (route("blog", "open", json!({"paths": ["/health"]})), "or the tag intent:public if that", ("open", public)),
-        (stripping("blog", "open", "/"), "set strip_path=false on the route 'api', or", ("api", keep)),
+        (
+            stripping("blog", "open", "/"),
+            "set strip_path=false on the route 'api' (the app then receives /api), or",
+            ("api", keep),
+        ),
         (stripping("blog", "open", "/"), "the tag mirrors:api if", ("open", json!({"tags": ["mirrors:api"]}))),
     ] {
         let node = site().await;

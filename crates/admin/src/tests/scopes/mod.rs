@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use tidegate_proto::Revision;
 use tidegate_base::random::Random;
 use tidegate_core::router::flavor::RouteOrder;
 use tidegate_core::testing::search::Seeds;
+use tidegate_proto::Revision;
 
 use crate::tests::scopes::oracle::Observer;
 use crate::tests::scopes::writes::{OPERATOR, Party, RandomWrites, SECOND_TEAMS, SHOP};

@@ -1,6 +1,6 @@
 //! Finds the routes in which a write can have created a hole.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::arrivals::Arrivals;
@@ -12,13 +12,16 @@ use crate::effects::harm::Harm;
 use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::review::analysis::Analysis;
 use crate::effects::review::holes::classes::{Outline, can_matter};
-use crate::effects::review::holes::servers::{Address, ServiceHost, hosts_beside_upstream, upstream_host};
+use crate::effects::review::holes::servers::{
+    Address, ServiceHost, hosts_beside_upstream, hosts_reaching, upstream_host,
+};
 use crate::effects::review::intent::RouteIntent;
 use crate::effects::transition::WriteSide::{After, Before};
 use crate::effects::transition::changes;
 
-/// The members of a route besides `MATCH_FIELDS`, and those of a service, that decide where requests arrive.
-const ROUTE_FIELDS: &[&str] = &["service", "strip_path", "path_handling"];
+/// The members of a route besides `MATCH_FIELDS`, and those of a service, that decide where requests arrive. A route's
+/// name counts because the tag `mirrors` refers to it.
+const ROUTE_FIELDS: &[&str] = &["service", "strip_path", "path_handling", "name"];
 const SERVICE_FIELDS: &[&str] = &["protocol", "host", "port", "path", "enabled"];
 
 /// The written entity that concerns each route.
@@ -63,15 +66,21 @@ pub(super) fn routes(analysis: &Analysis<'_>) -> Result<AffectedRoutes, Harm> {
 /// host of that upstream. The usual new target is a server of its own, and concerns no route.
 pub(super) fn joined_upstreams(analysis: &Analysis<'_>, arrivals: &Arrivals) -> Vec<(ServiceHost, (Kind, Uuid))> {
     let state = analysis.write.after.draft;
-    let mut joined = Vec::new();
+    // The new addresses of each upstream, and the first of the targets that have them.
+    let mut added = BTreeMap::<Uuid, (BTreeSet<Address>, &EntityEdit)>::new();
     for edit in analysis.write.edits(Kind::TARGETS) {
         let [old, new] = [&edit.before, &edit.after].map(|state| Address::of_target(state.as_ref()?));
-        let upstream = edit.after.as_ref().and_then(|target| state.get(Kind::UPSTREAMS, target.reference("upstream")?));
-        if let Some((address, upstream)) = new.as_ref().zip(upstream)
-            && old != new
+        if old != new
+            && let Some(upstream) = edit.after.as_ref().and_then(|target| target.reference("upstream"))
         {
-            joined.push((upstream_host(&upstream), address.service_hosts(state), edit));
+            added.entry(upstream).or_insert((BTreeSet::new(), edit)).0.extend(new);
         }
+    }
+
+    let mut joined = Vec::new();
+    for (upstream, (addresses, edit)) in added {
+        let upstream = state.get(Kind::UPSTREAMS, upstream);
+        joined.extend(upstream.map(|it| (upstream_host(&it), hosts_reaching(state, &addresses), edit)));
     }
     for edit in analysis.write.edits(Kind::UPSTREAMS).filter(|edit| changes(edit, &["name"])) {
         joined.extend(edit.after.as_ref().map(|it| (upstream_host(it), hosts_beside_upstream(state, it), edit)));

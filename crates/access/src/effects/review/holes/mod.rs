@@ -24,8 +24,8 @@ use uuid::Uuid;
 use crate::effects::attached::PluginAudience;
 use crate::effects::harm::Harm;
 use crate::effects::review::analysis::{Analysis, Purpose};
-use crate::effects::review::finding::{Finding, Loss};
-use crate::effects::review::holes::search::{FoundHole, HoleSearch, Role, Selection};
+use crate::effects::review::finding::{Finding, Loss, RouteTrap};
+use crate::effects::review::holes::search::{Evidence, FoundHole, HoleSearch, Role, Selection};
 use crate::effects::review::intent::RouteIntent;
 
 /// Finds all holes of the later state.
@@ -35,7 +35,7 @@ pub(super) fn find_all(analysis: &Analysis<'_>) -> Result<(), Harm> {
     }
     let search = HoleSearch::new(analysis);
     for route in analysis.write.after.draft.visible(Kind::ROUTES) {
-        report(analysis, (Kind::ROUTES, route.id()), search.holes(route.id(), Role::Open)?)?;
+        report(analysis, (Kind::ROUTES, route.id()), search.holes(route.id(), Role::Open, Selection::default())?)?;
     }
     Ok(())
 }
@@ -59,11 +59,13 @@ pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
     // A new login beside an open route makes a hole, but opens nothing. So a rollout asks only what newly passes.
     let (roles, selection): (&[Role], _) = match analysis.purpose {
         Purpose::Warning => (&[Role::Open, Role::Protected], Selection::default()),
-        Purpose::Rollout => (&[Role::Open], Selection { only_new: true, ..Selection::default() }),
+        Purpose::Rollout => {
+            (&[Role::Open], Selection { only_new: true, includes_possible: true, ..Selection::default() })
+        }
     };
     for (route, cause) in routes {
         for role in roles {
-            report(analysis, cause, search.selected_holes(route, *role, selection)?)?;
+            report(analysis, cause, search.holes(route, *role, selection)?)?;
         }
     }
     Ok(())
@@ -86,8 +88,9 @@ pub(super) fn check_intentions(analysis: &Analysis<'_>) -> Result<(), Harm> {
     let search = HoleSearch::new(analysis);
     for route in routes.into_keys() {
         let is_retagged = write.edits(Kind::ROUTES).any(|edit| edit.id == route && affected::changes_intent(edit));
-        let selection = Selection { ignores_tags: true, only_new: !is_retagged, only_foreign: true };
-        if let Some(found) = search.selected_holes(route, Role::Open, selection)?.first() {
+        let selection =
+            Selection { ignores_tags: true, only_new: !is_retagged, only_foreign: true, includes_possible: true };
+        if let Some(found) = search.holes(route, Role::Open, selection)?.first() {
             return Err(Harm::Excuses(found.lost.name.clone()));
         }
     }
@@ -103,9 +106,16 @@ pub(super) fn can_exist(analysis: &Analysis<'_>) -> bool {
 }
 
 fn report(analysis: &Analysis<'_>, cause: (Kind, Uuid), holes: Vec<FoundHole>) -> Result<(), Harm> {
-    for FoundHole { open, protected, lost, is_wide_open, hole } in holes {
-        let example = hole.as_ref().map(|hole| hole.example.clone());
-        let loss = Loss::Exposed { by: open, is_wide_open, hole: hole.map(Box::new) };
+    for FoundHole { open, protected, lost, is_wide_open, evidence } in holes {
+        let (example, loss) = match evidence {
+            Evidence::Arrivals(hole) => {
+                (Some(hole.example.clone()), Loss::Exposed { by: open, is_wide_open, hole: Some(hole) })
+            }
+            Evidence::Outranking(request) => {
+                (Some(request), Loss::Rerouted { to: open, trap: Some(RouteTrap::Expression), is_exception: false })
+            }
+            Evidence::None => (None, Loss::Exposed { by: open, is_wide_open, hole: None }),
+        };
         analysis.add(Finding { cause, lost, loss, clients: PluginAudience::All, routes: vec![protected], example })?;
     }
     Ok(())

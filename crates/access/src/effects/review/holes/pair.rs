@@ -58,8 +58,40 @@ impl RoutePair<'_> {
         Ok(None)
     }
 
-    pub(super) fn has_common_method(&self) -> bool {
-        !self.common_methods().is_empty()
+    /// Whether there may be a hole, if a plugin computes the path of one of the routes. `is_open_known` if that is the
+    /// protected one.
+    pub(super) fn may_overlap(&self, is_open_known: bool) -> bool {
+        let leads_below_root = |set: &RequestSet| !self.open.joining.beginning(&set.literal).is_empty();
+        let is_exception = self.allows_exceptions && is_open_known && self.open.paths.iter().all(leads_below_root);
+        !is_exception && !self.common_methods().is_empty()
+    }
+
+    /// Returns a request that the protected route matches, and that the open one takes although its path is shorter or the
+    /// same. `route_traps` finds these by the ranks of routes, which a route with an expression does not have.
+    pub(super) fn find_outranking(&self) -> Result<Option<ExampleRequest>, Harm> {
+        let [open, protected] = [self.open, self.protected];
+        let has_same_clients = open.rule.hosts == protected.rule.hosts && open.rule.methods == protected.rule.methods;
+        for (wide, own) in open.paths.iter().flat_map(|wide| protected.paths.iter().map(move |own| (wide, own))) {
+            self.analysis.write.spend(1)?;
+            if !wide.can_share_path(own)
+                || !(wide.is_shorter_than(own) || (has_same_clients && wide.has_same_path(own)))
+            {
+                continue;
+            }
+            let doors = [(protected, own), (open, wide)].map(|(way, set)| Door { way, set, joining: &way.joining });
+            let paths = [own.sample_paths(), wide.sample_paths_within(own)].concat();
+            for method in self.common_methods() {
+                let clients = [doors[0].clients(doors[1], method), doors[1].clients(doors[0], method)].concat();
+                for request in paths.iter().flat_map(|path| clients.iter().map(|it| it.with_path(normalised(path)))) {
+                    if protected.arrival(self.analysis, &request)?.is_some()
+                        && self.analysis.examples.gets(After, open.id(), &request)?
+                    {
+                        return Ok(Some(request));
+                    }
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Leaves out `OPTIONS`, because a route for it lets the preflights of browsers pass on purpose.
@@ -113,7 +145,8 @@ impl RoutePair<'_> {
                 self.requests_to(protected, &clients[1], &protected.paths_towards(&arrival, false), &arrival)?;
             let Some(like) = self.first_routed(self.protected, users, &|_| Ok(true))? else { continue };
             if let Some(example) = self.first_routed(self.open, strangers, &|it| is_wanted(it, &arrival))? {
-                return Ok(Some(Hole { example, like, arrival, fix: self.fix(doors)? }));
+                let whole_paths = doors.map(|door| door.whole_path());
+                return Ok(Some(Hole { example, like, arrival, fix: self.fix(doors)?, whole_paths }));
             }
         }
         Ok(None)
@@ -228,6 +261,12 @@ impl Door<'_> {
         self.joining.beginning(&self.set.literal)
     }
 
+    /// Returns a path that the server would receive without `strip_path`.
+    fn whole_path(self) -> String {
+        let sample = self.set.sample_paths().into_iter().next().unwrap_or_default();
+        self.joining.unstripped().beginning(sample.as_bytes())
+    }
+
     /// Whether this door leads to only a part of the paths that `other` leads to, given that they overlap.
     fn is_narrower(self, other: Self) -> bool {
         let has_one_arrival = |door: Self| door.joining.has_one_arrival(door.set);
@@ -245,7 +284,10 @@ impl Door<'_> {
         let mut patterns = Vec::from_iter(rule.hosts.iter().map(String::as_str));
         patterns.order_by_key(|host| rival.way.has_host(host));
         patterns.truncate(TRIED_MAX);
-        hosts_for(&patterns).into_iter().map(|host| ExampleRequest::to(rule, method, host)).collect()
+        hosts_for(&patterns)
+            .into_iter()
+            .map(|host| ExampleRequest::to(rule, method, host, self.way.needs_tls))
+            .collect()
     }
 
     /// Returns paths of requests that may reach `arrival`. A prefix also matches in the middle of a segment, so that

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::harm::Harm;
-use crate::effects::review::analysis::{Analysis, Purpose};
+use crate::effects::review::analysis::Analysis;
 use crate::effects::review::example::ExampleRequest;
 use crate::effects::review::finding::Hole;
 use crate::effects::review::holes::classes::locate;
@@ -39,13 +39,15 @@ pub(in crate::effects::review) enum Role {
 
 /// Which holes a search reports.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Selection {
+pub(in crate::effects::review) struct Selection {
     /// Whether the tags of a route excuse no hole.
     pub ignores_tags: bool,
     /// Whether only holes count that let a request through which did not pass before the write.
     pub only_new: bool,
     /// Whether only the protections of others count, for a token with a scope.
     pub only_foreign: bool,
+    /// Whether a pair counts that may have a hole, because a plugin computes the path of one of its routes.
+    pub includes_possible: bool,
 }
 
 pub(in crate::effects::review) struct FoundHole {
@@ -54,16 +56,25 @@ pub(in crate::effects::review) struct FoundHole {
     pub lost: Rc<AttachedPlugin>,
     /// Whether the open route has no protection at all.
     pub is_wide_open: bool,
-    /// `None` if a plugin changes a path in an unknown way, so that there may be a hole. Only rollouts get these.
-    pub hole: Option<Hole>,
+    pub evidence: Evidence,
+}
+
+pub(in crate::effects::review) enum Evidence {
+    Arrivals(Box<Hole>),
+    /// The open route takes this request of the protected one, and one of the two has an expression.
+    Outranking(ExampleRequest),
+    /// A plugin computes the path of one of the routes.
+    None,
 }
 
 pub(in crate::effects::review) struct HoleSearch<'s> {
     analysis: &'s Analysis<'s>,
     pub(super) arrivals: Arrivals,
     /// The classes that share a server with those of a host and a port.
-    neighbours: RefCell<BTreeMap<(u64, u16), Rc<[Class]>>>,
+    neighbours: RefCell<BTreeMap<(u64, u16), Classes>>,
 }
+
+type Classes = Rc<[Class]>;
 
 struct Class {
     key: RouteClass,
@@ -84,19 +95,19 @@ impl<'s> HoleSearch<'s> {
         Self { analysis, arrivals: analysis.write.after.draft.arrivals(locate), neighbours: RefCell::default() }
     }
 
-    /// Returns the holes that no tag excuses.
-    pub(in crate::effects::review) fn holes(&self, route: Uuid, role: Role) -> Result<Vec<FoundHole>, Harm> {
-        self.selected_holes(route, role, Selection::default())
-    }
-
-    pub(super) fn selected_holes(&self, route: Uuid, role: Role, selection: Selection) -> Result<Vec<FoundHole>, Harm> {
+    pub(in crate::effects::review) fn holes(
+        &self,
+        route: Uuid,
+        role: Role,
+        selection: Selection,
+    ) -> Result<Vec<FoundHole>, Harm> {
         let Some(arrival) = self.arrivals.of_route(route) else { return Ok(Vec::new()) };
         let classes = self.classes_beside(route, arrival.class)?;
         let Some(own_class) = classes.iter().find(|class| class.key == arrival.class) else { return Ok(Vec::new()) };
         self.analysis.write.spend(classes.len())?;
         let may_differ = |other: &&Class| {
             let [open, protected] = role.arrange(&own_class.passage, &other.passage);
-            !own_class.is_uniform || !other.is_uniform || self.gap(open, protected).is_some()
+            !own_class.is_uniform || !other.is_uniform || selection.admits(open, protected)
         };
         let rivals = Vec::from_iter(classes.iter().filter(may_differ));
         if rivals.is_empty() {
@@ -167,7 +178,7 @@ impl<'s> HoleSearch<'s> {
         })
     }
 
-    fn classes_beside(&self, route: Uuid, class: RouteClass) -> Result<Rc<[Class]>, Harm> {
+    fn classes_beside(&self, route: Uuid, class: RouteClass) -> Result<Classes, Harm> {
         if let Some(known) = self.neighbours.borrow().get(&(class.host, class.port)) {
             return Ok(Rc::clone(known));
         }
@@ -182,7 +193,7 @@ impl<'s> HoleSearch<'s> {
                 classes.push(Class { key, is_uniform: !self.depends_on_guest(&passage), passage });
             }
         }
-        let classes = Rc::<[Class]>::from(classes);
+        let classes = Classes::from(classes);
         self.neighbours.borrow_mut().insert((class.host, class.port), Rc::clone(&classes));
         Ok(classes)
     }
@@ -210,37 +221,29 @@ impl<'s> HoleSearch<'s> {
         Passage::of(write, &self.analysis.plugins, side, write.served(side, route).unwrap_or_default())
     }
 
-    /// Returns a protection that only `protected` has, if both forward requests in a way that the search can judge.
-    fn gap<'p>(&self, open: &Passage, protected: &'p Passage) -> Option<&'p Rc<AttachedPlugin>> {
-        let is_judged = match (&open.path).max(&protected.path) {
-            ForwardedPath::Unchanged | ForwardedPath::Fixed(_) => true,
-            ForwardedPath::Unknown => self.analysis.purpose == Purpose::Rollout,
-            ForwardedPath::Answered | ForwardedPath::Diverted => false,
-        };
-        if is_judged { open.lacks(protected) } else { None }
-    }
-
     fn hole_between(&self, [open, protected]: [&Member; 2], selection: Selection) -> Result<Option<FoundHole>, Harm> {
         let intent = &open.way.intent;
         let is_mirror = !selection.ignores_tags && intent.mirrors(&protected.way.route);
-        if is_mirror || self.gap(&open.passage, &protected.passage).is_none() {
+        if is_mirror || !selection.admits(&open.passage, &protected.passage) {
             return Ok(None);
         }
 
         let allows_exceptions = intent.is_public && !selection.ignores_tags;
         let pair = RoutePair { analysis: self.analysis, open: &open.way, protected: &protected.way, allows_exceptions };
-        let hole = if [open, protected].iter().any(|it| it.passage.path == ForwardedPath::Unknown) {
-            if !pair.has_common_method() {
-                return Ok(None);
-            }
-            None
-        } else {
-            let is_wanted = |request: &ExampleRequest, arrival: &str| {
-                Ok(!selection.only_new || !self.has_passed_before([open, protected], request, arrival)?)
-            };
-            let Some(hole) = pair.find(&is_wanted)? else { return Ok(None) };
-            Some(hole)
+        let is_wanted = |request: &ExampleRequest, arrival: &str| {
+            Ok(!selection.only_new || !self.has_passed_before([open, protected], request, arrival)?)
         };
+        let has_expression = open.way.is_expression || protected.way.is_expression;
+        // For a rollout or a scope, `moves` and `routing` assume the worst of an expression anyway.
+        let outranking = if has_expression && !selection.only_new { pair.find_outranking()? } else { None };
+        let evidence = match outranking {
+            Some(request) => Some(Evidence::Outranking(request)),
+            None if [open, protected].iter().any(|it| it.passage.path == ForwardedPath::Unknown) => {
+                pair.may_overlap(open.passage.path != ForwardedPath::Unknown).then_some(Evidence::None)
+            }
+            None => pair.find(&is_wanted)?.map(|hole| Evidence::Arrivals(Box::new(hole))),
+        };
+        let Some(evidence) = evidence else { return Ok(None) };
 
         // The passage of a class has the plugins of one of its members, so the finding needs that of this route.
         let guarded = self.passage(After, protected.way.id())?;
@@ -253,7 +256,7 @@ impl<'s> HoleSearch<'s> {
             protected: protected.way.id(),
             lost: Rc::clone(lost),
             is_wide_open: open.passage.is_open(),
-            hole,
+            evidence,
         }))
     }
 
@@ -283,6 +286,18 @@ impl<'s> HoleSearch<'s> {
             && passage.is_within(&open.passage)
             && way.arrival(self.analysis, request)?.as_deref() == Some(arrival)
             && self.analysis.examples.gets(Before, route, request)?)
+    }
+}
+
+impl Selection {
+    /// Whether `open` lacks a protection of `protected`, and both forward requests in a way that this search judges.
+    fn admits(self, open: &Passage, protected: &Passage) -> bool {
+        let is_judged = match (&open.path).max(&protected.path) {
+            ForwardedPath::Unchanged | ForwardedPath::Fixed(_) => true,
+            ForwardedPath::Unknown => self.includes_possible,
+            ForwardedPath::Answered | ForwardedPath::Diverted => false,
+        };
+        is_judged && open.lacks(protected).is_some()
     }
 }
 

@@ -42,17 +42,6 @@ impl Address {
         hasher.finish()
     }
 
-    /// Returns the hosts of the services that reach this address: its own, and the upstreams that have it as a target.
-    pub(super) fn service_hosts(&self, state: &Draft<'_>) -> BTreeSet<ServiceHost> {
-        let own = [self.host.as_str()];
-        let names = if self.host == LOOPBACK_NAMES[0] { &LOOPBACK_NAMES[..] } else { &own };
-        let targets =
-            names.iter().flat_map(|name| state.targets_at(name)).filter_map(|id| state.get(Kind::TARGETS, id));
-        let equal = targets.filter(|target| Self::of_target(target).as_ref() == Some(self));
-        let upstreams = equal.filter_map(|target| state.get(Kind::UPSTREAMS, target.reference("upstream")?));
-        upstreams.map(|upstream| upstream_host(&upstream)).chain([(self.host_hash(), Some(self.port))]).collect()
-    }
-
     fn new(host: &str, port: u16) -> Self {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         Self { host: if LOOPBACK_NAMES.contains(&&*host) { LOOPBACK_NAMES[0].to_owned() } else { host }, port }
@@ -63,14 +52,32 @@ impl Address {
 pub(super) fn hosts_beside(state: &Draft<'_>, service: &Entity) -> BTreeSet<ServiceHost> {
     match state.by_key(Kind::UPSTREAMS, "name", &service.text_member("host").unwrap_or_default()) {
         Some(upstream) => hosts_beside_upstream(state, &upstream),
-        None => Address::of_service(service).service_hosts(state),
+        None => hosts_reaching(state, &BTreeSet::from([Address::of_service(service)])),
     }
 }
 
 pub(super) fn hosts_beside_upstream(state: &Draft<'_>, upstream: &Entity) -> BTreeSet<ServiceHost> {
     let targets = state.children(Kind::TARGETS, "upstream", upstream.id());
-    let addresses = targets.iter().filter_map(|target| Address::of_target(target));
-    addresses.flat_map(|address| address.service_hosts(state)).chain([upstream_host(upstream)]).collect()
+    let mut hosts = hosts_reaching(state, &targets.iter().filter_map(|target| Address::of_target(target)).collect());
+    hosts.insert(upstream_host(upstream));
+    hosts
+}
+
+/// Returns the hosts of the services that reach one of these addresses: directly, or through an upstream with that target.
+pub(super) fn hosts_reaching(state: &Draft<'_>, addresses: &BTreeSet<Address>) -> BTreeSet<ServiceHost> {
+    // Many targets can share a host, so each host is looked up only once.
+    let mut names = BTreeSet::from_iter(addresses.iter().map(|address| address.host.as_str()));
+    if names.contains(LOOPBACK_NAMES[0]) {
+        names.extend(LOOPBACK_NAMES);
+    }
+    let targets =
+        names.into_iter().flat_map(|name| state.targets_at(name)).filter_map(|id| state.get(Kind::TARGETS, id));
+    let equal = targets.filter(|target| Address::of_target(target).is_some_and(|it| addresses.contains(&it)));
+    let upstreams = BTreeSet::from_iter(equal.filter_map(|target| target.reference("upstream")));
+
+    let of_upstreams =
+        upstreams.into_iter().filter_map(|id| state.get(Kind::UPSTREAMS, id)).map(|it| upstream_host(&it));
+    of_upstreams.chain(addresses.iter().map(|address| (address.host_hash(), Some(address.port)))).collect()
 }
 
 pub(super) fn upstream_host(upstream: &Entity) -> ServiceHost {

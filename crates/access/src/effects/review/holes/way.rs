@@ -19,7 +19,7 @@ use crate::area::{RouteArea, host_covers};
 use crate::effects::harm::Harm;
 use crate::effects::request_set::{MATCH_FIELDS, RequestSet};
 use crate::effects::review::analysis::Analysis;
-use crate::effects::review::example::ExampleRequest;
+use crate::effects::review::example::{ExampleRequest, needs_tls};
 use crate::effects::review::intent::RouteIntent;
 use crate::effects::transition::{STEP_COST, ScopedWrite, WriteSide};
 
@@ -29,6 +29,7 @@ pub(super) struct Way {
     /// For an expression, the fields that it requires at least.
     pub rule: RouteRule,
     pub is_expression: bool,
+    pub needs_tls: bool,
     /// One set for each alternative of each path. They all have the first host.
     pub paths: Vec<RequestSet>,
     pub joining: Joining,
@@ -71,7 +72,17 @@ impl Way {
 
         let joining = Joining::of(&members, &service, write.order).with_path(path);
         let intent = RouteIntent::of(&route);
-        Ok(Some(Self { route, intent, rule: area.rule, is_expression, paths, joining, side, router: OnceCell::new() }))
+        Ok(Some(Self {
+            route,
+            intent,
+            rule: area.rule,
+            is_expression,
+            needs_tls: needs_tls(&members),
+            paths,
+            joining,
+            side,
+            router: OnceCell::new(),
+        }))
     }
 
     pub(super) fn id(&self) -> Uuid {
