@@ -9,7 +9,7 @@ use crate::core::view::{Attendance, MemberState, Reachability};
 
 /// The key in the gossip.
 pub const KEY: &str = "broken_links";
-/// Maximum length of the published value in bytes. With its key, it fits the 4 KiB of a fact.
+/// Maximum length of the published value in bytes. With its key, it fits into one gossip entry of 4 KiB.
 const VALUE_LEN_MAX: usize = 4_000;
 
 /// Returns the value that this node publishes under `KEY`: a JSON list with as many of the ids as fit.
@@ -24,7 +24,7 @@ pub fn published_form(attendance: &Attendance) -> String {
     }
 }
 
-/// Adds the links that peers report. `published` has the values of `KEY` by node id.
+/// Adds the broken links that peers have gossiped. `published` has each node's value of `KEY`, by node id.
 pub fn add_reported(attendance: &mut Attendance, published: &BTreeMap<String, String>) {
     let alive = attendance.view.nodes.iter().skip(1).filter(|peer| peer.state == MemberState::Alive);
     let peers: BTreeMap<&String, Reachability> = alive.map(|peer| (&peer.node_id, peer.reachable)).collect();

@@ -40,7 +40,7 @@ pub struct LogInterval {
 /// Counts an event, and selects the occurrences that get a line: one in a minute, and the 10th, the 100th and so on, so
 /// that a short flood shows its size too.
 #[derive(Debug, Default)]
-pub struct LogTally {
+pub(crate) struct LogTally {
     count: AtomicU64,
     interval: LogInterval,
 }
@@ -79,7 +79,7 @@ impl LogInterval {
 
 impl LogTally {
     /// Counts an occurrence. If it gets a line, returns the number of all occurrences so far.
-    pub fn count(&self) -> Option<u64> {
+    pub(crate) fn count(&self) -> Option<u64> {
         let (count, begins_minute) = self.count_at(self.interval.now_ms());
         (begins_minute || is_power_of_ten(count)).then_some(count)
     }

@@ -19,6 +19,7 @@ use crate::effects::transition::{Attachment, ScopedWrite, WriteSide};
 /// The ends of the names that Lua code has for the statuses 401 and 403.
 const REFUSAL_NAMES: [&str; 2] = ["UNAUTHORIZED", "FORBIDDEN"];
 
+/// The plugins that a request without a credential meets on one route, and which of them refuse it.
 pub(super) struct Passage {
     /// The plugins that run for a client without a consumer.
     pub running: Vec<Rc<AttachedPlugin>>,
@@ -77,8 +78,8 @@ impl Passage {
         self.login.is_none() && self.restrictions.is_empty()
     }
 
-    /// Returns a protection of `other` that this passage lacks, unless this one has a protection that `other` lacks. Such
-    /// a pair are alternatives, like a login for the internet and a list of addresses for the office.
+    /// Returns a protection that only `other` has, if `other` is strictly better protected. `None` if each route has a
+    /// protection of its own: the two are then alternatives, like a login for the internet and an IP list for the office.
     pub(super) fn lacks<'o>(&self, other: &'o Self) -> Option<&'o Rc<AttachedPlugin>> {
         if !self.is_within(other) {
             return None;

@@ -290,7 +290,8 @@ impl<'s> HoleSearch<'s> {
 }
 
 impl Selection {
-    /// Whether `open` lacks a protection of `protected`, and both forward requests in a way that this search judges.
+    /// Whether two routes need to be compared: `open` lacks a protection of `protected`, and both reach their service. A
+    /// route whose path a plugin computes counts only with `includes_possible`.
     fn admits(self, open: &Passage, protected: &Passage) -> bool {
         let is_judged = match (&open.path).max(&protected.path) {
             ForwardedPath::Unchanged | ForwardedPath::Fixed(_) => true,
