@@ -7,6 +7,8 @@ pub mod curl;
 pub mod distance;
 pub mod fleet;
 pub mod fly_app;
+#[allow(dead_code, reason = "the benchmarks use the rest")]
+pub mod gauges;
 pub mod http2_frames;
 pub mod manual;
 pub mod name_server;

@@ -1,6 +1,7 @@
-//! Runs nginx as a proxy, to show the right values for its directives.
+//! Runs nginx, as a service or as the proxy to compare with.
 
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -13,35 +14,56 @@ use crate::harness::tools;
 /// Directives of nginx: names and arguments.
 pub type Directives<'a> = &'a [(&'a str, &'a str)];
 
-/// nginx as a proxy in front of some servers. Like Kong, it never takes one out of the rotation.
+/// A running nginx. It is killed when it is dropped.
 pub struct Nginx {
     pub address: SocketAddr,
     child: Child,
     _folder: TempDir,
 }
 
+/// Returns the command that runs nginx as a single process, with its files in `folder`. `http` is the content of the
+/// block of that name, and must set `access_log`.
+pub fn command(folder: &Path, http: &str) -> Command {
+    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path {name};"));
+    // Some builds have a default group that Debian lacks. nginx ignores the user unless root starts it.
+    let text = format!(
+        "daemon off; master_process off; user root; pid nginx.pid; error_log stderr;
+         events {{ worker_connections 16384; }}
+         http {{ {} {http} }}",
+        paths.concat()
+    );
+    std::fs::write(folder.join("nginx.conf"), text).expect("a writable folder");
+    let mut command = Command::new(tools::program("nginx"));
+    command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder);
+    command
+}
+
 impl Nginx {
-    pub fn start(servers: &[SocketAddr], directives: Directives<'_>) -> Self {
-        let (program, folder, address) = (tools::program("nginx"), tempfile::tempdir().unwrap(), free_address());
-        let directives: String = directives.iter().map(|(name, value)| format!("{name} {value};\n")).collect();
-        let servers: String = servers.iter().map(|server| format!("server {server} max_fails=0;\n")).collect();
-        let paths =
-            ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path {name};"));
-        let text = format!(
-            "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
-             http {{ access_log off; {} upstream app {{ {servers} }} server {{ listen {address}; {directives}
-             location / {{ proxy_pass http://app; proxy_pass_header Date; }} }} }}",
-            paths.concat()
-        );
-        std::fs::write(folder.path().join("nginx.conf"), text).unwrap();
-        let mut command = Command::new(program);
-        let child = command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder.path()).spawn().unwrap();
-        let (mut nginx, start) = (Self { address, child, _folder: folder }, Instant::now());
+    /// Starts nginx with this content of the block `http`, and waits until it listens at `address`.
+    pub fn start(address: SocketAddr, http: &str) -> Self {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let child = command(folder.path(), &format!("access_log off; {http}")).spawn().expect("nginx starts");
+        let mut nginx = Self { address, child, _folder: folder };
+
+        let start = Instant::now();
         while TcpStream::connect(address).is_err() {
-            assert!(nginx.child.try_wait().unwrap().is_none() && in_time(start.elapsed(), START_LIMIT), "no nginx");
+            assert!(matches!(nginx.child.try_wait(), Ok(None)), "nginx has ended");
+            assert!(in_time(start.elapsed(), START_LIMIT), "nginx does not listen");
             std::thread::sleep(Duration::from_millis(5));
         }
         nginx
+    }
+
+    /// Starts a proxy in front of some servers. Like Kong, it never takes one out of the rotation.
+    pub fn in_front_of(servers: &[SocketAddr], directives: Directives<'_>) -> Self {
+        let address = free_address();
+        let directives: String = directives.iter().map(|(name, value)| format!("{name} {value};\n")).collect();
+        let servers: String = servers.iter().map(|server| format!("server {server} max_fails=0;\n")).collect();
+        let http = format!(
+            "upstream app {{ {servers} }}
+             server {{ listen {address}; {directives} location / {{ proxy_pass http://app; proxy_pass_header Date; }} }}"
+        );
+        Self::start(address, &http)
     }
 }
 

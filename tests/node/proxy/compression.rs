@@ -236,7 +236,7 @@ mod interop {
     /// Checks that the node and nginx respond alike to each request, and whether the response is compressed.
     fn check(directives: Directives<'_>, cases: &[(&[&str], bool)]) {
         let backend = backend();
-        let nginx = Nginx::start(&[backend.address], directives);
+        let nginx = Nginx::in_front_of(&[backend.address], directives);
         let node = node(&backend, directives, &[]);
         for (items, expected) in cases {
             let [ours, theirs] = [node.proxy, nginx.address].map(|address| fetch(&format!("http://{address}/"), items));

@@ -292,7 +292,7 @@ mod interop {
         let received = Arc::default();
         let targets: Vec<_> = (0..3).map(|_| scripted(&received)).collect();
         for directives in table {
-            let nginx = Nginx::start(&targets, directives);
+            let nginx = Nginx::in_front_of(&targets, directives);
             let settings = directives.iter().map(|(name, value)| (format!("nginx_proxy_{name}"), *value));
             let node = Node::started(settings.chain([("upstream_keepalive_pool_size".to_owned(), "0")]));
             add_pool(&node, "app", &targets);
