@@ -1,1 +1,0 @@
-distance/link.py
