@@ -1,15 +1,14 @@
-"""Measures a node beside nginx with many, slow and excessive clients, and compares the figures with their bounds.
+"""Measures a node beside nginx with many, slow and excessive clients. The node's failures and memory have bounds.
 
 Needs root, nginx, Gunicorn, and all that an ordinary day needs. The exit status is 1 if a bound is missed.
 """
 
-import resource
 from argparse import Namespace
 
 from beside.gateways import Gateways
 from beside.rows import ROWS, Bench
 from beside.trials import BATCH
-from reference import table, workplace
+from kit import table, workplace
 from reference.sites import Host
 
 
@@ -17,7 +16,7 @@ def parse_options() -> Namespace:
     parser = table.parser_for(__doc__, ROWS)
     add = parser.add_argument
     add("--http", choices=["1.1", "2"], help="the clients' version of HTTP; by default both. Some rows have only 1.1")
-    add("--no-nginx", action="store_true", help="leave out nginx, and the bounds that compare with it")
+    add("--no-nginx", action="store_true", help="leave out nginx, whose figures are only printed")
     add("--count", type=int, default=10_000, help="quiet responses, and WebSockets (%(default)s)")
     add("--handshakes", type=int, default=1500, help="most connections with TLS, which are slow to open (%(default)s)")
     add("--transfers", type=int, default=1000, help="downloads, and POSTs (%(default)s)")
@@ -35,9 +34,6 @@ def parse_options() -> Namespace:
 
 def main() -> None:
     options = parse_options()
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-
     host = Host(workplace.enter(options), options.program)
     table.measure_all(ROWS, Bench(Gateways(host), options), options)
 

@@ -9,24 +9,29 @@ Everything runs in namespaces of its own, without a connection to other networks
 are printed. These Machines have no limits of CPU or memory, and are not restarted when their process ends.
 """
 
+import contextlib
 import re
-import statistics
 import sys
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
-import manual
-from admin import TOKEN, admin, create, secrets
-from clients import HOST, Service, Traffic, create_certificate, private, public
-from database import Database
-from fly_proxy import CLIENT_ADDRESS, Proxy
-from host import isolate, wait_for
-from machines import App, Machine, read_fly_toml
-from manual import GUIDE, REFERENCE, VARIATIONS
-from network import RESOLVER, Network
-from refusals import CPU_KINDS, RefusedError, machine_size, megabytes
+import guide
+from guide import GUIDE, REFERENCE, VARIATIONS
+from kit.calls import HOST, Endpoint, polling
+from kit.database import Database
+from kit.fly.admin import TOKEN, admin, create, delete, secrets
+from kit.fly.machines import App, Machine, read_fly_toml
+from kit.fly.proxy import CLIENT_ADDRESS, Proxy, public
+from kit.fly.refusals import CPU_KINDS, RefusedError, machine_size, megabytes
+from kit.host import isolate, print_ends_of_logs
+from kit.manual import blocks, commands, read_page
+from kit.network import RESOLVER, Network
+from kit.processes import wait_for
+from kit.services.threaded import Server, Visit, echo
 from shop import PORT, PRIMARY, ShopMachine, machine_id
 
 KEY = {"apikey": "key-of-ann"}
@@ -74,8 +79,7 @@ class Deployment:
     def __init__(self, folder: Path, program: Path):
         self.folder = folder
         self.network = Network()
-        create_certificate(folder)
-        Service(self.network, "fra")
+        Server(self.network.add_server("echo.internal", "fra"), 8080, echo)
         self.shop = [ShopMachine(self.network, number, region) for number, region in enumerate(["fra", "iad", "syd"])]
         self.database = Database(folder, self.network, 1, "fra")
         self.app = App(folder, self.network, program, Proxy(folder))
@@ -83,16 +87,30 @@ class Deployment:
 
     def wait_for_cluster(self) -> None:
         alive = {machine.region: "alive" for machine in self.machines}
-        for machine in self.machines:
-            wait_for(f"{machine.region} has all members", lambda machine=machine: states(machine) == alive)
-        for machine in self.machines:
-            wait_for("all converge", lambda machine=machine: admin(machine, "GET", "/cluster").body["converged"])
+        self.wait_for_each("has all members", lambda machine: states(machine) == alive)
+        self.wait_for_each("converges", lambda machine: admin(machine, "GET", "/cluster").body["converged"])
 
-    def statuses(self, path: str, headers: dict) -> list[int]:
-        return [private(machine.ipv6, 8000, "GET", path, headers).status for machine in self.machines]
+    def wait_for_each(self, description: str, condition: Callable[[Machine], object]) -> None:
+        for machine in self.machines:
+            wait_for(f"{machine} {description}", partial(condition, machine))
 
-    def expect_everywhere(self, path: str, headers: dict, status: int) -> None:
+    def statuses(self, path: str, headers: dict[str, str]) -> list[int]:
+        return [Endpoint(machine.ipv6, 8000).get(path, headers).status for machine in self.machines]
+
+    def expect_everywhere(self, path: str, headers: dict[str, str], status: int) -> None:
         expect(self.statuses(path, headers), [status] * len(self.machines))
+
+    @contextlib.contextmanager
+    def traffic(self, path: str, status: int) -> Iterator[None]:
+        """Sends public requests while its block runs. All must get this status."""
+        with polling(lambda: public(path, KEY), interval_s=0.05, threads=6) as responses:
+            yield
+        assert responses
+        expect([response for response in responses if response.status != status][:20], [])
+        if status == 200:
+            # The last address is that of the proxy on the host of the Machine.
+            hosts = {response.body["x-forwarded-for"].split(", ")[-1] for response in responses}
+            expect(len(hosts), len(self.machines))
 
     def expect_each_node_to_serve_its_database(self, moved: int) -> None:
         expected = [404] * moved + [200] * (len(self.machines) - moved)
@@ -102,7 +120,7 @@ class Deployment:
             expect(self.statuses("/after-the-backup", KEY), expected)
 
     def fly_accepts_the_suggested_sizes_and_no_invalid_one(self) -> None:
-        for vm in manual.suggested_sizes():
+        for vm in guide.suggested_sizes():
             machine_size(vm)
         invalid = [
             ("performance-1x", "512mb", "not valid"),
@@ -111,8 +129,8 @@ class Deployment:
             ("shared-cpu-2x", "600mb", "not valid"),
             ("shared-cpu-3x", "1gb", "invalid machine size"),
         ]
-        assert manual.memory_bounds()
-        for size, least, most in manual.memory_bounds():
+        assert guide.memory_bounds()
+        for size, least, most in guide.memory_bounds():
             machine_size({"size": size, "memory": least})
             machine_size({"size": size, "memory": most})
             step_mb = CPU_KINDS[size.rpartition("-")[0]].step_mb
@@ -134,14 +152,14 @@ class Deployment:
         for machine in self.machines:
             expect(admin(machine, "GET", "/cluster").body["self"], machine.id)
             expect(Path(f"/proc/{machine.process.pid}").stat().st_uid, 1000)
-            expect(private(machine.ipv6, 8001, "GET", "/services", {}).status, 401)
+            expect(Endpoint(machine.ipv6, 8001).get("/services").status, 401)
             for metrics in self.app.config["metrics"]:
-                assert "tidegate_cluster_members" in machine.probe(metrics, 30)[1]
+                assert "tidegate_cluster_members" in machine.probe(metrics, 30).body
         print(self.machines[-1].console("tidegate cluster status"))
 
     def the_status_listener_answers_on_the_private_network(self) -> None:
         for machine in self.machines:
-            expect(private(machine.ipv6, 8007, "GET", "/cluster", {}).body["self"], machine.id)
+            expect(Endpoint(machine.ipv6, 8007).get("/cluster").body["self"], machine.id)
 
     def dns_has_the_names_of_fly(self) -> None:
         def dig(kind: str, prefix: str) -> list[str]:
@@ -157,17 +175,12 @@ class Deployment:
         expect(dig("TXT", "vms"), [f'"{vms}"'])
 
     def a_far_node_writes(self) -> None:
-        times = []
-        for number in range(9):
-            began = time.monotonic()
-            create(self.machines[-1], "/consumers", username=f"far{number}")
-            times.append((time.monotonic() - began) * 1000)
-        print(f"   first write {times[0]:.0f} ms, median {statistics.median(times):.0f} ms")
-        expect(self.database.sql("SELECT count(*) FROM consumers"), "9")
+        create(self.machines[-1], "/consumers", username="far")
+        expect(self.database.sql("SELECT username FROM consumers"), "far")
 
     def changes_reach_all_nodes(self) -> None:
         fra, iad, syd = self.machines
-        create(fra, "/services", name="echo", url=Service.url)
+        create(fra, "/services", name="echo", url="http://echo.internal:8080")
         create(iad, "/services/echo/routes?wait=all", paths=["/echo"])
         self.expect_everywhere("/echo", {}, 200)
         create(syd, "/services/echo/plugins?wait=all", name="key-auth")
@@ -181,8 +194,8 @@ class Deployment:
         for headers in [KEY, KEY | FORGED] * len(self.machines):
             received = public("/echo/x", headers).body
             expect([received[name] for name in names], [CLIENT_ADDRESS, HOST, "/echo/x", "/echo", "443", "https"])
-        as_fly = {"Fly-Forwarded-Port": "443", "Fly-Forwarded-Proto": "https"}
-        received = private(self.machines[0].ipv6, 8000, "GET", "/echo/x", KEY | FORGED | as_fly).body
+        as_fly = {"Host": HOST, "Fly-Forwarded-Port": "443", "Fly-Forwarded-Proto": "https"}
+        received = Endpoint(self.machines[0].ipv6, 8000).get("/echo/x", KEY | FORGED | as_fly).body
         expect([received[name] for name in names], [RESOLVER, HOST, "/echo/x", "/echo", "8000", "http"])
         expect(public("/echo", KEY, port=80).status, 301)
 
@@ -195,7 +208,7 @@ class Deployment:
         fra, limit = self.machines[0], {"year": 5, "policy": "cluster"}
         create(fra, "/services/echo/routes", name="limited", paths=["/limited"])
         create(fra, "/routes/limited/plugins?wait=all", name="rate-limiting", config=limit)
-        wait_for("the limit is spent", lambda: private(fra.ipv6, 8000, "GET", "/limited", KEY).status == 429)
+        wait_for("the limit is spent", lambda: Endpoint(fra.ipv6, 8000).get("/limited", KEY).status == 429)
         # Fewer tries than a node would need to spend a limit of its own.
         for _ in range(4):
             time.sleep(1)
@@ -203,8 +216,35 @@ class Deployment:
                 break
         self.expect_everywhere("/limited", KEY, 429)
 
+    def a_late_304_does_not_renew_a_purged_response(self) -> None:
+        fra, _, syd = self.machines
+        purged = threading.Event()
+
+        def respond(visit: Visit) -> None:
+            if visit.headers["If-None-Match"]:
+                delete(fra, "/proxy-cache?url=/page")
+                purged.set()
+                visit.reply(b"", "Cache-Control: max-age=600", status=304)
+            elif purged.is_set():
+                visit.reply("new")
+            else:
+                visit.reply("old", "Cache-Control: max-age=5, stale-while-revalidate=600", "Age: 9", 'ETag: "old"')
+
+        Server(self.network.add_server("pages.internal", "syd"), 8080, respond)
+        cache = {"strategy": "memory", "cache_control": True}
+        create(fra, "/services", name="pages", url="http://pages.internal:8080")
+        create(fra, "/services/pages/plugins", name="proxy-cache", config=cache)
+        create(fra, "/services/pages/routes?wait=all", paths=["/page"])
+
+        proxy = Endpoint(syd.ipv6, 8000)
+        expect([proxy.get("/page").body for _ in range(2)], ["old", "old"])
+        wait_for("the node validates the stale response", purged.is_set)
+        for _ in range(5):
+            time.sleep(0.2)
+            expect(proxy.get("/page").body, "new")
+
     def shop_regions(self) -> list[str]:
-        return [private(machine.ipv6, 8000, "GET", "/shop", {}).body["region"] for machine in self.machines]
+        return [Endpoint(machine.ipv6, 8000).get("/shop").body["region"] for machine in self.machines]
 
     def each_node_uses_the_app_in_its_own_region(self) -> None:
         tags = ["locality:nearest", "fly-replay:follow"]
@@ -220,7 +260,7 @@ class Deployment:
 
         def write(number: int) -> None:
             machine = self.machines[number % len(self.machines)]
-            response = private(machine.ipv6, 8000, "POST", "/shop", {"fly-replay-src": "forged"}, number)
+            response = Endpoint(machine.ipv6, 8000).call("POST", "/shop", {"fly-replay-src": "forged"}, number)
             expect((response.status, response.body["region"]), (200, PRIMARY))
             source = response.body["source"] and response.body["source"].split(";t=")[0]
             replica = f"instance={machine_id(machine.region)};region={machine.region}"
@@ -229,18 +269,16 @@ class Deployment:
         with ThreadPoolExecutor(30) as pool:
             list(pool.map(write, range(1000)))
         expect([sorted(machine.rows) for machine in self.shop], [[], list(range(1000)), []])
-        for machine in self.machines:
-            wait_for("each write counts once", lambda machine=machine: counts(machine, limit["year"]) == [1000])
+        self.wait_for_each("counts each write once", lambda machine: counts(machine, 5000) == [1000])
 
     def expect_next_region(self, number: int, next_region: str, outage: Callable[[], None]) -> None:
         """Sends a request to one node every 50 ms, from before an outage of its region until 10 s after it."""
         machine = self.machines[number]
 
-        def get() -> tuple[float, float, str]:
-            sent = time.monotonic()
-            response = private(machine.ipv6, 8000, "GET", "/shop", {})
+        def get() -> str:
+            response = Endpoint(machine.ipv6, 8000).get("/shop")
             expect(response.status, 200)
-            return sent, time.monotonic(), response.body["region"]
+            return str(response.body["region"])
 
         with ThreadPoolExecutor(200) as pool:
             requests = [pool.submit(get) for _ in range(10)]
@@ -249,45 +287,37 @@ class Deployment:
             while time.monotonic() < began + 10:
                 requests.append(pool.submit(get))
                 time.sleep(0.05)
-        times = [request.result() for request in requests[10:]]
-        expect({region for _, _, region in times}, {next_region})
-        waited_until = max((ended - began for sent, ended, _ in times if ended - sent > 0.6), default=0)
-        print(
-            f"   {machine.region} to {next_region}: none of {len(times)} failed; the last slow one ended at {waited_until:.1f} s"
-        )
+        expect({request.result() for request in requests[10:]}, {next_region})
 
     def the_next_region_takes_over_from_a_silent_or_stopped_one(self) -> None:
         for number, next_region in enumerate(["iad", "fra", "iad"]):
             app = self.shop[number]
-            for outage in [lambda app=app: self.network.silence(app.address, True), app.stop]:
+            outages: list[Callable[[], None]] = [partial(self.network.silence, app.address, True), app.stop]
+            for outage in outages:
                 self.expect_next_region(number, next_region, outage)
                 self.network.silence(app.address, False)
                 if outage == app.stop:
                     app.start()
                 wait_for("the region returns", lambda: self.shop_regions() == ["fra", "iad", "syd"])
                 # Until then, the other nodes may not have measured it again.
-                for machine in self.machines:
-                    wait_for("all nodes use it", lambda machine=machine: available_machines(machine) == 3)
+                self.wait_for_each("uses the region", lambda machine: available_machines(machine) == 3)
 
     def a_rolling_deployment_loses_no_request_and_no_count(self) -> None:
-        with Traffic("/echo", KEY) as traffic, Traffic("/limited", KEY, 429) as refused:
+        with self.traffic("/echo", 200), self.traffic("/limited", 429):
             self.app.deploy()
             self.wait_for_cluster()
-        assert refused.outcomes
-        expect(len(set(traffic.outcomes)), len(self.machines))
 
     def a_move_to_a_restored_database_loses_no_request(self) -> None:
-        backup, old = self.database.back_up(), self.database
+        backup, old = self.database.server.back_up(), self.database
         create(self.machines[0], "/services/echo/routes?wait=all", paths=["/after-the-backup"])
         self.expect_everywhere("/after-the-backup", KEY, 200)
         self.database = Database(self.folder, self.network, 2, "fra", backup)
         self.app.secrets["DATABASE_URL"] = self.database.url
-        with Traffic("/echo", KEY) as traffic:
+        with self.traffic("/echo", 200):
             self.app.deploy(after_each=self.expect_each_node_to_serve_its_database)
             self.wait_for_cluster()
             old.destroy()
             create(self.machines[-1], "/services/echo/routes?wait=all", name="moved", paths=["/moved"])
-        expect(len(set(traffic.outcomes)), len(self.machines))
         self.expect_everywhere("/after-the-backup", KEY, 404)
         self.expect_everywhere("/moved", KEY, 200)
         expect(self.database.sql("SELECT count(*) FROM routes WHERE name = 'moved'"), "1")
@@ -300,7 +330,7 @@ class Deployment:
 
     def the_documented_additions_to_fly_toml_work(self) -> None:
         for page in [GUIDE, REFERENCE]:
-            manual.edit_fly_toml(self.app.config, manual.read(page))
+            guide.edit_fly_toml(self.app.config, read_page(page))
         self.app.deploy()
         expect(public("/moved", KEY).status, 200)
         expect([public("/services", headers, port=10001).status for headers in [{}, TOKEN]], [401, 200])
@@ -317,7 +347,7 @@ class Deployment:
         while self.machines:
             self.machines.pop().kill()
         self.app.config = read_fly_toml()
-        manual.edit_fly_toml(self.app.config, changes)
+        guide.edit_fly_toml(self.app.config, changes)
         self.app.secrets = secrets(database_url) | more_secrets
         self.app.deploy()
         self.app.add_machine("iad")
@@ -325,20 +355,20 @@ class Deployment:
 
     def configure_as_in_the_guide(self) -> str:
         """Returns the key of the guide's consumer."""
-        for command in manual.commands(manual.read(GUIDE), "curl "):
-            response = manual.curl(command, self.machines[0])
+        for command in commands(read_page(GUIDE), "curl "):
+            response = guide.curl(command, self.machines[0])
             expect(response.status, 201)
-        key = re.search(r'"key":"(.+?)"', response.body)[1]
+        key: str = re.findall(r'"key":"(.+?)"', response.body)[0]
         create(self.machines[0], "/consumers?wait=all", username="after-the-guide")
         return key
 
     def expect_the_responses_of_the_guide(self, key: str) -> None:
-        exchanges = manual.shown_exchanges()
+        exchanges = guide.shown_exchanges()
         expect([status for _, status, _ in exchanges], [401, 200, 429])
         for command, status, names in exchanges:
             # Enough to spend the limit, even if a new minute begins.
             for _ in range(20 if status == 429 else 1):
-                response = manual.curl(command, self.machines[0], key)
+                response = guide.curl(command, self.machines[0], key)
                 if response.status != 200:
                     break
             expect(response.status, status)
@@ -351,9 +381,9 @@ class Deployment:
 
     def machines_without_volumes_are_replaced_once_volumes_exist(self) -> None:
         """The running nodes stand for the Machines of a Kong. tests/node/commands/import_kong tests its import."""
-        text = manual.read(VARIATIONS, "Replace a Kong app")
-        (command,) = manual.commands(text, "fly volumes create ")
-        name, region, count = re.match(r"fly volumes create (\S+) --region (\S+) --count (\d+)", command).groups()
+        text = read_page(VARIATIONS, "Replace a Kong app")
+        (command,) = commands(text, "fly volumes create ")
+        name, region, count = re.findall(r"fly volumes create (\S+) --region (\S+) --count (\d+)", command)[0]
         self.machines.pop().kill()
         self.app.add_machine(region)
         kongs = list(self.machines)
@@ -375,18 +405,20 @@ class Deployment:
 
     def the_guide_works_without_postgresql_on_a_larger_machine(self) -> None:
         self.database.destroy()
-        changes = manual.read(VARIATIONS, "Run without PostgreSQL") + manual.read(VARIATIONS, "Machine sizes")
+        changes = read_page(VARIATIONS, "Run without PostgreSQL") + read_page(VARIATIONS, "Machine sizes")
         self.deploy_a_new_app(None, changes)
         key = self.configure_as_in_the_guide()
-        for command in manual.commands(manual.read(VARIATIONS, "Set up alerts"), "curl "):
-            expect(manual.curl(command, self.machines[0]).status, 201)
+        for command in commands(read_page(VARIATIONS, "Set up alerts"), "curl "):
+            expect(guide.curl(command, self.machines[0]).status, 201)
         self.expect_the_responses_of_the_guide(key)
         metrics = self.app.config["metrics"][0]
-        wait_for("statuses are counted", lambda: "kong_http_requests_total{" in self.machines[0].probe(metrics, 30)[1])
+        wait_for(
+            "statuses are counted", lambda: "kong_http_requests_total{" in self.machines[0].probe(metrics, 30).body
+        )
 
     def a_file_in_git_configures_all_nodes(self) -> None:
-        text = manual.read(VARIATIONS, "Deploy the configuration from a file in git")
-        (file,) = manual.blocks(text, "yaml")
+        text = read_page(VARIATIONS, "Deploy the configuration from a file in git")
+        (file,) = blocks(text, "yaml")
         self.app.local_files["gateway.yml"] = file
         self.deploy_a_new_app(None, text, ANN_KEY=KEY["apikey"])
         self.expect_the_responses_of_the_guide(KEY["apikey"])
@@ -412,6 +444,7 @@ STEPS = [
     Deployment.forged_headers_do_not_reach_the_service,
     Deployment.a_route_to_the_admin_api_needs_the_token,
     Deployment.all_regions_share_a_limit,
+    Deployment.a_late_304_does_not_renew_a_purged_response,
     Deployment.each_node_uses_the_app_in_its_own_region,
     Deployment.writes_reach_the_primary_once_and_count_once,
     Deployment.the_next_region_takes_over_from_a_silent_or_stopped_one,
@@ -431,16 +464,13 @@ def main() -> None:
     if len(sys.argv) != 2:
         sys.exit(__doc__)
     folder = isolate()
-    sys.stdout.reconfigure(line_buffering=True)
     try:
         deployment = Deployment(folder, Path(sys.argv[1]).resolve())
         for step in STEPS:
-            print(time.strftime("%X"), step.__name__.replace("_", " "))
+            print(time.strftime("%X"), step.__name__.replace("_", " "), flush=True)
             step(deployment)
     except Exception:
-        for log in sorted((folder / "logs").iterdir()):
-            lines = [line for line in log.read_text().splitlines() if " HTTP/1.1" not in line]
-            print(f"\n---- {log.name}", *lines[-30:], sep="\n")
+        print_ends_of_logs()
         raise
     print("all steps passed")
 

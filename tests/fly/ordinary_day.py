@@ -11,8 +11,8 @@ from pathlib import Path
 
 from day import course, plan
 from day.jobs import Jobs, logs_of
-from host import FOLDER, IS_ROOT
-from machines import REPOSITORY
+from kit.host import FOLDER, IS_ROOT
+from kit.processes import REPOSITORY
 
 
 def parse_options() -> Namespace:

@@ -7,8 +7,9 @@ import os
 from argparse import ArgumentParser, Namespace
 from pathlib import Path
 
-from machines import REPOSITORY
-from reference import days, workplace
+from kit import workplace
+from kit.processes import REPOSITORY
+from reference import days
 
 # Enough for the probes of the laws, and for customers whom the moves change.
 CUSTOMERS_MIN = 1000

@@ -1,12 +1,11 @@
-"""Measures nodes with many customers on the look-alike of Fly.io, and compares the figures with their bounds.
+"""Measures nodes with many customers on the look-alike of Fly.io. Memory, kills and failed requests have bounds.
 
 Needs root, nginx, and all that an ordinary day needs.
 """
 
 from argparse import Namespace
-from pathlib import Path
 
-from reference import table, workplace
+from kit import table, workplace
 from reference.figures import ROWS, Bench
 from reference.sites import Host
 
@@ -14,7 +13,6 @@ from reference.sites import Host
 def parse_options() -> Namespace:
     parser = table.parser_for(__doc__, ROWS)
     add = parser.add_argument
-    add("--baseline", type=Path, help="an earlier release build, with which the row start compares")
     add("--many", type=int, default=1_000_000, help="customers of the larger size (%(default)s)")
     add("--memory-mb", type=int, default=1024, help="memory of a Machine, unless a row has its own (%(default)s)")
     add("--small-mb", type=int, default=64, help="memory of the Machines of the row refusal (%(default)s)")
@@ -22,8 +20,6 @@ def parse_options() -> Namespace:
     add("--seconds", type=float, default=15, help="duration of each measurement of throughput (%(default)s)")
 
     options = workplace.parse_options_with_customers(parser)
-    if options.baseline and not options.baseline.is_file():
-        parser.error(f"the baseline {options.baseline} is no program")
     if options.many <= options.customers:
         parser.error("--many must be greater than --customers")
     return options

@@ -4,8 +4,9 @@ import json
 import secrets
 
 import yaml
-from checks import REPOSITORY, await_cluster, await_room_in_window, follow_tutorial
-from host import run, wait_for
+from checks import await_cluster, await_room_in_window, follow_tutorial
+from kit.calls import Endpoint
+from kit.processes import REPOSITORY, run, wait_for
 from runtime import Container, Image, Options
 from surroundings import Surroundings
 
@@ -99,7 +100,7 @@ def await_ready(nodes: list[Container]) -> None:
 
 
 def known_count(node: Container) -> int:
-    counters = json.loads(node.host.get(STATUS_PORT, "/cluster/limits")[1])["data"]
+    counters = Endpoint(node.host.ipv4, STATUS_PORT).get("/cluster/limits").body["data"]
     return sum(counter["own"] + counter["remote"] for counter in counters)
 
 

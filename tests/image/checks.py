@@ -4,12 +4,10 @@ import json
 import re
 import time
 from collections.abc import Sequence
-from pathlib import Path
 
-from host import run, wait_for
+from kit.manual import read_page, typed_steps
+from kit.processes import run, wait_for
 from runtime import Container
-
-REPOSITORY = Path(__file__).resolve().parents[2]
 
 
 def follow_tutorial(proxy: str, admin: str, options: str = "", enter: Sequence[str] = ()) -> None:
@@ -17,8 +15,7 @@ def follow_tutorial(proxy: str, admin: str, options: str = "", enter: Sequence[s
 
     A command must get the statuses in its comment, or else a success.
     """
-    tutorial = (REPOSITORY / "docs/start/tutorial.md").read_text()
-    commands = [line.removeprefix("$ ") for line in tutorial.splitlines() if line.startswith("$ ") and "curl " in line]
+    commands = [step.command for step in typed_steps(read_page("docs/start/tutorial.md")) if "curl " in step.command]
     assert len(commands) >= 10, f"the tutorial has only these commands: {commands}"
     for line in commands:
         command, _, comment = line.partition(" # ")

@@ -6,12 +6,9 @@ python tests/image/main.py FOLDER [SET-UP...]
 import sys
 from pathlib import Path
 
-# The look-alike of Fly.io has the code for namespaces and processes.
-sys.path.append(str(Path(__file__).resolve().parents[1] / "fly"))
-
 import chart
 import platforms
-from host import isolate
+from kit.host import isolate, print_ends_of_logs
 from runtime import Image
 from surroundings import Surroundings
 
@@ -35,8 +32,7 @@ def main() -> None:
             print(f"image: {SET_UPS[name].__doc__}", flush=True)
             SET_UPS[name](image, surroundings)
     except BaseException:
-        for log in sorted((folder / "logs").iterdir(), key=lambda log: log.stat().st_mtime)[-4:]:
-            print(f"---- {log.name}", *log.read_text().splitlines()[-20:], sep="\n", flush=True)
+        print_ends_of_logs()
         raise
     print("image: passed")
 

@@ -7,8 +7,10 @@ import tomllib
 from itertools import pairwise
 
 import yaml
-from checks import REPOSITORY, await_cluster, follow_tutorial
-from host import seconds, wait_for
+from checks import await_cluster, follow_tutorial
+from kit.host import seconds
+from kit.manual import commands, read_page
+from kit.processes import REPOSITORY, wait_for
 from runtime import Container, Image, Options
 from surroundings import Host, Surroundings
 
@@ -35,8 +37,7 @@ def published(host: Host, ports: list[str]) -> list[str]:
 
 def docker(image: Image, surroundings: Surroundings) -> None:
     """Docker: the tutorial, and its configuration in the next container"""
-    page = (REPOSITORY / "docs/start/install.md").read_text().replace("\\\n", "")
-    words = shlex.split(re.search(r"^docker run --name .*", page, re.MULTILINE)[0])
+    words = shlex.split(commands(read_page("docs/start/install.md"), "docker run --name ")[0])
     given = {option: [value for name, value in pairwise(words) if name == option] for option in ["-e", "-p", "-v"]}
     host = surroundings.add_host("docker")
     volumes = image.docker_volumes([volume.split(":")[1] for volume in given["-v"]])

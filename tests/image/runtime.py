@@ -8,8 +8,8 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from host import run, start, wait_for
-from launcher import WAIT_S
+from kit.host import start
+from kit.processes import WAIT_S, run, wait_for
 from surroundings import Host
 
 NUMBERS = itertools.count(1)

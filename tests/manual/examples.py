@@ -1,7 +1,7 @@
 """examples.py PROGRAM [PAGE...]: types the examples of the recipes and concepts into a shell, and checks their output.
 
 Each page gets a network of its own with the ports that it names: httpbin on port 3000, and an empty gateway unless the
-page starts one with `tidegate start &`. transcript.py says how a page is read, and surprises.py what it
+page starts one with `tidegate start &`. kit/manual.py says how a page is read, and surprises.py what it
 must show.
 """
 
@@ -15,10 +15,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import surprises
-from launcher import WAIT_S, Process
-from transcript import Step, steps_of
+from kit.manual import Step, steps_of
+from kit.processes import REPOSITORY, WAIT_S, Process
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = REPOSITORY / "docs"
 APP = Path(__file__).with_name("app.py")
 APP_PORT = 3000
 # The argument with which this script runs one page in its namespaces.

@@ -2,15 +2,14 @@
 
 import base64
 import contextlib
-import http.client
-import http.server
 import json
 import subprocess
-import threading
 import time
 from urllib.parse import parse_qsl, urlsplit
 
-from launcher import WAIT_S
+from kit.calls import Endpoint
+from kit.processes import WAIT_S
+from kit.services.threaded import Server
 from record import PG_HOST
 
 # tests/node/storage/releases/whole.rs has the same address.
@@ -33,25 +32,19 @@ def provider(key):
     openssl("genrsa", "-out", key, "2048")
     modulus = bytes.fromhex(openssl("rsa", "-in", key, "-noout", "-modulus").decode().split("=")[1])
 
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
-            keys = [{"kty": "RSA", "kid": "first", "alg": "RS256", "e": "AQAB", "n": encode(modulus)}]
-            urls = {name: f"{ISSUER}/{name}" for name in ("jwks_uri", "authorization_endpoint", "token_endpoint")}
-            self.answer({"keys": keys} if self.path == "/jwks_uri" else {"issuer": ISSUER} | urls)
-
-        def do_POST(self):
-            form = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
+    def respond(visit):
+        if visit.command == "POST":
+            form = dict(parse_qsl(visit.body.decode()))
             tokens = {"id_token": token(key, "JWT", nonce=form["code"]), "access_token": token(key, "at+jwt")}
-            self.answer(tokens | {"token_type": "Bearer", "expires_in": DAY_S})
+            visit.reply(tokens | {"token_type": "Bearer", "expires_in": DAY_S})
+        elif visit.path == "/jwks_uri":
+            visit.reply({"keys": [{"kty": "RSA", "kid": "first", "alg": "RS256", "e": "AQAB", "n": encode(modulus)}]})
+        else:
+            urls = {name: f"{ISSUER}/{name}" for name in ("jwks_uri", "authorization_endpoint", "token_endpoint")}
+            visit.reply({"issuer": ISSUER} | urls)
 
-        def answer(self, document):
-            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n")
-            self.wfile.write(json.dumps(document).encode())
-
-    with http.server.ThreadingHTTPServer(PROVIDER, Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+    with contextlib.closing(Server(*PROVIDER, respond)):
         yield
-        server.shutdown()
 
 
 def token(key, purpose, sub="ann", **claims):
@@ -63,9 +56,7 @@ def token(key, purpose, sub="ann", **claims):
 
 def browse(node, method, path, cookie="", **headers):
     """Returns the arguments of the redirect, and the cookies that the response sets."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.proxy, timeout=WAIT_S)) as connection:
-        connection.request(method, path, headers={"Cookie": cookie} | headers)
-        response = connection.getresponse()
+    response = Endpoint("127.0.0.1", node.proxy, WAIT_S).call(method, path, {"Cookie": cookie} | headers)
     assert response.status < 400, (path, response.status)
     cookies = [line.split(";")[0] for line in response.headers.get_all("Set-Cookie", [])]
     arguments = dict(parse_qsl(urlsplit(response.headers.get("Location", "")).query))

@@ -3,9 +3,7 @@
 import base64
 import contextlib
 import hmac
-import http.client
 import json
-import os
 import shutil
 import socket
 import subprocess
@@ -14,7 +12,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from launcher import WAIT_S, environment, free_port, postgres_programs, start_node, wait_until
+from kit.calls import Endpoint
+from kit.database import Postgres, postgres_programs
+from kit.processes import WAIT_S, environment, free_port, start_node, wait_until
 
 HERE = Path(__file__).resolve().parent
 PKI = HERE.parent / "scenarios" / "pki"
@@ -82,11 +82,8 @@ class Node:
 
 
 def call(port, method, path, body=None, headers=None):
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as connection:
-        headers = (headers or {}) | ({"Content-Type": "application/json"} if body else {})
-        connection.request(method, path, body and json.dumps(body), headers)
-        response = connection.getresponse()
-        return response.status, json.loads(response.read() or "null")
+    response = Endpoint("127.0.0.1", port, WAIT_S).call(method, path, headers, body or None)
+    return response.status, None if response.body == "" else response.body
 
 
 def pem(name):
@@ -233,23 +230,13 @@ def compress(file, folder):
 @contextlib.contextmanager
 def postgres(work):
     """Runs a new PostgreSQL server with the database `kong`, and yields the folder of its programs."""
-    programs = postgres_programs()
-    data, user = work / "data", "postgres" if os.geteuid() == 0 else None
-    data.mkdir()
-    if user:
-        work.chmod(0o755)
-        shutil.chown(data, user)
-
-    def run(program, *words):
-        subprocess.run([programs / program, *words], user=user, cwd="/", check=True, stdout=subprocess.DEVNULL)
-
-    run("initdb", "-D", data, "-U", "kong", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
-    run("pg_ctl", "start", "-D", data, "-o", f"-h {PG_HOST} -p {PG_PORT} -k ''", "-l", data / "log")
+    work.chmod(0o755)
+    server = Postgres(work / "postgres", work / "postgres.log", PG_HOST, int(PG_PORT), host_auth="trust")
     try:
-        run("createdb", "-h", PG_HOST, "-p", PG_PORT, "-U", "kong", "kong")
-        yield programs
+        server.add_database("kong", "kong", "unused")
+        yield postgres_programs()
     finally:
-        run("pg_ctl", "stop", "-D", data)
+        server.destroy()
 
 
 def record_files(program, work, folder):

@@ -10,7 +10,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from launcher import WAIT_S, Process, environment, free_port
+from kit.processes import WAIT_S, Process, environment, free_port
 from logins import DAY_S, ISSUER, PROVIDER, create_session_with_groups, create_sessions, provider, token
 from record import HERE, PG_HOST, PG_PORT, Node, call, compress, dump, postgres
 

@@ -4,7 +4,7 @@ import json
 import re
 
 from harness import HOSTILE_NAMES, Console
-from launcher import free_port
+from kit.processes import free_port
 from playwright.sync_api import Locator, Page, expect
 from round_trip import fill_in, key_pair
 

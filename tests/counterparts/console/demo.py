@@ -1,8 +1,6 @@
 """Runs `tidegate demo`, and further nodes in its cluster."""
 
 import contextlib
-import http.client
-import json
 import os
 import re
 import socket
@@ -12,7 +10,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-from launcher import WAIT_S, Process, free_port, start_node
+from kit.calls import Endpoint, Response
+from kit.processes import WAIT_S, Process, free_port, start_node
 
 
 class Region(NamedTuple):
@@ -22,30 +21,19 @@ class Region(NamedTuple):
 
 
 class Api:
-    """A client of the Admin API that keeps its connection."""
+    """A client of the Admin API or of the proxy."""
 
     def __init__(self, port: int, token: str | None = None) -> None:
-        self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_S)
-        self.headers = {"Content-Type": "application/json"} | ({"Kong-Admin-Token": token} if token else {})
+        self.endpoint = Endpoint("127.0.0.1", port, WAIT_S)
+        self.headers = {"Kong-Admin-Token": token} if token else {}
 
-    def send(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-        try:
-            response = self.exchange(method, path, body)
-        except ConnectionError:
-            # The node closes a connection that was idle for a minute.
-            self.connection.close()
-            response = self.exchange(method, path, body)
-        text = response.read()
-        return response.status, json.loads(text) if text else None
-
-    def exchange(self, method: str, path: str, body: Any) -> http.client.HTTPResponse:
-        self.connection.request(method, path, None if body is None else json.dumps(body), self.headers)
-        return self.connection.getresponse()
+    def send(self, method: str, path: str, body: Any = None) -> Response:
+        return self.endpoint.call(method, path, self.headers, body)
 
     def __call__(self, method: str, path: str, body: Any = None) -> Any:
-        status, answer = self.send(method, path, body)
-        assert 200 <= status < 300, f"{method} {path}: {status} {answer}"
-        return answer
+        response = self.send(method, path, body)
+        assert 200 <= response.status < 300, f"{method} {path}: {response}"
+        return response.body
 
 
 class Demo:

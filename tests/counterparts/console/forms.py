@@ -5,7 +5,7 @@ import subprocess
 
 from configuration import SECRET, control, press
 from harness import TOKEN, Console
-from launcher import wait_until
+from kit.processes import wait_until
 from playwright.sync_api import expect
 
 

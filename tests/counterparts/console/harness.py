@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from demo import Api, Demo
-from launcher import WAIT_S, free_port
+from kit.processes import WAIT_S, free_port
 from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
 
 TOKEN, READ_ONLY_TOKEN = "7c1e5a90d3b84f26a0c9e4b7f1d8a352", "e02b6f4c9a1d47d38b5c0f7e2a6d9c14"
@@ -87,7 +87,7 @@ class Console:
         page.wait_for_url("**/console")
 
     def status(self, method: str, path: str, body: Any = None) -> int:
-        return self.admin.send(method, path, body)[0]
+        return self.admin.send(method, path, body).status
 
     def open(self, path: str) -> None:
         response = self.page.goto(path)

@@ -4,11 +4,10 @@ import contextlib
 import re
 import socket
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 
 from configuration import press, shown_as_text
+from demo import Api
 from harness import HOSTILE_NAMES, Console
 from playwright.sync_api import Page, expect
 from rollouts import wait_for_the_mistake_of_the_demo
@@ -33,9 +32,7 @@ def watched_route(console: Console) -> Iterator[None]:
 
 
 def send(console: Console, path: str) -> None:
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with contextlib.suppress(urllib.error.HTTPError):
-        opener.open(f"{console.proxy_url}/watched/{path}?apikey=hunter2").close()
+    Api(console.demo.regions["fra"].proxy_port).send("GET", f"/watched/{path}?apikey=hunter2")
 
 
 def send_until_shown(console: Console, page: Page, path: str) -> None:

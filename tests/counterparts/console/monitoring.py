@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 
 from demo import Api
 from harness import HOSTILE_NAMES, ZONE, Console
-from launcher import wait_until
+from kit.processes import wait_until
 from playwright.sync_api import expect
 
 

@@ -3,7 +3,7 @@
 from configuration import press
 from demo import Api
 from harness import Console
-from launcher import free_port
+from kit.processes import free_port
 from playwright.sync_api import expect
 from rollouts import wait_for_the_mistake_of_the_demo
 
@@ -21,7 +21,7 @@ def slow_check_a_running_rollout_is_named_where_its_failures_show(console: Conso
     wait_for_the_mistake_of_the_demo(console)
     console.admin("POST", "/services/open/routes", {"name": "tickets", "paths": ["/tickets"]})
     token = console.admin("POST", "/admin_tokens", {"name": "tickets-ci", "role": "write"})["token"]
-    job = Api(console.admin.connection.port, token)
+    job = Api(console.admin.endpoint.port, token)
     job("POST", "/rollouts", {"name": "new-tickets"})
     job.headers["Tidegate-Rollout"] = "new-tickets"
     service = job("POST", "/services", {"name": "tickets-v2", "host": "127.0.0.1", "port": free_port()})

@@ -5,7 +5,7 @@ import re
 from configuration import press
 from demo import Api
 from harness import Console
-from launcher import wait_until
+from kit.processes import wait_until
 from playwright.sync_api import expect
 
 

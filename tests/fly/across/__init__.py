@@ -1,1 +1,1 @@
-"""The rows of `across_regions.py`, and the clusters, clients and service that they share."""
+"""The rows of `across_regions.py`, and the cluster and the service that they share."""

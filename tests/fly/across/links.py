@@ -2,16 +2,15 @@
 
 import asyncio
 import itertools
+import time
 from collections.abc import Iterator
-from functools import partial
 
-from admin import admin, create, read
-from day.world import member_states
-from network import Network
-from reference.figures import Figure
+from kit.fly.admin import admin, create, member_states, read
+from kit.load.exchange import Outcome
+from kit.load.pace import open_load
+from kit.table import Figure
 
-from across.client import count_served, next_multiple, paced, sleep_until
-from across.clusters import CUSTOMERS, POLL_S, REGIONS, Bench, Cluster, Node, plugin, run_trial, spread
+from across.clusters import CUSTOMERS, PATIENCE_S, POLL_S, REGIONS, Bench, Cluster, Node, next_multiple, plugin, spread
 
 # Seconds from a cut to the measurement, in which the nodes notice the cut, and would declare each other dead.
 NOTICE_S = 30
@@ -25,17 +24,17 @@ CLIENTS = 12
 def chain(bench: Bench) -> Iterator[Figure]:
     """Five nodes have links only to their neighbours. The first gets a write and requests, and is then killed."""
     # Changes and counts could travel through PostgreSQL.
-    with bench.running([len(REGIONS)], has_database=False) as clusters:
-        yield from run_trial(partial(run_chain, bench.network), clusters)
+    return bench.measure(run_chain, len(REGIONS), has_database=False)
 
 
-async def run_chain(network: Network, cluster: Cluster) -> list[Figure]:
+async def run_chain(cluster: Cluster) -> list[Figure]:
     for route, window_s in WINDOWS_S.items():
         config = {"limit": [2 * COUNT], "window_size": [window_s], "window_type": "fixed", "strategy": "cluster"}
         await cluster.publish(route, plugin("rate-limiting-advanced", **config))
 
     pairs = itertools.permutations(enumerate(REGIONS), 2)
-    network.cut_links = {(source, target) for (index, source), (other, target) in pairs if abs(index - other) > 1}
+    far_links = {(source, target) for (index, source), (other, target) in pairs if abs(index - other) > 1}
+    cluster.app.network.cut_links = far_links
 
     living = list(cluster.nodes)
     wrongly_dead: set[str] = set()
@@ -76,11 +75,11 @@ async def spread_change(cluster: Cluster) -> Figure:
 
 async def spread_count(cluster: Cluster, route: str) -> Figure:
     window_s = WINDOWS_S[route]
-    if next_multiple(window_s) != next_multiple(window_s, 2 * NOTICE_S):
-        await sleep_until(next_multiple(window_s) + 1)
+    if next_multiple(window_s) != next_multiple(window_s, PATIENCE_S):
+        await asyncio.sleep(next_multiple(window_s) + 1 - time.time())
 
-    replies = await paced(lambda _: cluster.nodes[0].client.send(route, CUSTOMERS[0]), COUNT, 0.05)
-    served = count_served(replies)
+    outcomes = await open_load(lambda _: cluster.nodes[0].send(route, CUSTOMERS[0]), per_s=20, count=COUNT)
+    served = count_served(outcomes)
     assert served == COUNT, f"{served} of {COUNT} requests to {route} were served"
 
     def is_known(node: Node) -> bool:
@@ -94,19 +93,18 @@ async def spread_count(cluster: Cluster, route: str) -> Figure:
 
 def link(bench: Bench) -> Iterator[Figure]:
     """The link between two nodes is cut, and a client sends to both under a concurrency limit of 3."""
-    one, _, other, *_ = REGIONS
-    cuts = {"cut one way": {(one, other)}, "cut both ways": {(one, other), (other, one)}}
-
-    with bench.running(bench.options.sizes) as clusters:
-        run_trial(publish_slots, clusters)
-        for name, links in cuts.items():
-            bench.network.cut_links = links
-            yield from run_trial(partial(occupy_slots, name), clusters)
+    return bench.measure(cut_link)
 
 
-async def publish_slots(cluster: Cluster) -> list[Figure]:
+async def cut_link(cluster: Cluster) -> list[Figure]:
     await cluster.publish("slots", plugin("concurrency-limiting", limit=SLOTS, policy="cluster"), delay_s=6)
-    return []
+
+    one, _, other, *_ = REGIONS
+    figures = []
+    for name, links in {"cut one way": {(one, other)}, "cut both ways": {(one, other), (other, one)}}.items():
+        cluster.app.network.cut_links = links
+        figures += await occupy_slots(name, cluster)
+    return figures
 
 
 async def occupy_slots(cut: str, cluster: Cluster) -> list[Figure]:
@@ -117,14 +115,18 @@ async def occupy_slots(cut: str, cluster: Cluster) -> list[Figure]:
 
         async def fill(number: int) -> int:
             node = ends[(client + number) % 2]
-            sends = [node.client.send("slots", CUSTOMERS[client]) for _ in range(SLOTS)]
+            sends = [node.send("slots", CUSTOMERS[client]) for _ in range(SLOTS)]
             return count_served(await asyncio.gather(*sends))
 
-        return sum(await paced(fill, 2, 1.5))
+        return sum(await open_load(fill, per_s=1 / 1.5, count=2))
 
     await asyncio.sleep(NOTICE_S)
-    served = await paced(run_client, CLIENTS, 0.5)
+    served = await open_load(run_client, per_s=2, count=CLIENTS)
     return [
         Figure(f"{cut}: most served at once of {served}", max(served), "", SLOTS),
         Figure(f"{cut}: unused slots", max(0, SLOTS - min(served)), "", 0),
     ]
+
+
+def count_served(outcomes: list[Outcome]) -> int:
+    return sum(not outcome.failure for outcome in outcomes)

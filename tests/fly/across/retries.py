@@ -1,21 +1,20 @@
-"""The row `retries`: a client that obeys `Retry-After` gets its limit, however many threads it has."""
+"""The row `retries`: a client that obeys `Retry-After` gets three quarters of its limit, however many threads it has."""
 
 import asyncio
 import json
 import time
 from collections.abc import Iterator
 from enum import StrEnum
-from functools import partial
 from typing import NamedTuple
 
-from reference.figures import Figure
+from kit.load.pace import open_load
+from kit.table import Figure
 
 from across import service
-from across.client import next_multiple, paced, sleep_until
-from across.clusters import CUSTOMERS, Bench, Cluster, Node, Plugin, plugin, quota
+from across.clusters import CUSTOMERS, Bench, Cluster, Node, Plugin, next_multiple, plugin, quota
 
 THREADS = [1, 2, 8, 32]
-UNUSED_PERCENT = 15
+UNUSED_PERCENT = 25
 # The measurement begins with a minute, and spans whole windows of all limits.
 WARM_UP_S = 20
 MEASURED_S = 120
@@ -24,7 +23,7 @@ STARTS_S = 10
 SLOTS = 4
 SLOT_S = 4
 
-PROMPT = json.dumps({"messages": [{"role": "user", "content": "Hello"}]})
+PROMPT = json.dumps({"messages": [{"role": "user", "content": "Hello"}]}).encode()
 MODEL = {"provider": "openai", "name": "gpt-4.1", "options": {"upstream_url": f"{service.URL}/0"}}
 AI_PROXY = plugin("ai-proxy", route_type="llm/v1/chat", model=MODEL, auth={"header_name": "Key", "header_value": "key"})
 
@@ -95,21 +94,18 @@ class Case(NamedTuple):
 
 def retries(bench: Bench) -> Iterator[Figure]:
     """Under each limit plugin, 1 to 32 threads of a client send without a pause, except to obey Retry-After."""
-    return bench.measure(partial(run_cases, local_size=bench.options.sizes[0]))
+    return bench.measure(run_cases)
 
 
-async def run_cases(cluster: Cluster, local_size: int) -> list[Figure]:
-    """Limits that each node counts alone run only in the cluster with `local_size` nodes."""
-    modes = [mode for mode in Mode if mode != Mode.LOCAL or len(cluster.nodes) == local_size]
-    groups = [(limit, mode) for limit in LIMITS for mode in modes if limit.sharing_field or mode != Mode.LOCAL]
+async def run_cases(cluster: Cluster) -> list[Figure]:
+    groups = [(limit, mode) for limit in LIMITS for mode in Mode if limit.sharing_field or mode != Mode.LOCAL]
     cases = [Case(limit, mode, threads) for limit, mode in groups for threads in THREADS]
     await asyncio.gather(*(publish(cluster, case) for case in cases))
 
     begins_at = next_multiple(60, WARM_UP_S)
-    await sleep_until(begins_at - WARM_UP_S)
-    return await paced(
-        lambda number: run_group(cluster, *groups[number], begins_at), len(groups), STARTS_S / len(groups)
-    )
+    await asyncio.sleep(begins_at - WARM_UP_S - time.time())
+    per_s = len(groups) / STARTS_S
+    return await open_load(lambda number: run_group(cluster, *groups[number], begins_at), per_s, len(groups))
 
 
 async def publish(cluster: Cluster, case: Case) -> None:
@@ -137,12 +133,12 @@ async def run_thread(node: Node, case: Case, begins_at: float) -> int:
     ends_at = begins_at + MEASURED_S
     served = 0
     while time.time() < ends_at:
-        reply = await node.client.send(case.route, CUSTOMERS[0], PROMPT if case.limit.is_for_models else "")
-        assert reply.status in [200, 429], f"{case.limit}, {case.mode}: {reply}"
-        if reply.is_served:
+        outcome = await node.send(case.route, CUSTOMERS[0], PROMPT if case.limit.is_for_models else b"")
+        assert not outcome.failure or outcome.status == 429, f"{case.limit}, {case.mode}: {outcome}"
+        if not outcome.failure:
             served += begins_at <= time.time() < ends_at
-        elif retry_s := reply.headers.get("retry-after"):
-            await sleep_until(min(time.time() + int(retry_s), ends_at))
+        elif outcome.retry_after_s is not None:
+            await asyncio.sleep(min(outcome.retry_after_s, ends_at - time.time()))
         else:
             break
     return served

@@ -5,10 +5,11 @@ import itertools
 import re
 from collections.abc import Iterator
 
-from admin import create, delete
 from day.laws.status import CHECK_FAILED, run_check
-from host import log_path, wait_for
-from reference.figures import Figure
+from kit.fly.admin import create, delete
+from kit.host import log_path
+from kit.processes import wait_for
+from kit.table import Figure
 
 from across.clusters import CUSTOMERS, Bench, Cluster, Node, plugin, spread
 
@@ -37,7 +38,7 @@ async def cause_faults(cluster: Cluster) -> list[Figure]:
 
 async def send_traffic(cluster: Cluster) -> None:
     for node in itertools.cycle(cluster.nodes):
-        await node.client.send("api", CUSTOMERS[0])
+        await node.send("api", CUSTOMERS[0])
         await asyncio.sleep(0.2)
 
 
@@ -64,7 +65,7 @@ async def omit_secret(cluster: Cluster, faulty: Node) -> Figure:
 
 
 async def change_user(cluster: Cluster, faulty: Node) -> Figure:
-    faulty.variables["DATABASE_URL"] = faulty.variables["DATABASE_URL"].replace("fly-user", "wrong-user")
+    faulty.variables["DATABASE_URL"] = cluster.app.secrets["DATABASE_URL"].replace("fly-user", "wrong-user")
     await asyncio.to_thread(faulty.restart)
     return await await_reports(cluster, faulty, "a wrong database user", r"database|PostgreSQL")
 
@@ -73,7 +74,7 @@ async def await_health(cluster: Cluster) -> None:
     def passes() -> bool:
         return all(run_check(node).returncode == 0 for node in cluster.nodes)
 
-    await asyncio.to_thread(wait_for, f"--check passes on all of {cluster}", passes, 1)
+    await asyncio.to_thread(wait_for, "--check passes on all nodes", passes, 1)
 
 
 async def await_reports(cluster: Cluster, faulty: Node, fault: str, cause: str) -> Figure:

@@ -5,15 +5,19 @@ import csv
 import itertools
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
 
-from admin import read
-from reference.figures import Figure
+from kit.fly.admin import read
+from kit.table import Figure
 
-from across.clusters import CUSTOMERS, SPREAD_S, Bench, Cluster, Node, counter_of, plugin, quota, run_trial
+from across.clusters import CUSTOMERS, Bench, Cluster, Node, counter_of, plugin, quota
 
 REQUESTS_PER_S = 30
 # Seconds of traffic before each replacement of a node, and after the last.
 PAUSE_S = 5
+# Seconds from the end of the traffic to the comparison, in which a double count would also arrive.
+SPREAD_S = 15
 # Customers with an odd number roam. The others stay at one node while it is in service.
 CALLERS = CUSTOMERS[:4]
 # By route. The limit of `tight` is reached during the upgrade.
@@ -29,7 +33,7 @@ class Load:
         self.cluster = cluster
         # By route and customer.
         self.served: Counter[tuple[str, str]] = Counter()
-        self.failures: Counter[int] = Counter()
+        self.failures: Counter[str] = Counter()
         self.is_running = True
 
     async def run(self) -> None:
@@ -45,31 +49,30 @@ class Load:
                 await asyncio.sleep(1 / REQUESTS_PER_S)
 
     async def send(self, node: Node, route: str, customer: str) -> None:
-        reply = await node.client.send(route, customer)
-        if reply.is_served:
+        outcome = await node.send(route, customer)
+        if not outcome.failure:
             self.served[route, customer] += 1
-        elif (route, reply.status) != ("tight", 429):
-            self.failures[reply.status] += 1
+        elif (route, outcome.status) != ("tight", 429):
+            self.failures[outcome.failure] += 1
 
 
 def upgrade(bench: Bench) -> Iterator[Figure]:
     """Under load, one node after another changes from the program of --before to the new one."""
     bench.app.image.set_program(bench.options.before)
     try:
-        with bench.running(bench.options.sizes) as clusters:
-            bench.app.image.set_program(bench.options.program)
-            yield from run_trial(replace_nodes, clusters)
+        yield from bench.measure(partial(replace_nodes, bench.options.program))
     finally:
         bench.app.image.set_program(bench.options.program)
 
 
-async def replace_nodes(cluster: Cluster) -> list[Figure]:
+async def replace_nodes(program: Path, cluster: Cluster) -> list[Figure]:
     for route, limit in LIMITS.items():
         await cluster.publish(route, limit, plugin("metering"))
     load = Load(cluster)
     running = asyncio.create_task(load.run())
 
-    await asyncio.to_thread(cluster.migrate)
+    cluster.app.image.set_program(program)
+    await asyncio.to_thread(cluster.app.release)
     for node in cluster.nodes:
         await asyncio.sleep(PAUSE_S)
         await asyncio.to_thread(node.restart)
@@ -86,7 +89,7 @@ def compare(cluster: Cluster, load: Load) -> list[Figure]:
     usage = [text for node in cluster.nodes for text in wrong_usage(node, load)]
     return [
         Figure("served", load.served.total(), "requests"),
-        Figure(f"failed, by status {dict(load.failures)}", load.failures.total(), "", 0),
+        Figure(f"failed {dict(load.failures)}", load.failures.total(), "", 0),
         Figure("most served under the limit of 60", max(load.served["tight", caller] for caller in CALLERS), ""),
         Figure(f"counters that differ from what was served {counts[:5]}", len(counts), "", 0),
         Figure(f"rows of usage that differ {usage[:5]}", len(usage), "", 0),

@@ -6,13 +6,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from bulk.client import Protocol
-from cgroups import Cgroup
-from host import give, log_path, run, start
-from launcher import environment
-from machines import App, Machine
-from network import ON_THE_HOST
-from reference import configuration, gauges
+from kit.fly import gauges
+from kit.fly.cgroups import Cgroup
+from kit.fly.machines import App, Machine
+from kit.host import create_certificate, give, log_path
+from kit.load.client import Protocol
+from kit.network import ON_THE_HOST
+from kit.processes import run
+from kit.services.nginx import start_nginx
+from reference import configuration
 from reference.configuration import METRICS, Document
 from reference.sites import Host, Site
 
@@ -22,7 +24,7 @@ PORTS = {"healthy": 8101, "troubled": 8102, "api": configuration.PORT}
 KEY = "key-of-the-benchmark"
 # On a busy host, opening all streams may take longer than the default of a minute.
 READ_TIMEOUT_S = 600
-# nginx must not be killed, because its figures are the bounds. 10,000 of its connections with TLS fill 512 MB.
+# 10,000 of nginx's connections with TLS would fill 512 MB.
 NGINX_MEMORY_BYTES = 4 << 30
 # With larger buffers, the kernel would hold the bodies in place of the gateway.
 SMALL_SOCKET_BUFFERS = "for file in /proc/sys/net/ipv4/tcp_[rw]mem; do echo 4096 65536 131072 >$file; done"
@@ -64,7 +66,6 @@ class Gateway(Machine):
     def __init__(self, app: App, setup: Setup):
         super().__init__(app, app.config["primary_region"])
         self.setup = setup
-        self.limits = ["prlimit", f"--nofile={setup.files}"] if setup.files else []
         self.in_network = ["nsenter", f"--net=/run/netns/{self.id}"]
         run(*self.in_network, "sh", "-ec", SMALL_SOCKET_BUFFERS)
 
@@ -77,13 +78,16 @@ class Gateway(Machine):
 
 
 class Node(Gateway):
+    def __init__(self, app: App, setup: Setup):
+        super().__init__(app, setup)
+        listeners = f"{app.config['env']['TIDEGATE_PROXY_LISTEN']}, 0.0.0.0:8080 http2, 0.0.0.0:8443 http2 ssl"
+        self.variables["TIDEGATE_PROXY_LISTEN"] = listeners
+        if setup.client_memory_max:
+            self.variables["TIDEGATE_CLIENT_MEMORY_MAX"] = setup.client_memory_max
+
     def enter(self, command: list[str], has_volume: bool = True, user: str | None = None) -> list[str]:
-        listeners = f"{self.app.config['env']['TIDEGATE_PROXY_LISTEN']}, 0.0.0.0:8080 http2, 0.0.0.0:8443 http2 ssl"
-        settings = {"proxy_listen": listeners}
-        if self.setup.client_memory_max:
-            settings["client_memory_max"] = self.setup.client_memory_max
-        variables = [f"{name}={value}" for name, value in environment(settings).items()]
-        return [*self.limits, *super().enter(["env", *variables, *command], has_volume, user)]
+        limits = ["prlimit", f"--nofile={self.setup.files}"] if self.setup.files else []
+        return [*limits, *super().enter(command, has_volume, user)]
 
 
 class Nginx(Gateway):
@@ -91,17 +95,15 @@ class Nginx(Gateway):
         cgroup = gauges.cgroup_of(self)
         cgroup.limit_memory(NGINX_MEMORY_BYTES)
         give(self.volume, "nobody:")
-        file = self.volume / "nginx.conf"
-        file.write_text(nginx_configuration(self.volume, self.app))
-        command = [*self.limits, *self.in_network, "nginx", "-e", "stderr", "-c", str(file)]
-        self.process = start(self.log.name, *cgroup.enter(command))
+        create_certificate(self.volume)
+        workers = f"worker_processes {self.app.cpus};"
+        http = nginx_directives(self.volume)
+        self.process = start_nginx(self.log.name, self.volume, workers, http, cgroup.enter(self.in_network))
         self.process.wait_for_port(Protocol().port, self.ipv4)
 
     def end(self) -> None:
         """Not with SIGKILL, which would leave the workers running."""
-        assert self.process
-        self.process.terminate()
-        self.process.wait()
+        self.process.stop()
 
 
 class Gateways:
@@ -124,7 +126,7 @@ class Gateways:
             gauges.require_alive(gateway)
         finally:
             gateway.end()
-            self.app.created.remove(gateway)
+            self.app.started.discard(gateway)
             run("find", gateway.volume, "-delete")
 
 
@@ -155,19 +157,12 @@ def declarative() -> Document:
     }
 
 
-def nginx_configuration(folder: Path, app: App) -> str:
-    """Changes a default only where nginx could not serve the requests, or would have fewer workers or connections."""
+def nginx_directives(folder: Path) -> str:
+    """Changes a default only where nginx could not serve the requests, or would keep fewer connections."""
     upstreams = [f"upstream {name} {{ server {ON_THE_HOST}:{port}; keepalive 512; }}" for name, port in PORTS.items()]
     locations = [f"location /{name} {{ proxy_pass http://{name}; }}" for name in PORTS]
     return f"""
-daemon off;
-pid {folder}/nginx.pid;
-error_log stderr;
-worker_processes {app.cpus};
-events {{ worker_connections 32768; }}
-http {{
     access_log {folder}/access.log;
-    {configuration.temporary_paths(folder)}
     client_max_body_size 0;
     keepalive_requests 10000;
     map $http_upgrade $upgrading {{ "" ""; default upgrade; }}
@@ -177,13 +172,11 @@ http {{
         listen 8080 http2;
         listen 8443 http2 ssl;
         ssl_protocols TLSv1.3;
-        ssl_certificate {app.volumes}/certificate.pem;
-        ssl_certificate_key {app.volumes}/key.pem;
+        ssl_certificate {folder}/certificate.pem;
+        ssl_certificate_key {folder}/key.pem;
         proxy_http_version 1.1;
         proxy_read_timeout {READ_TIMEOUT_S};
         proxy_set_header Upgrade $http_upgrade;
         proxy_set_header Connection $upgrading;
         {" ".join(locations)}
-    }}
-}}
-"""
+    }}"""

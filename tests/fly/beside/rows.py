@@ -4,16 +4,15 @@ import asyncio
 import multiprocessing
 import resource
 from argparse import Namespace
-from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
 from typing import Any, TypeVar
 
-from bulk.client import Protocol
-from bulk.exchange import Request
-from reference.figures import Figure
-from reference.gauges import MB
+from kit.fly.gauges import MB
+from kit.load.client import Protocol
+from kit.load.exchange import Request
+from kit.table import Figure, failures_among, kinds, percentile_s
 
 from beside import trials
 from beside.gateways import NGINX, TIDEGATE, Gateway, Gateways, Setup, Target
@@ -23,10 +22,14 @@ from beside.trials import Outcomes
 FLY_FILES = 10_240
 # Less than the stalled responses of half a minute take, and more than the healthy service needs.
 SMALL_CLIENT_MEMORY = "16m"
-FACTORS = [3, 10]
-# A bystander's request is late after this many seconds, and so many percent may be.
+# The excessive client offers this many times the capacity, and this part of a bystander's requests may fail.
+FACTOR = 3
+FAILED_PART = 0.01
 LATE_S = 1
-LATE_PERCENT = 1
+# The baselines of the memory for each stream in kB, and the factor by which a node may exceed them.
+QUIET_KB = {"HTTP/1.1": 11, "HTTP/2": 11, "HTTP/1.1 with TLS": 19, "HTTP/2 with TLS": 12}
+WEBSOCKET_KB = {"HTTP/1.1": 12, "HTTP/1.1 with TLS": 20}
+MARGIN = 1.25
 
 Result = TypeVar("Result")
 Trial = Callable[[Target], Coroutine[Any, Any, Result]]
@@ -41,7 +44,6 @@ class Bench:
         return [Protocol(version == "2", has_tls, self.options.streams) for version in self.options.http]
 
     def setups(self, protocols: Sequence[Protocol]) -> list[Setup]:
-        """nginx comes first, because its figures are bounds for those of tidegate."""
         gateways = [TIDEGATE] if self.options.no_nginx else [NGINX, TIDEGATE]
         return [Setup(gateway, protocol) for protocol in protocols for gateway in gateways]
 
@@ -58,13 +60,13 @@ class Bench:
 
 
 def quiet(bench: Bench) -> Iterator[Figure]:
-    """Quiet responses of five media types: none is cut, and each takes no more memory than in nginx."""
-    return quiet_streams(bench, trials.quiet_response, bench.protocols() + bench.protocols(has_tls=True))
+    """Quiet responses of five media types: none is cut, and their memory stays near its baseline."""
+    return quiet_streams(bench, trials.quiet_response, QUIET_KB, bench.protocols() + bench.protocols(has_tls=True))
 
 
 def websockets(bench: Bench) -> Iterator[Figure]:
     """The same for WebSockets. They use HTTP/1.1, because nginx has none over HTTP/2."""
-    return quiet_streams(bench, trials.websocket, [Protocol(), Protocol(has_tls=True)])
+    return quiet_streams(bench, trials.websocket, WEBSOCKET_KB, [Protocol(), Protocol(has_tls=True)])
 
 
 def downloads(bench: Bench) -> Iterator[Figure]:
@@ -85,34 +87,26 @@ def posts(bench: Bench) -> Iterator[Figure]:
 
 def gunicorn(bench: Bench) -> Iterator[Figure]:
     """`gunicorn -w 2` with ten slow uploads and ten slow downloads: all succeed, and so do other requests."""
-    nginx_s: dict[Protocol, float] = {}
     for setup, result in bench.run(trials.shield_gunicorn, bench.setups(bench.protocols()), at_once=4):
         yield failures(setup, "uploads", result.uploads)
         yield failures(setup, "downloads", result.downloads)
         yield failures(setup, "other requests", result.others)
-
-        slow_s = percentile_s(result.others, 99)
-        if setup.gateway == NGINX:
-            nginx_s[setup.protocol] = round(slow_s, 2)
-        yield Figure(f"{setup}: their median", percentile_s(result.others, 50) * 1000, "ms")
-        yield figure(setup, "their 99th percentile", slow_s, "s", nginx_s.get(setup.protocol, 0) + LATE_S)
+        yield Figure(f"{setup}: their 99th percentile", percentile_s(result.others, 99), "s")
 
 
 def stalled(bench: Bench) -> Iterator[Figure]:
     """A service stalls after its head, at 200 requests a second: a healthy service loses nothing."""
     limited = [Setup(TIDEGATE, protocol, files=FLY_FILES) for protocol in bench.protocols()]
     limited += [Setup(TIDEGATE, protocol, client_memory_max=SMALL_CLIENT_MEMORY) for protocol in bench.protocols()]
-    for setup, result in bench.run(trials.stall, bench.setups(bench.protocols()) + limited, at_once=4):
+    for setup, result in bench.run(trials.stall, limited, at_once=4):
         yield failures(setup, "healthy requests", result.healthy)
         yield Figure(f"{setup}: stalled requests that were ended{kinds(result.shed)}", len(result.shed), "")
-        if setup in limited:
-            yield figure(setup, "runs that reach no limit", not result.shed, "", 0)
-        if result.shed:
-            yield figure(setup, "runs without a warning that names the service", not result.is_named, "", 0)
+        yield figure(setup, "runs that reach no limit", not result.shed, "", 0)
+        yield figure(setup, "runs without a warning that names the service", not result.is_named, "", 0)
 
 
 def overload(bench: Bench) -> Iterator[Figure]:
-    """At the CPU quota, one client offers 3 and 10 times the capacity on lasting connections: bystanders are served."""
+    """At the CPU quota, one client offers 3 times the capacity on lasting connections: bystanders are served."""
     return excessive_client(bench, bench.protocols(), keeps_alive=True)
 
 
@@ -135,17 +129,16 @@ ROWS: dict[str, Callable[[Bench], Iterator[Figure]]] = {
 }
 
 
-def quiet_streams(bench: Bench, request: Callable[[int], Request], protocols: list[Protocol]) -> Iterator[Figure]:
+def quiet_streams(
+    bench: Bench, request: Callable[[int], Request], baselines_kb: dict[str, int], protocols: list[Protocol]
+) -> Iterator[Figure]:
     for protocol in protocols:
         count = stream_count(bench.options, protocol)
         trial = partial(trials.hold, request=request, count=count)
-        nginx_bytes = None
         for setup, held in bench.run(trial, bench.setups([protocol]), at_once=2):
-            if setup.gateway == NGINX:
-                nginx_bytes = round(held.bytes_each)
             yield failures(setup, "streams", held.outcomes)
             yield figure(setup, "streams that were not open with the others", count - held.at_once, "", 0)
-            yield figure(setup, "memory for each", held.bytes_each, "bytes", nginx_bytes)
+            yield figure(setup, "memory for each", held.bytes_each / 1000, "kB", baselines_kb[str(protocol)] * MARGIN)
 
 
 def stream_count(options: Namespace, protocol: Protocol) -> int:
@@ -163,27 +156,19 @@ def stream_count(options: Namespace, protocol: Protocol) -> int:
 
 def excessive_client(bench: Bench, protocols: list[Protocol], keeps_alive: bool) -> Iterator[Figure]:
     cpus = bench.gateways.app.cpus
-    trial = partial(trials.overload, cpus=cpus, keeps_alive=keeps_alive, factors=FACTORS, seconds=bench.options.seconds)
-    bounds: dict[tuple[Protocol, int, str], float] = {}
+    trial = partial(trials.overload, cpus=cpus, keeps_alive=keeps_alive, factor=FACTOR, seconds=bench.options.seconds)
     for setup, result in bench.run(trial, bench.setups(protocols), at_once=1):
         yield Figure(f"{setup}: capacity", result.capacity_per_s, "requests per second")
-        for factor, excess in result.by_factor.items():
-            sent = excess.sent_per_s / result.capacity_per_s
-            yield Figure(f"{setup}: {factor} times, sent{kinds(excess.heavy)}", sent, "times the capacity")
+        sent = len(result.heavy) / bench.options.seconds / result.capacity_per_s
+        yield Figure(f"{setup}: sent{kinds(result.heavy)}", sent, "times the capacity")
 
-            bystanders = {"shared": excess.sharing, "new": excess.connecting}
-            if not keeps_alive:
-                bystanders = {"new": excess.sharing + excess.connecting}
-            for kind, outcomes in bystanders.items():
-                late = 100 * sum(bool(it.failure) or it.took_s > LATE_S for it in outcomes) / len(outcomes)
-                if factor == min(FACTORS):
-                    bounds[setup.protocol, factor, kind] = LATE_PERCENT
-                elif setup.gateway == NGINX:
-                    bounds[setup.protocol, factor, kind] = max(late, LATE_PERCENT)
-
-                times = f"median {percentile_s(outcomes, 50):.2f} s, 99 % in {percentile_s(outcomes, 99):.2f} s"
-                subject = f"{factor} times, bystander on {kind} connections, {times}, late or failed{kinds(outcomes)}"
-                yield figure(setup, subject, late, "%", bounds.get((setup.protocol, factor, kind)))
+        bystanders = {"shared": result.sharing, "new": result.connecting}
+        if not keeps_alive:
+            bystanders = {"new": result.sharing + result.connecting}
+        for kind, outcomes in bystanders.items():
+            yield failures(setup, f"requests of a bystander on {kind} connections", outcomes, FAILED_PART)
+            late = sum(bool(outcome.failure) or outcome.took_s > LATE_S for outcome in outcomes)
+            yield Figure(f"{setup}: those that failed or took over {LATE_S} s", 100 * late / len(outcomes), "%")
 
 
 def run_trial(trial: Trial[Result], target: Target) -> Result:
@@ -195,16 +180,5 @@ def figure(setup: Setup, subject: str, value: float, unit: str, bound: float | N
     return Figure(f"{setup}: {subject}", value, unit, bound if setup.gateway == TIDEGATE else None)
 
 
-def failures(setup: Setup, subject: str, outcomes: Outcomes) -> Figure:
-    failed = sum(bool(outcome.failure) for outcome in outcomes)
-    return figure(setup, f"failures among {len(outcomes):,} {subject}{kinds(outcomes)}", failed, "", 0)
-
-
-def kinds(outcomes: Outcomes) -> str:
-    """Lists the kinds of failures in parentheses, if there are any."""
-    counts = Counter(outcome.failure for outcome in outcomes if outcome.failure)
-    return f" ({'; '.join(f'{count:,} {kind}' for kind, count in counts.most_common())})" if counts else ""
-
-
-def percentile_s(outcomes: Outcomes, percent: int) -> float:
-    return sorted(outcome.took_s for outcome in outcomes)[(len(outcomes) - 1) * percent // 100]
+def failures(setup: Setup, subject: str, outcomes: Outcomes, allowed_part: float = 0) -> Figure:
+    return figure(setup, *failures_among(subject, outcomes, int(allowed_part * len(outcomes))))

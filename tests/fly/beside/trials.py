@@ -1,23 +1,21 @@
 """What the clients and services of one gateway do. Each trial has a process of its own, and judges nothing."""
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import NamedTuple
 
-from bulk.client import Client, from_address
-from bulk.exchange import Outcome, Request
-from bulk.http1 import UPGRADE
-from bulk.service import QUIET_BYTES, SOCKET_BYTES, Service
-from cgroups import SHARED_CPU_QUOTA_US
-from host import start
-from launcher import WAIT_S
+from kit.fly.cgroups import SHARED_CPU_QUOTA_US
+from kit.host import start
+from kit.load.client import Client, from_address
+from kit.load.exchange import Outcome, Request
+from kit.load.http1 import UPGRADE
+from kit.load.pace import closed_load, during, eventually, open_load, repeat
+from kit.processes import REPOSITORY, WAIT_S
+from kit.services.bulk import QUIET_BYTES, SOCKET_BYTES, Service
 
 from beside.gateways import KEY, Target
 
-TICK_S = 0.01
 # Requests begin in batches of this size, which fit into nginx's default backlog.
 BATCH = 200
 # Seconds in which a batch must reach the service.
@@ -34,6 +32,7 @@ CAPACITY_S = 3
 # The excessive client sends no further request while this many wait. A node with Fly's open files can accept them.
 IN_PROGRESS_MAX = 4000
 BURST_INTERVAL_S = 0.5
+POST_BODY = bytes(200_000)
 
 Outcomes = list[Outcome]
 
@@ -63,17 +62,12 @@ class Stall(NamedTuple):
     is_named: bool
 
 
-class Excess(NamedTuple):
-    sent_per_s: float
+class Overload(NamedTuple):
+    capacity_per_s: float
     heavy: Outcomes
     # Of a bystander on the connections of the heavy client, and of one who opens a connection for each request.
     sharing: Outcomes
     connecting: Outcomes
-
-
-class Overload(NamedTuple):
-    capacity_per_s: float
-    by_factor: dict[int, Excess]
 
 
 class Bursts(NamedTuple):
@@ -90,11 +84,13 @@ def websocket(number: int) -> Request:
 
 
 def waiting_post(number: int) -> Request:
-    return Request("/healthy/wait/0", (from_address(number),), body_bytes=200_000)
+    return Request("/healthy/wait/0", (from_address(number),), body=POST_BODY)
 
 
 def file(number: int, length: int, timeout_s: float, bytes_per_s: int = 0, body_bytes: int = 0) -> Request:
-    return Request(f"/healthy/file/{length}", (from_address(number),), body_bytes, bytes_per_s, length, timeout_s)
+    return Request(
+        f"/healthy/file/{length}", (from_address(number),), bytes(body_bytes), bytes_per_s, length, timeout_s
+    )
 
 
 def api_call(number: int) -> Request:
@@ -145,8 +141,8 @@ async def download(target: Target, count: int) -> Transfers:
 async def shield_gunicorn(target: Target) -> Shielding:
     """Each slow transfer takes 40 s, and Gunicorn kills a worker after 30 s with one request."""
     listener = target.listener("healthy")
-    options = ["-w", 2, "--bind", f"fd://{listener.fileno()}", "--chdir", Path(__file__).parent]
-    command = ["env", "PYTHONDONTWRITEBYTECODE=1", "gunicorn", *options, "wsgi:application"]
+    options = ["-w", 2, "--bind", f"fd://{listener.fileno()}", "--chdir", REPOSITORY / "tests"]
+    command = ["env", "PYTHONDONTWRITEBYTECODE=1", "gunicorn", *options, "kit.services.apps:files"]
     with start(f"gunicorn-{target.address}", *command, pass_fds=[listener.fileno()]) as gunicorn:
         client = Client(target.address, target.protocol)
         first = await client.send(file(0, 100, WAIT_S))
@@ -190,21 +186,18 @@ async def stall(target: Target) -> Stall:
     return Stall(await asyncio.gather(*quiet) + downloads + posts, shed, is_named)
 
 
-async def overload(target: Target, cpus: int, keeps_alive: bool, factors: list[int], seconds: int) -> Overload:
+async def overload(target: Target, cpus: int, keeps_alive: bool, factor: int, seconds: int) -> Overload:
     shared = Client(target.address, target.protocol, keeps_alive)
     connecting = Client(target.address, target.protocol, keeps_alive=False)
     capacity_per_s = await throttle(target, cpus, shared)
     bystanders = BYSTANDERS_PER_S * seconds
 
-    by_factor = {}
-    for factor in factors:
-        heavy, sharing, others = await asyncio.gather(
-            flood(shared, factor * capacity_per_s, seconds),
-            at_rate(shared, lambda _: api_call(2), BYSTANDERS_PER_S, bystanders),
-            at_rate(connecting, lambda _: api_call(3), BYSTANDERS_PER_S, bystanders),
-        )
-        by_factor[factor] = Excess(len(heavy) / seconds, heavy, sharing, others)
-    return Overload(capacity_per_s, by_factor)
+    outcomes = await asyncio.gather(
+        flood(shared, factor * capacity_per_s, seconds),
+        at_rate(shared, lambda _: api_call(2), BYSTANDERS_PER_S, bystanders),
+        at_rate(connecting, lambda _: api_call(3), BYSTANDERS_PER_S, bystanders),
+    )
+    return Overload(capacity_per_s, *outcomes)
 
 
 async def send_bursts(target: Target, cpus: int, share: float, seconds: int) -> Bursts:
@@ -223,16 +216,10 @@ async def send_bursts(target: Target, cpus: int, share: float, seconds: int) -> 
 async def throttle(target: Target, cpus: int, client: Client) -> float:
     """Enforces the CPU quota of fly.toml, and returns the requests per second that the gateway then serves."""
 
-    async def call_until(deadline: float) -> int:
-        served = 0
-        while time.monotonic() < deadline:
-            served += not (await client.send(api_call(1))).failure
-        return served
-
     async def served_per_s(seconds: float) -> float:
         began = time.monotonic()
-        counts = await asyncio.gather(*(call_until(began + seconds) for _ in range(CAPACITY_CLIENTS)))
-        return sum(counts) / (time.monotonic() - began)
+        outcomes = await closed_load(client.send, during(seconds, lambda: api_call(1)), CAPACITY_CLIENTS)
+        return sum(not outcome.failure for outcome in outcomes) / (time.monotonic() - began)
 
     target.cgroup.limit_cpu(cpus * SHARED_CPU_QUOTA_US)
     assert await served_per_s(1), "the gateway serves no request"
@@ -263,26 +250,4 @@ async def serve(target: Target, name: str) -> Service:
 
 
 async def at_rate(client: Client, request: Callable[[int], Request], per_s: float, count: int) -> Outcomes:
-    pending = []
-    await repeat(lambda number: pending.append(client.send(request(number))), per_s, count)
-    return await asyncio.gather(*pending)
-
-
-async def repeat(action: Callable[[int], None], per_s: float, count: int) -> None:
-    """Keeps to the schedule: after a delay, all actions that are due happen at once."""
-    began = time.monotonic()
-    for number in range(count):
-        if (early_s := began + number / per_s - time.monotonic()) > 0:
-            await asyncio.sleep(max(early_s, TICK_S))
-        elif number % BATCH == 0:
-            await asyncio.sleep(0)
-        action(number)
-
-
-async def eventually(condition: Callable[[], bool], limit_s: float) -> bool:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(limit_s):
-            while not condition():
-                await asyncio.sleep(TICK_S)
-            return True
-    return False
+    return await open_load(lambda number: client.send(request(number)), per_s, count)

@@ -2,19 +2,20 @@
 
 import time
 from collections.abc import Iterable
+from functools import partial
 
-from admin import admin, create, delete
-from clients import HOST
-from host import wait_for
-from launcher import wait_until
-from machines import Machine
+from kit.calls import HOST
+from kit.customers import key_of
+from kit.fly.admin import EVERYWHERE, admin, create, delete, member_states
+from kit.fly.machines import Machine
+from kit.processes import at_once, sleep_until, wait_for, wait_until
 from shop import PRIMARY
 
-from day.configuration import PLANS, READERS, key_of
+from day.configuration import PLANS, READERS
 from day.sales import Credit, PlanChange
 from day.situation import HEALTHY, WITHOUT_DATABASE
 from day.traffic import Change, Excuse, Purpose, Request
-from day.world import EVERYWHERE, UNREPORTED_S, World, at_once, member_states, sleep_until
+from day.world import UNREPORTED_S, World
 
 # Seconds after a deployment in which the nodes divide the monthly rights equally again. A new node waits for 45.
 REBALANCE_S = 55
@@ -119,8 +120,12 @@ def scale_down(world: World, region: str) -> None:
 
 def remove_dead(world: World) -> None:
     machine = world.any_machine()
+
+    def is_dead(member: Machine) -> bool:
+        return member_states(machine).get(member.id, "dead") == "dead"
+
     for dead in world.absent:
-        wait_for(f"{dead} is dead", lambda dead=dead: member_states(machine).get(dead.id, "dead") == "dead", 1)
+        wait_for(f"{dead} is dead", partial(is_dead, dead), 1)
         machine.console(f"tidegate cluster remove {dead.id}")
         world.departures[dead.id] = time.time()
 

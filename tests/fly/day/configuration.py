@@ -1,10 +1,13 @@
 """The services, routes, limits and customers of the gateway. The path of a route is its name."""
 
-from clients import Service
-from network import ON_THE_HOST
+from typing import Any
+
+from kit import clock
+from kit.customers import FIRST_PLAN, key_of
+from kit.network import ON_THE_HOST
 from shop import PORT
 
-from day import clock, library, orders
+from day import library, orders
 
 MINUTE_LIMIT = 30
 # No customer reaches it.
@@ -14,8 +17,7 @@ STRICT_WAIT_MS = 5000
 SHOP_ROUTES = ["shared", "minute", "month", "writes", "paid"]
 # The units of a request to the route `paid`, and the monthly limits of its plans, which refuse nobody.
 PRICE = 3
-PLANS = {"basic": {"limit": 2, "mode": "soft"}, "pro": {"limit": SHARED_LIMIT, "mode": "hard"}}
-FIRST_PLAN = "basic"
+PLANS = {FIRST_PLAN: {"limit": 2, "mode": "soft"}, "pro": {"limit": SHARED_LIMIT, "mode": "hard"}}
 MEDIA_PORT = 8081
 HUNG_PORT = 8082
 FEEDS_PORT = 8083
@@ -28,11 +30,7 @@ BUYER = "buyer"
 CACHE = {"name": "proxy-cache", "config": {"strategy": "memory", "cache_control": True}}
 
 
-def key_of(customer: str) -> str:
-    return f"key-of-{customer}"
-
-
-def declarative(customers: list[str]) -> dict:
+def declarative(customers: list[str]) -> dict[str, Any]:
     """Returns all entities but the strict limits."""
     shared = {"name": "rate-limiting", "config": {"minute": SHARED_LIMIT, "month": SHARED_LIMIT, "policy": "cluster"}}
     paid = route("paid", *map(quota, PLANS)) | {"tags": [f"cost:{PRICE}"]}
@@ -49,7 +47,7 @@ def declarative(customers: list[str]) -> dict:
     ]
     services = [
         shop,
-        {"name": "echo", "url": Service.url, "routes": [route("echo")]},
+        {"name": "echo", "url": "http://echo.internal:8080", "routes": [route("echo")]},
         {"name": "library", "url": library.URL, "routes": documents},
         {"name": "files", "url": f"http://{ON_THE_HOST}:{MEDIA_PORT}", "routes": [route("files", CACHE)]},
         {"name": "events", "url": f"http://{ON_THE_HOST}:{MEDIA_PORT}", "routes": [route("events")]},
@@ -68,16 +66,16 @@ def declarative(customers: list[str]) -> dict:
     }
 
 
-def quota(plan: str) -> dict:
+def quota(plan: str) -> dict[str, Any]:
     config = {"limits": [PLANS[plan] | {"period": "month"}], "time_zone": clock.TIME_ZONE}
     return {"name": "quota", "consumer_group": plan, "config": config}
 
 
-def strict_limit(period: str, limit: int) -> dict:
+def strict_limit(period: str, limit: int) -> dict[str, Any]:
     """Returns the plugin for the route that has the name of the period."""
     config = {period: limit, "policy": "cluster", "guarantee": "strict", "strict_wait_ms": STRICT_WAIT_MS}
     return {"name": "rate-limiting", "config": config}
 
 
-def route(name: str, *plugins: dict) -> dict:
+def route(name: str, *plugins: dict[str, Any]) -> dict[str, Any]:
     return {"name": name, "paths": [f"/{name}"], "plugins": list(plugins)}

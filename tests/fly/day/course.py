@@ -7,12 +7,12 @@ import time
 import traceback
 from argparse import Namespace
 from collections.abc import Iterator, Sequence
-from http.client import HTTPException
 from pathlib import Path
-from subprocess import TimeoutExpired
 
-import cgroups
-from host import prepare_folder, run
+from kit.fly import cgroups
+from kit.host import prepare_folder
+from kit.processes import sleep_until
+from kit.table import ERRORS
 
 from day import actions
 from day.laws import LAWS, Law
@@ -20,22 +20,19 @@ from day.laws.strict import is_whole
 from day.plan import Step
 from day.situation import State
 from day.traffic import Excuse
-from day.world import World, sleep_until
+from day.world import World
 
 # New shares apply to windows that begin this many seconds after they were written; and the time for writing them.
 SHARES_LEAD_S = 20
 SHARES_WRITE_S = 8
 # Maximum number of violations that are printed for one check.
 SHOWN_MAX = 4
-# What a node can cause. Any other exception is a mistake in the test.
-ERRORS = (AssertionError, HTTPException, OSError, TimeoutExpired)
 
 
 def live(options: Namespace, steps: list[Step], logs: Path) -> bool:
     """Returns whether all laws have held."""
     began = time.time()
-    folder = prepare_folder()
-    run("mount", "--bind", logs, folder / "logs")
+    folder = prepare_folder(logs)
     cgroup = None if options.no_limits else cgroups.named(folder.name)
     world = World(folder, options, len(steps), cgroup)
 

@@ -5,22 +5,27 @@ The services run on the host of the Machines, because so many packets would dela
 
 import contextlib
 import http.client
-import http.server
 import itertools
 import resource
 import socket
-import socketserver
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
-from clients import HOST
-from machines import Machine
-from network import ON_THE_HOST
+from kit.calls import HOST, Endpoint
+from kit.customers import key_of
+from kit.fly.machines import Machine
+from kit.load.client import Client
+from kit.load.exchange import Request
+from kit.load.pace import background_loop, in_background, repeat
+from kit.network import ON_THE_HOST
+from kit.services.bulk import Service
+from kit.services.threaded import Server, Visit
+from kit.table import ERRORS
 
-from day.configuration import CROWD, HUNG_PORT, MEDIA_PORT, key_of
+from day.configuration import CROWD, HUNG_PORT, MEDIA_PORT
 
 FILE = Random(0).randbytes(1_500_000)
 PIECE_BYTES = 32 << 10
@@ -34,33 +39,6 @@ OTHER_FILES = 400
 HEADERS = {"Host": HOST, "apikey": key_of(CROWD)}
 
 
-class Media(http.server.BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-
-    def do_GET(self) -> None:
-        if self.path != "/live":
-            fields = f"Cache-Control: max-age=600\r\nContent-Type: text/plain\r\nContent-Length: {len(FILE)}"
-            self.wfile.write(f"HTTP/1.1 200 OK\r\n{fields}\r\n\r\n".encode())
-            self.wfile.write(FILE)
-            return
-
-        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n")
-        for number in itertools.count():
-            self.wfile.write(event(number))
-            time.sleep(EVENT_INTERVAL_S)
-
-    def log_message(self, *_: object) -> None:
-        pass
-
-
-class MediaServer(socketserver.ThreadingTCPServer):
-    daemon_threads = True
-    request_queue_size = 256
-
-    def handle_error(self, *_: object) -> None:
-        """A stream ends when its client leaves."""
-
-
 class Crowd:
     def __init__(self, reserved_files: int) -> None:
         # A sentence for each download or stream that was not served whole, until the laws take them.
@@ -68,12 +46,12 @@ class Crowd:
         self.file_numbers = itertools.count()
 
         _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
         # With few files, a node's bound on connections is lower too.
         self.waiting = min(WAITING, (files_max - OTHER_FILES - reserved_files) // 2)
 
-        server = MediaServer((ON_THE_HOST, MEDIA_PORT), Media)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        Server(ON_THE_HOST, MEDIA_PORT, serve_media)
+        self.hung = Service()
+        in_background(self.hung.serve(socket.create_server((ON_THE_HOST, HUNG_PORT)))).result()
 
     def new_file(self) -> str:
         return f"/files/{next(self.file_numbers)}"
@@ -99,7 +77,7 @@ class Crowd:
         def listen() -> None:
             with self.recording(f"an event stream at {machine}"), slow_response(machine, "/events/live") as response:
                 for expected in map(event, itertools.count()):
-                    assert response.read(len(expected)) == expected, f"cut or wrong at {expected}"
+                    assert response.read(len(expected)) == expected, f"cut or wrong at {expected!r}"
                     if ended.is_set():
                         return
 
@@ -120,44 +98,41 @@ class Crowd:
     @contextlib.contextmanager
     def waiting_requests(self, machine: Machine) -> Iterator[None]:
         """Sends requests to a service that accepts and never responds. Their clients wait until the block ends."""
-        request = f"GET /hung HTTP/1.1\r\nHost: {HOST}\r\napikey: {key_of(CROWD)}\r\n\r\n".encode()
-        with contextlib.ExitStack() as service, contextlib.ExitStack() as clients:
-            listener = service.enter_context(socket.create_server((ON_THE_HOST, HUNG_PORT), backlog=4096))
-            listener.setblocking(False)
-            accepted = 0
-            began = time.monotonic()
-            for number in range(self.waiting):
-                time.sleep(max(0, began + number / WAITING_PER_S - time.monotonic()))
-                with contextlib.suppress(ConnectionError):
-                    clients.enter_context(socket.create_connection((machine.ipv4, 8000), 30)).sendall(request)
-                with contextlib.suppress(BlockingIOError):
-                    while accepted < self.waiting:
-                        service.enter_context(listener.accept()[0])
-                        accepted += 1
-
-            assert accepted > self.waiting // 4, f"only {accepted} of {self.waiting} requests reached the hung service"
+        request = Request("/hung/wait/0", (("apikey", key_of(CROWD)),))
+        client = Client(machine.ipv4, keeps_alive=False)
+        try:
+            in_background(repeat(lambda _: client.send(request), WAITING_PER_S, self.waiting)).result()
+            held = len(self.hung.held)
+            assert held > self.waiting // 4, f"only {held} of {self.waiting} requests wait at the hung service"
             yield
+        finally:
+            background_loop().call_soon_threadsafe(client.close)
+            background_loop().call_soon_threadsafe(self.hung.end_all)
 
     @contextlib.contextmanager
     def recording(self, subject: str) -> Iterator[None]:
         try:
             yield
-        except (AssertionError, OSError, http.client.HTTPException) as error:
+        except ERRORS as error:
             self.failures.append(f"{subject} failed at {time.strftime('%X', time.gmtime())}: {error!r}")
 
 
 @contextlib.contextmanager
 def slow_response(machine: Machine, path: str) -> Iterator[http.client.HTTPResponse]:
-    """The socket has a small buffer, so that the node holds what the client has not read."""
-    with contextlib.closing(http.client.HTTPConnection(HOST)) as connection:
-        connection.sock = socket.socket()
-        connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, PIECE_BYTES)
-        connection.sock.settimeout(30)
-        connection.sock.connect((machine.ipv4, 8000))
-        connection.request("GET", path, headers=HEADERS)
-        with connection.getresponse() as response:
-            assert response.status == 200, f"status {response.status}: {response.read()}"
-            yield response
+    with Endpoint(machine.ipv4, 8000, receive_buffer_bytes=PIECE_BYTES).stream("GET", path, HEADERS) as response:
+        assert response.status == 200, f"status {response.status}: {response.read()!r}"
+        yield response
+
+
+def serve_media(visit: Visit) -> None:
+    if visit.path != "/live":
+        visit.reply(FILE, "Cache-Control: max-age=600", "Content-Type: text/plain")
+        return
+
+    visit.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n")
+    for number in itertools.count():
+        visit.wfile.write(event(number))
+        time.sleep(EVENT_INTERVAL_S)
 
 
 def event(number: int) -> bytes:

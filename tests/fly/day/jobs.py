@@ -1,12 +1,10 @@
 """Runs several days at once, each in namespaces and a cgroup of its own, and reports their results."""
 
-import contextlib
 import math
 import shlex
 import shutil
 import signal
 import sys
-import tempfile
 import threading
 import time
 from argparse import Namespace
@@ -15,11 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
 
-import cgroups
-from host import isolated
-from launcher import Process
-
-from day import clock
+from kit.host import isolated
 
 # Seconds between the starts of two days, because creating a database takes a whole core.
 STAGGER_S = 4
@@ -80,23 +74,15 @@ class Jobs:
         return has_passed
 
     def run_isolated(self, seed: int, arguments: list[str], log: Path) -> bool:
-        with contextlib.ExitStack() as stack:
-            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tidegate-day-")))
-            if not self.options.no_limits:
-                stack.enter_context(cgroups.temporary(folder.name))
-
-            clock_folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tidegate-clock-")))
-            library = clock.build_library(clock_folder, self.options.month_left or Random(seed).choice(MONTH_LEFT_S))
-            process = Process(["env", f"LD_PRELOAD={library}", *isolated(folder, arguments)], log)
+        month_left_s = self.options.month_left or Random(seed).choice(MONTH_LEFT_S)
+        with isolated(arguments, log, has_cgroup=not self.options.no_limits, month_left_s=month_left_s) as process:
             while process.poll() is None and not self.interrupted.is_set():
                 time.sleep(1)
-            # `unshare` ignores SIGTERM.
-            process.kill()
-            return process.wait() == 0
+        return process.returncode == 0
 
 
 def logs_of(options: Namespace, seed: int) -> Path:
-    return options.logs / f"seed-{seed}"
+    return Path(options.logs, f"seed-{seed}")
 
 
 def arguments_of(options: Namespace, seed: int) -> list[str]:

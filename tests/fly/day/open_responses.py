@@ -2,17 +2,18 @@
 
 import asyncio
 import socket
-import threading
 import time
 from concurrent.futures import Future
 
-from bulk.client import Client, Protocol, from_address
-from bulk.exchange import Request
-from bulk.service import Service
-from machines import Machine
-from network import ON_THE_HOST
+from kit.customers import key_of
+from kit.fly.machines import Machine
+from kit.load.client import Client, from_address
+from kit.load.exchange import Request
+from kit.load.pace import in_background
+from kit.network import ON_THE_HOST
+from kit.services.bulk import Service
 
-from day.configuration import CROWD, FEEDS_PORT, key_of
+from day.configuration import CROWD, FEEDS_PORT
 
 # A third of a service's default `read_timeout`.
 LINE_INTERVAL_S = 20
@@ -31,15 +32,11 @@ class OpenResponses:
         self.outlast_drain = outlast_drain
         self.service = Service()
         self.listening: dict[Machine, Future[None]] = {}
-
-        self.loop = asyncio.new_event_loop()
-        listener = socket.create_server((ON_THE_HOST, FEEDS_PORT))
-        asyncio.run_coroutine_threadsafe(self.serve(listener), self.loop)
-        threading.Thread(target=self.loop.run_forever, daemon=True).start()
+        in_background(self.serve(socket.create_server((ON_THE_HOST, FEEDS_PORT))))
 
     def begin(self, machine: Machine) -> None:
         """Opens the responses in the background."""
-        self.listening[machine] = asyncio.run_coroutine_threadsafe(self.listen_all(machine), self.loop)
+        self.listening[machine] = in_background(self.listen_all(machine))
 
     def excuse(self, machine: Machine) -> None:
         """Allows a node to cut its responses, because it is about to stop."""
@@ -56,7 +53,7 @@ class OpenResponses:
             self.service.send_lines()
 
     async def listen_all(self, machine: Machine) -> None:
-        client = Client(machine.ipv4, Protocol(), keeps_alive=False)
+        client = Client(machine.ipv4, keeps_alive=False)
         try:
             await asyncio.gather(*(self.listen(client, machine, number) for number in range(self.count)))
         finally:

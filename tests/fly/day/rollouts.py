@@ -3,15 +3,15 @@
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from admin import TOKEN, admin, read
-from clients import private
-from launcher import wait_until
-from machines import Machine
+from kit.calls import Endpoint
+from kit.fly.admin import EVERYWHERE, TOKEN, admin, read
+from kit.fly.machines import Machine
+from kit.processes import wait_until
 
 from day.configuration import BUYER
 from day.orders import CLOSED_PORT, GOOD_PORTS, HANGING_PORT, REFUSING_PORT, Rollout
 from day.traffic import Request
-from day.world import EVERYWHERE, World
+from day.world import World
 
 STAGE_S = 3
 # Requests per second to `orders` in the region of the first stage. Each other region gets one.
@@ -77,7 +77,7 @@ def entries_about(machine: Machine, rollout: Rollout) -> list[str]:
 def start(machine: Machine, rollout: Rollout) -> None:
     machine.console(f"tidegate rollout create {rollout.name}")
     headers = TOKEN | {"Tidegate-Rollout": rollout.name}
-    response = private(machine.ipv6, 8001, "PATCH", "/services/orders", headers, {"port": rollout.port})
+    response = Endpoint(machine.ipv6, 8001).call("PATCH", "/services/orders", headers, {"port": rollout.port})
     assert response.status == 200, f"the change of {rollout.name} at {machine}: {response}"
 
     stages = [{"regions": [rollout.region], "seconds": STAGE_S}, {"seconds": STAGE_S}]

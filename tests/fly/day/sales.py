@@ -1,10 +1,10 @@
 """The record of the plans and credits that customers have got, and of the statements that were final."""
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from day import clock
-from day.clock import Month
-from day.configuration import FIRST_PLAN
+from kit import clock
+from kit.clock import Month
+from kit.customers import FIRST_PLAN
 
 # Seconds in which a node records a confirmed change for the statements.
 RECORDING_S = 1
@@ -32,7 +32,7 @@ class Sales:
         self.plans = {customer: [PlanChange(FIRST_PLAN, 0, 0)] for customer in subscribers}
         self.credits: list[Credit] = []
         # The rows of the ending month by customer, as a node has first shown them as final.
-        self.final_rows: dict[str, dict] = {}
+        self.final_rows: dict[str, dict[str, Any]] = {}
 
     def last_plans(self, customer: str, month: Month) -> set[str]:
         """Returns the plan at the end of a month, or both if it changed just then."""

@@ -1,7 +1,6 @@
 """Sends the requests of customers to each Machine in service, and records them for the laws."""
 
 import contextlib
-import http.client
 import itertools
 import threading
 import time
@@ -11,12 +10,13 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import Enum, auto
 from random import Random
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from clients import exchange
-from machines import Machine
+from kit.calls import CALL_ERRORS, HOST, NO_RESPONSE, Endpoint
+from kit.customers import by_zipf, key_of
+from kit.fly.machines import Machine
 
-from day.configuration import READERS, key_of
+from day.configuration import READERS
 
 # Seconds between two requests of the steady traffic, which uses these routes in turn.
 INTERVAL_S = 0.4
@@ -24,7 +24,6 @@ ROUTES = ["shared", "minute", "writes", "paid", "month", "shared", "writes", "ec
 # Each of these requests is followed by one for this cached document. This part of them are writes.
 NEWS = "/news"
 NEWS_WRITES = 0.05
-NO_RESPONSE = 0
 
 
 class Purpose(Enum):
@@ -57,7 +56,7 @@ class Request:
     sent_at: float
     ended_at: float = 0
     status: int = NO_RESPONSE
-    body: object = None
+    body: Any = None
     # The path below that of the route.
     document: str = ""
     cache_status: str | None = None
@@ -101,7 +100,7 @@ class Traffic:
         self.changes: list[Change] = []
 
         self.senders = ThreadPoolExecutor(64)
-        self.pending: list[Future] = []
+        self.pending: list[Future[Any]] = []
         self.sending = threading.Lock()
 
     def begin(self) -> None:
@@ -127,15 +126,16 @@ class Traffic:
     ) -> Request:
         request = Request(next(self.numbers), machine, customer, route, purpose, set(self.excuses), time.time())
         request.document = document
-        headers = {"apikey": key_of(customer), "Request-Number": str(request.number)}
+        headers = {"Host": HOST, "apikey": key_of(customer), "Request-Number": str(request.number)}
         method = "POST" if is_write or route == "writes" else "GET"
         row = request.number if route == "writes" else None
-        connection = http.client.HTTPConnection(machine.ipv4, 8000, timeout=timeout_s)
         try:
-            (request.status, request.body), fields = exchange(connection, method, f"/{route}{document}", headers, row)
-            request.cache_status = fields["X-Cache-Status"]
-            request.cache_key = fields["X-Cache-Key"]
-        except (OSError, http.client.HTTPException) as error:
+            response = Endpoint(machine.ipv4, 8000, timeout_s).call(method, f"/{route}{document}", headers, row)
+            request.status = response.status
+            request.body = response.body
+            request.cache_status = response.headers["X-Cache-Status"]
+            request.cache_key = response.headers["X-Cache-Key"]
+        except CALL_ERRORS as error:
             request.body = repr(error)
             if isinstance(error, ConnectionRefusedError) and not machine.is_in_service:
                 request.excuses.add(Excuse.NOT_IN_SERVICE)
@@ -187,9 +187,7 @@ class Traffic:
             return
         machine = self.random.choice(machines)
 
-        # Zipf's law: the logarithm of the rank is uniform.
-        rank = int((len(self.customers) + 1) ** self.random.random())
-        customer = self.customers[rank - 1]
+        customer = by_zipf(self.random, self.customers)
         if route in self.strict_limits and not self.count_strict_use(customer, route):
             route = "shared"
         self.pending.append(self.senders.submit(self.send, machine, customer, route, Purpose.BYSTANDER))

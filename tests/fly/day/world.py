@@ -3,20 +3,19 @@
 import math
 import time
 from argparse import Namespace
-from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from admin import create, read, secrets
-from cgroups import Cgroup
-from clients import Service, create_certificate
-from database import Database
-from host import wait_for
-from machines import App, Machine
-from network import Network
+from kit.customers import names
+from kit.database import Database
+from kit.fly.admin import EVERYWHERE, create, member_states, read, secrets
+from kit.fly.cgroups import Cgroup
+from kit.fly.machines import App, Machine
+from kit.network import Network
+from kit.processes import at_once, wait_for
+from kit.services.threaded import Server, echo
 from shop import ShopMachine
 
 from day import configuration
@@ -32,7 +31,6 @@ from day.traffic import Request, Traffic
 UNREPORTED_S = 5
 # Maximum number of customers whose strict limits the laws use up after one move.
 PROBES_PER_MOVE = 5
-EVERYWHERE = "?wait=all&timeout_ms=25000"
 
 
 class Crash(NamedTuple):
@@ -75,11 +73,10 @@ class World:
         self.is_host_busy: bool = options.busy_host
         # Factor for the times in which nodes must react.
         self.patience = 4 if self.is_host_busy else 1
-        self.strict_limits = {"minute": configuration.MINUTE_LIMIT, "month": options.monthly_limit}
+        self.strict_limits = {"minute": configuration.MINUTE_LIMIT, "month": int(options.monthly_limit)}
 
-        create_certificate(folder)
         self.network = Network()
-        Service(self.network, "fra")
+        Server(self.network.add_server("echo.internal", "fra"), 8080, echo)
         self.shop = {region: ShopMachine(self.network, number, region) for number, region in enumerate(FIRST_REGIONS)}
         self.library = Library(self.network, "iad")
         # An open response takes a socket of its client, and one of its service.
@@ -93,7 +90,7 @@ class World:
         # The Machines that run, and those of `Situation.absent`.
         self.machines = self.app.machines
         self.absent: list[Machine] = []
-        customers = [f"customer-{number}" for number in range(options.customers)]
+        customers = names(options.customers)
         self.traffic = Traffic(options.seed, self.machines, customers, self.strict_limits)
         self.fresh_customers = [f"probe-{number}" for number in range(PROBES_PER_MOVE * (moves + 1))]
         self.used_customer: UsedCustomer | None = None
@@ -195,21 +192,8 @@ class World:
     def has_all_rights(self, period: str) -> bool:
         """Whether the nodes report the whole of a strict limit for a customer who has used nothing."""
         (counter,) = read(self.machines[0], f"/consumers/{self.fresh_customers[0]}/usage?route={period}")["data"]
-        return counter["remaining"] == self.strict_limits[period]
+        return bool(counter["remaining"] == self.strict_limits[period])
 
     def deadline(self, seconds: float) -> float:
         """Returns the time by which the nodes must have reacted to the last move."""
         return self.moved_at + seconds * self.patience
-
-
-def member_states(machine: Machine) -> dict[str, str]:
-    return {node["node_id"]: node["state"] for node in read(machine, "/cluster")["nodes"]}
-
-
-def at_once(action: Callable[[Machine], None], machines: Iterable[Machine]) -> None:
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(action, list(machines)))
-
-
-def sleep_until(moment: float) -> None:
-    time.sleep(max(0, moment - time.time()))

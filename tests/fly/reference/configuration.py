@@ -5,8 +5,8 @@ from typing import Any
 
 from day import configuration as ordinary
 from day.configuration import CACHE, PLANS, PRICE, quota, route
-from host import start
-from network import ON_THE_HOST
+from kit.network import ON_THE_HOST
+from kit.services.nginx import start_nginx
 
 ROUTES = 200
 PORT = 8100
@@ -52,25 +52,12 @@ def declarative(routes: int = ROUTES, has_cors: bool = False) -> Document:
 def start_api(folder: Path) -> None:
     """Starts the service on the host of the Machines, because so many packets would delay all others in the relay."""
     (folder / "page").write_bytes(b"x" * PAGE_BYTES)
-    (folder / "nginx.conf").write_text(f"""
-daemon off;
-master_process off;
-pid {folder}/nginx.pid;
-events {{ worker_connections 10000; }}
-http {{
-    access_log off;
-    {temporary_paths(folder)}
-    server {{
-        listen {ON_THE_HOST}:{PORT} backlog=4096;
-        root {folder};
-        location / {{ return 200 ok; }}
-        location /catalog/ {{ add_header Cache-Control max-age=7200; try_files /page =404; }}
-    }}
-}}
-""")
-    start("api", "nginx", "-e", "stderr", "-c", folder / "nginx.conf").wait_for_port(PORT, ON_THE_HOST)
-
-
-def temporary_paths(folder: Path) -> str:
-    """Returns the directives that keep all temporary files of nginx in a folder."""
-    return " ".join(f"{use}_temp_path {folder}/nginx;" for use in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"])
+    http = f"""
+        access_log off;
+        server {{
+            listen {ON_THE_HOST}:{PORT} backlog=4096;
+            root {folder};
+            location / {{ return 200 ok; }}
+            location /catalog/ {{ add_header Cache-Control max-age=7200; try_files /page =404; }}
+        }}"""
+    start_nginx("api", folder, "master_process off;", http).wait_for_port(PORT, ON_THE_HOST)

@@ -8,18 +8,20 @@ from argparse import Namespace
 from collections.abc import Iterator
 
 from day import course, plan
-from day.course import ERRORS, broken_laws, say
+from day.course import broken_laws, say
 from day.laws import LAWS, numbers, statements
 from day.moves import CALM, Move
 from day.plan import Step
-from day.world import sleep_until
-from machines import Machine
+from kit.fly.gauges import MB, Peaks
+from kit.fly.machines import Machine
+from kit.processes import sleep_until
+from kit.table import ERRORS
+from kit.workplace import Workplace
 
 from reference import world as moves
-from reference.gauges import MB, Peaks
-from reference.workplace import Workplace
 from reference.world import ReferenceWorld
 
+# The baseline of 365 MB, and a margin of a tenth.
 PEAK_MB_MAX = 400
 EACH_DAY = [Move(act, CALM) for act in [moves.customers_call, moves.visitors_come, moves.customers_sign_up]]
 RESTORE, EXPORT, DUMP = (Move(act, CALM) for act in [moves.restore, moves.export, moves.dump])

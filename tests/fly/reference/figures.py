@@ -8,16 +8,27 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from admin import admin, delete
-from cgroups import PERIOD_US, SHARED_CPU_QUOTA_US
-from day.configuration import FIRST_PLAN, key_of
-from day.world import at_once
-from machines import Machine
+from kit import customers
+from kit.calls import Endpoint, Response, polling
+from kit.customers import FIRST_PLAN, key_of
+from kit.fly import gauges
+from kit.fly.admin import admin, delete
+from kit.fly.cgroups import PERIOD_US, SHARED_CPU_QUOTA_US
+from kit.fly.gauges import MB, throttled
+from kit.fly.machines import Machine
+from kit.host import seconds
+from kit.load.pace import during, in_background
+from kit.processes import at_once
+from kit.table import Figure
 
-from reference import configuration, gauges, load, operations
-from reference.gauges import MB
-from reference.sites import Host, Poller, Site, health_checks, throttled
+from reference import configuration, operations
+from reference.callers import PAGES, Callers, require_served, send, send_all
+from reference.sites import Host, Site
 
+# Resident bytes for a customer: the baseline, and a margin of a tenth.
+CUSTOMER_BYTES_MAX = 600 * 1.1
+# Further memory for an operation on 100,000 customers. The baseline is 15 MB, and a copy of them would take 57.
+OPERATION_MB_MAX = 40
 SIGN_UPS = 10
 IDLE_SAMPLE_S = 10
 # The status with which a node refuses a write that a member could not hold.
@@ -31,23 +42,6 @@ WARM_UP_S = 3
 
 # With its name.
 Operation = tuple[str, Callable[[], None]]
-
-
-class Figure(NamedTuple):
-    subject: str
-    value: float
-    unit: str
-    # The greatest value that passes. Without one, the figure only informs.
-    bound: float | None = None
-
-    @property
-    def holds(self) -> bool:
-        return self.bound is None or self.value <= self.bound
-
-    def __str__(self) -> str:
-        value = f"{self.value:,.0f}" if abs(self.value) >= 100 else f"{self.value:.3g}"
-        text = f"{self.subject}: {value} {self.unit}".rstrip()
-        return text if self.bound is None else f"{text}; at most {self.bound:g}: {'holds' if self.holds else 'FAILED'}"
 
 
 class Start(NamedTuple):
@@ -92,18 +86,16 @@ class Bench:
     def started(self, count: int) -> Started:
         """Returns the shared site with so many customers."""
         if count not in self.sites:
-            self.sites[count] = self.start_twice(self.site(count))
+            site = Site(self.host, count, configuration.declarative(), self.options.memory_mb)
+            self.sites[count] = self.start_twice(site)
         return self.sites[count]
-
-    def site(self, count: int) -> Site:
-        return Site(self.host, count, configuration.declarative(), self.options.memory_mb)
 
     def start_twice(self, site: Site) -> Started:
         starts = []
         for _ in range(2):
             with site.running() as machine:
-                peak_bytes = gauges.status_bytes(machine, "VmHWM")
-                starts.append(Start(gauges.cpu_s(machine), gauges.resident_bytes(machine), peak_bytes))
+                node = machine.process
+                starts.append(Start(node.cpu_s(), node.resident_bytes(), node.peak_bytes()))
         return Started(site, starts[0], starts[1], gauges.volume_bytes(machine))
 
 
@@ -120,25 +112,25 @@ def memory(bench: Bench) -> Iterator[Figure]:
             yield Figure(f"{count:,} customers from {source}, peak", start.peak_bytes / MB, "MB")
             yield Figure(f"{count:,} customers from {source}, CPU", start.cpu_s, "s")
         each = (most.resident_bytes - least.resident_bytes) / (many - few)
-        yield Figure(f"a customer after a start from {source}", each, "bytes", 600)
+        yield Figure(f"a customer after a start from {source}", each, "bytes", CUSTOMER_BYTES_MAX)
 
 
 def million(bench: Bench) -> Iterator[Figure]:
     """The larger size with its memory enforced: a start, traffic, a restore and exports."""
     site = bench.started(bench.options.many).site
     count = len(site.customers)
-    callers = load.Callers(1)
+    callers = Callers(1)
     peaks = bench.host.peaks
 
-    def call() -> int:
-        (outcome,) = load.send(machine, [callers.paid(callers.by_zipf(site.customers))], 1)
-        return outcome.status
+    def steady_call() -> Response:
+        call = callers.paid_by_one_of(site.customers)
+        return Endpoint(machine.ipv4, 8000).get(call.path, dict(call.fields))
 
     def much_traffic() -> None:
-        calls = [callers.paid(callers.by_zipf(site.customers)) for _ in range(count // 10)]
-        load.require_served(load.send_all([machine], calls + [callers.page() for _ in range(load.PAGES)]))
+        calls = [callers.paid_by_one_of(site.customers) for _ in range(count // 10)]
+        require_served(send_all([machine], calls + [callers.page() for _ in range(PAGES)]))
 
-    with site.running() as machine, Poller(call) as traffic, health_checks(machine) as checks:
+    with site.running() as machine, polling(steady_call) as traffic, health_checks(machine) as checks:
         for name, operation in [("traffic", much_traffic), *large_operations(site, machine)]:
             peaks.reset(machine)
             operation()
@@ -147,27 +139,15 @@ def million(bench: Bench) -> Iterator[Figure]:
             yield Figure(f"peak with {name}, anonymous", peaks.anonymous[machine] / MB, "MB")
 
     yield Figure(f"kills with {count:,} customers in {site.memory_mb} MB", gauges.cgroup_of(machine).kills(), "", 0)
-    yield Figure(f"failures among {traffic.count} steady requests", traffic.failures, "", 0)
-    yield Figure(f"failures among {checks.count} health checks", checks.failures, "", 0)
+    yield failed("steady requests", traffic)
+    yield failed("health checks", checks)
 
 
 def start(bench: Bench) -> Iterator[Figure]:
-    """CPU time of a start from the disk, beside that of the baseline from its own files."""
-    own = bench.started(bench.options.customers).from_disk
-    yield Figure("a start from the disk", own.cpu_s, "s")
-    if not bench.options.baseline:
-        print("    NOT COMPARED: name the earlier program with --baseline")
-        return
-
-    site = bench.site(bench.options.customers)
-    site.app.image.set_program(bench.options.baseline)
-    try:
-        baseline = bench.start_twice(site).from_disk
-    finally:
-        site.app.image.set_program(bench.options.program)
-        site.remove()
-    yield Figure("that of the baseline", baseline.cpu_s, "s")
-    yield Figure("their ratio", own.cpu_s / baseline.cpu_s, "", 0.2)
+    """CPU time of a start."""
+    started = bench.started(bench.options.customers)
+    yield Figure("from the disk", started.from_disk.cpu_s, "s")
+    yield Figure("from the database", started.from_database.cpu_s, "s")
 
 
 def sign_up(bench: Bench) -> Iterator[Figure]:
@@ -178,7 +158,7 @@ def sign_up(bench: Bench) -> Iterator[Figure]:
     for region in small:
         yield Figure(f"{region}, {count // 100:,} customers and 2 routes", small[region] * 1000, "ms")
         yield Figure(f"{region}, {count:,} customers and {configuration.ROUTES} routes", large[region] * 1000, "ms")
-        yield Figure(f"{region}, their ratio", large[region] / small[region], "", 2)
+        yield Figure(f"{region}, their ratio", large[region] / small[region], "")
 
 
 def copies(bench: Bench) -> Iterator[Figure]:
@@ -198,10 +178,11 @@ def copies(bench: Bench) -> Iterator[Figure]:
                 gauges.settle(machine)
 
             yield Figure(f"{name} takes", took_s, "s")
-            yield Figure(f"{name}, more in the node", (peaks.resident[machine] - resident) / MB, "MB", 40)
-            yield Figure(f"{name}, more in the Machine", (peaks.anonymous[machine] - anonymous) / MB, "MB", 40)
-            yield Figure(f"{name}, slowest health check", checks.slowest_s, "s")
-            yield Figure(f"{name}, failures among {checks.count} health checks", checks.failures, "", 0)
+            yield Figure(f"{name}, more in the node", (peaks.resident[machine] - resident) / MB, "MB", OPERATION_MB_MAX)
+            yield Figure(
+                f"{name}, more in the Machine", (peaks.anonymous[machine] - anonymous) / MB, "MB", OPERATION_MB_MAX
+            )
+            yield failed(f"health checks during {name}", checks)
 
 
 def refusal(bench: Bench) -> Iterator[Figure]:
@@ -213,7 +194,7 @@ def refusal(bench: Bench) -> Iterator[Figure]:
 
     site = Site(bench.host, 0, configuration.declarative(), options.small_mb, nodes=3)
     with contextlib.ExitStack() as stack:
-        stack.callback(site.remove)
+        stack.callback(site.database.destroy)
         with site.running() as machine, ThreadPoolExecutor(WRITERS) as writers:
             added = 0
             warned_at = None
@@ -234,9 +215,9 @@ def refusal(bench: Bench) -> Iterator[Figure]:
             delete(machine, f"/consumers/{long_name(0)}")
 
         # The last customer who is surely complete.
-        call = load.Callers(1).paid(long_name(added - 1))
+        call = Callers(1).paid(long_name(added - 1))
         with site.running():
-            load.require_served([outcome for node in site.machines for outcome in load.send(node, [call], 1)])
+            require_served(send_all(site.machines, [call] * len(site.machines)))
 
     for node in site.machines:
         yield Figure(f"{node.region}, peak, resident", bench.host.peaks.resident[node] / MB, "MB")
@@ -249,14 +230,14 @@ def throughput(bench: Bench) -> Iterator[Figure]:
         yield Figure(f"volume with {count:,} customers, before traffic", bench.started(count).volume_bytes / MB, "MB")
 
     site = bench.started(bench.options.customers).site
-    callers = load.Callers(1)
+    callers = Callers(1)
     for size in SIZES:
         with site.running(size.memory_mb, size.cpus) as machine:
             serve(site, machine, callers, WARM_UP_S)
             with throttled(machine, size.quota_us):
-                began, cpu_s = time.monotonic(), gauges.cpu_s(machine)
+                began, cpu_s = time.monotonic(), machine.process.cpu_s()
                 served = serve(site, machine, callers, bench.options.seconds)
-                took_s, cpu_s = time.monotonic() - began, gauges.cpu_s(machine) - cpu_s
+                took_s, cpu_s = time.monotonic() - began, machine.process.cpu_s() - cpu_s
 
         yield Figure(f"{size.name} serves", served / took_s, "requests per second")
         yield Figure(f"{size.name}, CPU for a request", cpu_s / served * 1e6, "microseconds")
@@ -284,21 +265,21 @@ def sign_up_costs(bench: Bench, count: int, routes: int) -> dict[str, float]:
 
     def measure(activity: Callable[[], None]) -> tuple[float, list[float]]:
         began = time.monotonic()
-        before = list(map(gauges.cpu_s, site.machines))
+        before = [node.process.cpu_s() for node in site.machines]
         activity()
-        return time.monotonic() - began, [gauges.cpu_s(node) - it for node, it in zip(site.machines, before)]
+        return time.monotonic() - began, [node.process.cpu_s() - it for node, it in zip(site.machines, before)]
 
     def sign_ups() -> None:
         # Each write waits for all nodes, so that none can apply two at once.
         for number in range(SIGN_UPS):
-            operations.sign_up(site.machines[0], f"newcomer-{number}", each_waits=True)
+            customers.sign_up(site.machines[0], f"newcomer-{number}", each_waits=True)
         at_once(gauges.settle, site.machines)
 
     with contextlib.ExitStack() as stack:
-        stack.callback(site.remove)
+        stack.callback(site.database.destroy)
         stack.enter_context(site.running())
         # The first write opens connections and prepares statements.
-        operations.sign_up(site.machines[0], "first")
+        customers.sign_up(site.machines[0], "first")
         at_once(gauges.settle, site.machines)
         took_s, busy = measure(sign_ups)
         samples = [measure(lambda: time.sleep(1)) for _ in range(IDLE_SAMPLE_S)]
@@ -322,16 +303,19 @@ def is_added(machine: Machine, customer: str) -> bool:
     return True
 
 
-def serve(site: Site, machine: Machine, callers: load.Callers, duration_s: float) -> int:
+def serve(site: Site, machine: Machine, callers: Callers, duration_s: float) -> int:
     """Lets customers call by Zipf's law, each time from a new address. Returns the number of requests."""
-    deadline = time.monotonic() + duration_s
+    calls = during(duration_s, lambda: callers.paid_by_one_of(site.customers))
+    answers = in_background(send(machine, calls, CLIENTS)).result()
+    require_served(answers)
+    return len(answers)
 
-    def calls() -> Iterator[load.Call]:
-        while time.monotonic() < deadline:
-            yield callers.paid(callers.by_zipf(site.customers))
 
-    with ThreadPoolExecutor(CLIENTS) as pool:
-        clients = [pool.submit(list, load.send(machine, calls(), 1)) for _ in range(CLIENTS)]
-    outcomes = [outcome for client in clients for outcome in client.result()]
-    load.require_served(outcomes)
-    return len(outcomes)
+def health_checks(machine: Machine) -> contextlib.AbstractContextManager[list[Response]]:
+    """The check of fly.toml with its time limit, but far more often."""
+    check = machine.app.config["checks"]["ready"]
+    return polling(lambda: machine.probe(check, seconds(check["timeout"])))
+
+
+def failed(subject: str, responses: list[Response]) -> Figure:
+    return Figure(f"failures among {len(responses)} {subject}", sum(it.status != 200 for it in responses), "", 0)

@@ -1,30 +1,19 @@
-"""What an operator does to all customers at once, and a sign-up. Each fails unless its result is complete."""
+"""What an operator does to all customers at once. Each operation fails unless its result is complete."""
 
-import contextlib
-import http.client
 from collections.abc import Sequence
 from pathlib import Path
 
-from admin import TOKEN, admin, create, read
-from database import Database
-from day.configuration import FIRST_PLAN, key_of
-from day.world import EVERYWHERE
-from host import run, wait_for
-from machines import Machine
-
-from reference import customers
-from reference.gauges import OPERATION_S, cgroup_of, require_alive
+from kit import customers
+from kit.calls import Endpoint
+from kit.customers import FIRST_PLAN, key_of
+from kit.database import Database
+from kit.fly.admin import EVERYWHERE, TOKEN, admin, create, read
+from kit.fly.gauges import OPERATION_S, cgroup_of, require_alive
+from kit.fly.machines import Machine
+from kit.processes import run, wait_for
 
 # Occurs once in an export for each generated customer who has a key.
 KEY_PREFIX = key_of(customers.name(""))
-
-
-def sign_up(machine: Machine, customer: str, each_waits: bool = False) -> None:
-    """The three writes of the guide "Sell an API". All nodes confirm the last, or each."""
-    query = EVERYWHERE if each_waits else ""
-    create(machine, f"/consumers{query}", username=customer)
-    create(machine, f"/consumers/{customer}/consumer_groups{query}", group=FIRST_PLAN)
-    create(machine, f"/consumers/{customer}/key-auth{EVERYWHERE}", key=key_of(customer), hash_key=True)
 
 
 def lose_a_write(database: Database, backup: Path, machines: Sequence[Machine]) -> None:
@@ -67,9 +56,7 @@ def dump(deck: Path, machine: Machine, keys: int) -> None:
 def count_in_response(machine: Machine, path: str, text: str) -> int:
     """Reads a large response of the Admin API in pieces, and returns how often it contains a text."""
     sought = text.encode()
-    with contextlib.closing(http.client.HTTPConnection(machine.ipv6, 8001, timeout=OPERATION_S)) as connection:
-        connection.request("GET", path, headers=TOKEN)
-        response = connection.getresponse()
+    with Endpoint(machine.ipv6, 8001, OPERATION_S).stream("GET", path, TOKEN) as response:
         assert response.status == 200, f"GET {path} at {machine}: {response.status} {response.read(1000)!r}"
 
         count = 0

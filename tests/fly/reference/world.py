@@ -7,15 +7,17 @@ import time
 from argparse import Namespace
 from pathlib import Path
 
-from database import Database
-from day.configuration import FIRST_PLAN
 from day.sales import PlanChange, Sales
 from day.traffic import Purpose, Request
 from day.world import World
-from machines import Machine
+from kit import customers
+from kit.customers import FIRST_PLAN
+from kit.database import Database
+from kit.fly.machines import Machine
+from kit.workplace import Workplace
 
-from reference import configuration, customers, load, operations
-from reference.workplace import Workplace
+from reference import configuration, operations
+from reference.callers import PAGES, Callers, require_served, send_all
 
 SIGN_UPS = 10
 # New addresses per second in all regions together, so that those of a month arrive within minutes.
@@ -42,15 +44,13 @@ class ReferenceWorld(World):
         self.fresh_customers = self.traffic.customers[-probes:]
         del self.traffic.customers[-probes:]
 
-        self.callers = load.Callers(options.seed)
+        self.callers = Callers(options.seed)
         # The number of the present day, from 0.
         self.day = 0
 
     def create_database(self, folder: Path) -> Database:
-        for file in folder.glob("*.pem"):
-            shutil.copy(file, self.place.disk)
         backup = customers.backup_with(self.options.customers, configuration.declarative(), self.place, self.app)
-        return Database(self.place.disk, self.network, next(self.app.numbers), "fra", backup)
+        return self.place.create_database(self.app, backup)
 
     def import_entities(self) -> None:
         """The database has them already."""
@@ -84,18 +84,18 @@ def customers_call(world: ReferenceWorld) -> None:
     callers = world.callers
     ranked = world.traffic.customers
     in_turn = ranked[world.day :: world.options.days]
-    calls = [callers.paid(customer) for customer in in_turn + [callers.by_zipf(ranked) for _ in in_turn[::2]]]
-    for outcome in load.send_all(world.machines, calls):
+    calls = [callers.paid(customer) for customer in in_turn] + [callers.paid_by_one_of(ranked) for _ in in_turn[::2]]
+    for answer in send_all(world.machines, calls):
         number = next(world.traffic.numbers)
         request = Request(
-            number, outcome.machine, outcome.call.customer, "paid", Purpose.BYSTANDER, set(), outcome.sent_at
+            number, answer.machine, answer.call.customer, "paid", Purpose.BYSTANDER, set(), answer.sent_at
         )
-        request.ended_at = outcome.ended_at
-        request.status = outcome.status
+        request.ended_at = answer.ended_at
+        request.status = answer.status
         world.traffic.requests.append(request)
 
-    pages = [callers.page() for _ in range(load.PAGES * len(world.machines))]
-    load.require_served(load.send_all(world.machines, pages))
+    pages = [callers.page() for _ in range(PAGES * len(world.machines))]
+    require_served(send_all(world.machines, pages))
 
 
 def visitors_come(world: ReferenceWorld) -> None:
@@ -104,7 +104,7 @@ def visitors_come(world: ReferenceWorld) -> None:
     visits = [world.callers.visit() for _ in range(due - world.callers.addresses)]
     for first in range(0, len(visits), ADDRESSES_PER_S):
         next_at = time.monotonic() + 1
-        load.require_served(load.send_all(world.machines, visits[first : first + ADDRESSES_PER_S]))
+        require_served(send_all(world.machines, visits[first : first + ADDRESSES_PER_S]))
         time.sleep(max(0, next_at - time.monotonic()))
 
 
@@ -114,7 +114,7 @@ def customers_sign_up(world: ReferenceWorld) -> None:
     for number in range(SIGN_UPS):
         customer = f"newcomer-{world.day}-{number}"
         began_at = time.time()
-        operations.sign_up(machine, customer)
+        customers.sign_up(machine, customer)
         world.bulk_writes += 3
         world.sales.plans[customer] = [PlanChange(FIRST_PLAN, began_at, time.time())]
         world.traffic.customers.append(customer)
@@ -123,7 +123,7 @@ def customers_sign_up(world: ReferenceWorld) -> None:
 
 
 def restore(world: ReferenceWorld) -> None:
-    backup = world.database.back_up()
+    backup = world.database.server.back_up()
     operations.lose_a_write(world.database, backup, world.in_order())
     shutil.rmtree(backup)
 

@@ -4,7 +4,7 @@ import math
 import time
 from collections.abc import Iterator
 
-from machines import Machine
+from kit.fly.machines import Machine
 
 from day.traffic import Change, Request
 from day.world import World

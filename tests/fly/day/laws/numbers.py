@@ -5,8 +5,8 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 
-from admin import read
-from machines import Machine
+from kit.fly.admin import read
+from kit.fly.machines import Machine
 from shop import PRIMARY
 
 from day.configuration import CROWD

@@ -3,7 +3,9 @@
 import time
 from collections.abc import Iterator
 
-from day.traffic import NO_RESPONSE, Excuse, Purpose, Request
+from kit.calls import NO_RESPONSE
+
+from day.traffic import Excuse, Purpose, Request
 from day.world import World
 
 # Seconds after a move in which a node that has started must have all its open responses.

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from admin import read
+from kit.fly.admin import read
 
 from day.configuration import BUYER
 from day.rollouts import entries_about

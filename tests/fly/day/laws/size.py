@@ -1,11 +1,11 @@
 """No node exceeds its Machine, and nothing piles up. The law about the status finds problems that stay."""
 
-import re
 import time
 from collections.abc import Iterator
-from pathlib import Path
 
-from day.world import World, member_states
+from kit.fly.admin import member_states
+
+from day.world import World
 
 # Seconds for which a node that has left is listed, and in which the list must then follow.
 LISTED_S = 300
@@ -32,12 +32,8 @@ def nodes_fit_their_machines(world: World) -> Iterator[str]:
     for machine in world.machines:
         if machine.process.poll() is not None:
             yield f"{machine} has ended with status {machine.process.returncode}; -9 means that it lacked memory"
-            continue
-
-        status = Path(f"/proc/{machine.process.pid}/status").read_text()
-        (peak_kb,) = re.findall(r"VmHWM:\s*(\d+) kB", status)
-        if int(peak_kb) << 10 > world.app.memory_bytes:
-            yield f"{machine} has used {peak_kb} kB of memory"
+        elif machine.process.peak_bytes() > world.app.memory_bytes:
+            yield f"{machine} has used {machine.process.peak_bytes():,} bytes of memory"
 
 
 def departed_members_vanish(world: World) -> Iterator[str]:

@@ -4,15 +4,17 @@ import csv
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from typing import Any
 
-from admin import read
-from machines import Machine
+from kit.clock import Month
+from kit.fly.admin import read
+from kit.fly.machines import Machine
+from kit.processes import at_once
 
-from day.clock import Month
 from day.configuration import PLANS, PRICE
 from day.laws.numbers import AGREEMENT_S, Tally
 from day.situation import HEALTHY, State
-from day.world import World, at_once
+from day.world import World
 
 # Seconds by which the clock of the cluster may differ from that of its Machines.
 SKEW_S = 0.5
@@ -46,7 +48,7 @@ def statements_equal_what_was_sold(world: World) -> Iterator[str]:
     yield from violations
 
 
-def rows_of(machine: Machine, month: Month) -> list[dict]:
+def rows_of(machine: Machine, month: Month) -> list[dict[str, Any]]:
     rows = []
     path = f"/usage/statements?at={as_text(month.start)}&size={PAGE_ROWS}"
     while path:
@@ -57,9 +59,9 @@ def rows_of(machine: Machine, month: Month) -> list[dict]:
     return rows
 
 
-def exported_rows_of(machine: Machine, month: Month) -> list[dict]:
+def exported_rows_of(machine: Machine, month: Month) -> list[dict[str, Any]]:
     text = read(machine, f"/usage/statements?at={as_text(month.start)}&format=csv")
-    rows: list[dict] = list(csv.DictReader(text.splitlines()))
+    rows: list[dict[str, Any]] = list(csv.DictReader(text.splitlines()))
     for row in rows:
         row["final"] = row["final"] == "true"
         row["earlier_plans"] = row["earlier_plans"].split(",") if row["earlier_plans"] else []
@@ -68,7 +70,7 @@ def exported_rows_of(machine: Machine, month: Month) -> list[dict]:
     return rows
 
 
-def compare_final(world: World, month: Month, rows: list[dict]) -> Iterator[str]:
+def compare_final(world: World, month: Month, rows: list[dict[str, Any]]) -> Iterator[str]:
     for row in rows:
         if row["final"] and time.time() + SKEW_S < month.end:
             yield f"a row of a running month is final: {row}"
@@ -76,7 +78,7 @@ def compare_final(world: World, month: Month, rows: list[dict]) -> Iterator[str]
             yield f"a final row has changed from {first} to {row}"
 
 
-def compare(world: World, month: Month, rows: list[dict], must_be_final: bool) -> Iterator[str]:
+def compare(world: World, month: Month, rows: list[dict[str, Any]], must_be_final: bool) -> Iterator[str]:
     starts_at = as_text(month.start)
     ends_at = as_text(month.end)
     sure, possible = world.sales.subscribers(month)

@@ -7,9 +7,10 @@ import re
 import subprocess
 import time
 from collections.abc import Iterator
+from typing import Any
 
-from admin import read
-from machines import Machine
+from kit.fly.admin import read
+from kit.fly.machines import Machine
 
 from day.situation import HEALTHY, State
 from day.world import World
@@ -108,7 +109,7 @@ def flaws(world: World, machine: Machine) -> dict[str, str]:
     return found
 
 
-def findings(report: dict) -> dict[str, str]:
+def findings(report: dict[str, Any]) -> dict[str, str]:
     """Returns all that an answer to `GET /cluster` shows to be wrong, by code."""
     found = {problem["code"]: problem["message"] for problem in report["problems"]}
     for node in report["nodes"]:

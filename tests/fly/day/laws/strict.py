@@ -5,10 +5,11 @@ import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from machines import Machine
+from kit.fly.machines import Machine
+from kit.processes import sleep_until
 
 from day.situation import HEALTHY, WITH_DEAD_NODES, WITHOUT_DATABASE, Situation, State
-from day.world import UsedCustomer, World, sleep_until
+from day.world import UsedCustomer, World
 
 # The states in which each node reaches all rights, at least through a third node.
 CONNECTED = HEALTHY | WITHOUT_DATABASE | {State.LINK_CUT}
