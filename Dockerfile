@@ -8,7 +8,7 @@ WORKDIR /src
 COPY . .
 # Optional: the commit that `tidegate version` shows.
 ARG TIDEGATE_COMMIT
-# "yes": profile-guided optimization, as in released images. The build takes two to three times as long.
+# "yes": profile-guided optimization. The build takes two to three times as long.
 ARG GUIDED=no
 RUN if [ "$GUIDED" = yes ]; then \
         rustup component add llvm-tools \

@@ -1,5 +1,5 @@
-# For a tag such as v0.2.0: pushes the image to the repository's container registry, and attaches the Debian packages and
-# the crate packages to a draft release.
+# For a tag such as v0.2.0: pushes the image to the repository's container registry, and attaches the archives of the
+# binary, the Debian packages and the crate packages to a draft release.
 name: Release
 
 on:
@@ -37,14 +37,14 @@ jobs:
           path: target/package/*.crate
           if-no-files-found: error
 
-  deb:
+  binaries:
     needs: crates
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 150
-    # The package needs at least the C library of the system that builds it.
+    # The binary needs at least the C library of the system that builds it.
     container:
       image: rust:1.95.0-bookworm
       options: --init
@@ -57,16 +57,23 @@ jobs:
       - run: rustup component add llvm-tools
       - run: apt-get update && apt-get install -y --no-install-recommends curl nghttp2-client nginx-light
       - run: packaging/guided/build.sh
-      - run: packaging/deb/build.sh target/guided/tidegate target/debian
+      - run: packaging/archive/build.sh target/guided/tidegate target/packages
+      - run: packaging/deb/build.sh target/guided/tidegate target/packages
+      - name: Unpack the archive
+        working-directory: target/packages
+        run: |
+          sha256sum --check ./*.sha256
+          tar -xzf ./*.tar.gz -C "$RUNNER_TEMP"
+          "$RUNNER_TEMP"/tidegate-*/tidegate version
       - name: Install the package
         run: |
           apt-get update
-          apt-get install -y ./target/debian/*.deb
+          apt-get install -y ./target/packages/*.deb
           runuser -u tidegate -- tidegate check
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ matrix.runner }}
-          path: target/debian/*.deb
+          path: target/packages
           if-no-files-found: error
 
   image:
@@ -104,7 +111,7 @@ jobs:
           docker push "$image"
 
   release:
-    needs: [deb, image]
+    needs: [binaries, image]
     runs-on: ubuntu-latest
     timeout-minutes: 15
     permissions:
@@ -124,6 +131,6 @@ jobs:
           docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
       - name: Create a draft release
         run: |
-          sha256sum -- *.deb *.crate >SHA256SUMS
+          sha256sum -- *.tar.gz *.deb *.crate >SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag \
-            --notes "CHANGELOG.md says what you must know to upgrade." ./*.deb ./*.crate SHA256SUMS
+            --notes "CHANGELOG.md says what you must know to upgrade." ./*.tar.gz ./*.sha256 ./*.deb ./*.crate SHA256SUMS

@@ -2,39 +2,31 @@
 # Installs tidegate outside the checkout, and runs the demo and the commands of the manual, which include the
 # tutorial, with each installed program.
 #
-#     tests/packages/install.sh [--profile PROFILE] [crates] [git] [deb]
+#     tests/packages/install.sh PROGRAM [archive] [deb] [crates] [git]
 #
-# crates: from the packages of `cargo package`. git: from the last commit, by a URL. deb: from the unpacked Debian
-# package of the program that was installed last. The default is all three, with the profile release.
+# archive, deb: packs PROGRAM and unpacks it. crates: compiles the packages of `cargo package`. git: compiles the last
+# commit, by a URL. The default is all four.
 #
-# All builds share the folder INSTALL_TARGET_DIR, by default "install" in the target folder, so that the dependencies
-# are compiled once. NODE_TESTS can name a built program of tests/node. cargo-deb is installed if it is missing.
+# The builds share the folder "install" in the target folder, so that the dependencies are compiled once. cargo-deb is
+# installed if it is missing.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
-repository=$PWD
 
 usage() {
-    echo "usage: tests/packages/install.sh [--profile PROFILE] [crates] [git] [deb]" >&2
+    echo "usage: tests/packages/install.sh PROGRAM [archive] [deb] [crates] [git]" >&2
     exit 2
 }
 
-profile=release
-sources=()
-while [ $# != 0 ]; do
-    case $1 in
-        --profile)
-            [ $# -ge 2 ] || usage
-            profile=$2 && shift
-            ;;
-        crates | git | deb) sources+=("$1") ;;
-        *) usage ;;
-    esac
-    shift
+[ -x "${1:-}" ] || usage
+built=$(realpath "$1")
+sources=("${@:2}")
+[ ${#sources[@]} != 0 ] || sources=(archive deb crates git)
+for source in "${sources[@]}"; do
+    [[ $source =~ ^(archive|deb|crates|git)$ ]] || usage
 done
-[ ${#sources[@]} != 0 ] || sources=(crates git deb)
-[ "$profile" != debug ] || profile=dev
 
-target=$(realpath -m "${INSTALL_TARGET_DIR:-${CARGO_TARGET_DIR:-target}/install}")
+cd "$(dirname "$0")/../.."
+repository=$PWD
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}/install")
 # Outside the checkout, so that cargo finds neither its workspace nor its .cargo/config.toml.
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -50,12 +42,12 @@ fail() {
     exit 1
 }
 
-# documented_commands NUMBER: prints this block of commands of the manual's section on crate packages.
+# documented_commands SECTION NUMBER: prints this block of commands of a section of the install page.
 documented_commands() {
-    awk -v wanted="$1" '
-        /^##/ { in_section = $0 == "### Crate packages" }
-        /^```/ { in_block = in_section && $0 == "```sh" && ++number == wanted; next }
-        in_block' docs/start/install.md | grep . || fail "docs/start/install.md lacks block $1 on crate packages"
+    awk -v section="$1" -v wanted="$2" '
+        /^##/ { in_section = $0 ~ "# " section "$" }
+        /^```/ { in_block = in_section && $0 != "```" && ++number == wanted; next }
+        in_block' docs/start/install.md | grep . || fail "docs/start/install.md lacks block $2 under '$1'"
 }
 
 # run_with_options COMMANDS OPTION...: runs shell commands, and appends the options to each call of cargo.
@@ -67,19 +59,29 @@ run_with_options() {
 install_by() {
     # Cargo would take the build of another commit in the shared folder for current.
     rm -rf "$target"/*/.fingerprint/tidegate*
-    (cd "$work" && CARGO_INCREMENTAL=0 run_with_options "$2" --profile "$profile" --target-dir "$target" --root "$work/$1")
+    # What a package contains does not depend on the profile, so this takes the shortest build.
+    (cd "$work" && run_with_options "$2" --profile demo --target-dir "$target" --root "$work/$1")
     program=$work/$1/bin/tidegate
     [ "$(ls "$work/$1/bin")" = tidegate ] || fail "other programs than tidegate were installed"
+}
+
+install_archive() {
+    local commands
+    packaging/archive/build.sh "$built" "$work/archive"
+    commands=$(documented_commands Archive 2)
+    (cd "$work/archive" && bash -euc "$commands")
+    program=$work/archive/tidegate-$version-linux-$(uname -m)/tidegate
+    [ -s "${program%/*}/LICENSE" ] || fail "the archive has no licence"
 }
 
 install_crates() {
     local commands crate
     rm -rf "$target/package"
-    commands=$(documented_commands 1)
+    commands=$(documented_commands 'Crate packages' 1)
     run_with_options "$commands" --allow-dirty --quiet --target-dir "$target"
     cp "$target"/package/*.crate "$work"
 
-    commands=$(documented_commands 2)
+    commands=$(documented_commands 'Crate packages' 2)
     install_by crates "$commands"
     for crate in "$work"/tidegate*-"$version"; do
         [ -s "$crate/LICENSE" ] || fail "${crate##*/} has no licence"
@@ -96,11 +98,10 @@ install_git() {
 
 install_deb() {
     local root=$work/deb file
-    [ -n "$program" ] || install_git
     PATH=$PATH:$target/tools/bin
     type -P cargo-deb >/dev/null ||
         env -u CARGO_TARGET_DIR cargo install --locked --debug --version 3.8.0 --root "$target/tools" cargo-deb
-    packaging/deb/build.sh "$program" "$work/debian" --fast
+    packaging/deb/build.sh "$built" "$work/debian" --fast
     dpkg-deb --raw-extract "$work/debian/tidegate_$version"-1_*.deb "$root"
     program=$root/usr/bin/tidegate
 
@@ -120,11 +121,9 @@ install_deb() {
 }
 
 try_program() {
-    local tests=(cargo test --locked --test node --)
-    [ -z "${NODE_TESTS:-}" ] || tests=("$NODE_TESTS")
     "$program" version | grep -F "$version"
     ! grep -q jent_entropy_init "$program" || fail "the program seeds its random numbers from CPU jitter"
-    NODE_PROGRAM=$program "${tests[@]}" --exact commands::demo::the_printed_commands_work \
+    NODE_PROGRAM=$program cargo test --locked --test node -- --exact commands::demo::the_printed_commands_work \
         commands::documentation::documented_commands_work | tee "$work/tests.log"
     grep -q '^test result: ok. 2 passed' "$work/tests.log" || fail "the two tests were not found"
 }
