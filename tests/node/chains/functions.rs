@@ -15,6 +15,8 @@ pub struct Function {
     facet: Option<Facet>,
 }
 
+pub const REPLACES_500_BY_503: &str = "if ngx.status == 500 then kong.response.exit(503, {message = 'later'}) end";
+
 const DEBUG_HEADER: &str = "the-debug-header";
 const DEBUG_ARGUMENT: &str = "the-debug-argument";
 const TENANT: &str = "the-forged-tenant";
@@ -68,7 +70,7 @@ pub const ANYWHERE: &[Function] = &[
     without_promise(&[("body_filter", "ngx.arg[1] = ngx.arg[1]")]),
     without_promise(&[("header_filter", "if ngx.status == 204 then kong.response.set_status(202) end")]),
     without_promise(&[("header_filter", "if ngx.status == 206 then kong.response.set_status(204) end")]),
-    without_promise(&[("header_filter", "if ngx.status == 500 then kong.response.exit(503, {message = 'later'}) end")]),
+    without_promise(&[("header_filter", REPLACES_500_BY_503)]),
     Function {
         code: &[("access", "kong.client.authenticate(kong.client.load_consumer('ann', true), {id = 'lua'})")],
         promises: &[Supplies(Input::Consumer)],

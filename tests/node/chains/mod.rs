@@ -28,7 +28,6 @@ use std::fmt::Write;
 use std::ops::RangeInclusive;
 use std::sync::Mutex;
 
-use serde_json::Value;
 use tidegate_core::testing::search::Seeds;
 
 use crate::chains::bills::Charges;
@@ -102,7 +101,7 @@ fn a_printed_case_is_read_as_the_same_chain() {
 #[test]
 fn the_table_has_every_bundled_plugin_in_the_order_of_execution() {
     let node = Node::started([("database", "embedded")]);
-    let available = &node.admin_ok("GET", "/", &Value::Null)["plugins"]["available_on_server"];
+    let available = &node.read("/")["plugins"]["available_on_server"];
     let bundled: BTreeSet<_> = available.as_object().unwrap().keys().map(String::as_str).collect();
     let listed: BTreeSet<_> = TABLE.iter().map(|row| row.0).chain(ABSENT.iter().map(|row| row.0)).collect();
     assert_eq!(listed, bundled, "each plugin needs a row in tests/node/chains/plugins.rs");
@@ -155,7 +154,7 @@ fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
             _ if is_hit => tariff.price(Outcome::Success, false),
             _ if !exchange.reached_service() => 0..=0,
             Outcome::Failure | Outcome::CutOff if calls_function => 0..=0,
-            _ if calls_function && exchange.response.as_ref().is_ok_and(is_failed_call) => 0..=0,
+            _ if calls_function && exchange.response.as_ref().is_ok_and(|it| is_failed_call(chain, it)) => 0..=0,
             // The gateway cannot use the response, and may not have read its cost.
             // The response to HEAD ends before the trailers.
             _ if is_unusable || (is_call && request.method == "HEAD") => {
@@ -172,9 +171,11 @@ fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
 }
 
 /// Whether a response reports a failed call of `aws-lambda`. Its status is 500, or 503 if Lua code in the chain has
-/// replaced it. The service itself never sends 503.
-fn is_failed_call(response: &Response) -> bool {
-    [500, 503].contains(&response.status) || response.header("grpc-status") == Some("13")
+/// replaced it.
+fn is_failed_call(chain: &Chain, response: &Response) -> bool {
+    let is_replaced =
+        chain.plugins.iter().any(|(_, it)| it.config.to_string().contains(functions::REPLACES_500_BY_503));
+    response.status == 500 || (is_replaced && response.status == 503) || response.header("grpc-status") == Some("13")
 }
 
 /// A client of gRPC-Web gets `UNAVAILABLE` in place of status 502. The service sends neither.

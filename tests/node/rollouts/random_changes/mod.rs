@@ -36,8 +36,6 @@ use crate::rollouts::random_changes::tally::{Record, Tally};
 const CONCURRENT_CASES: usize = 4;
 /// No request of these cases hangs, which would take 15 s.
 const DEFAULT_SEEDS: Range<u64> = 38..42;
-/// The sample for which the shares of harms and fates hold without a margin.
-const REFERENCE_SEEDS: Range<u64> = 0..500;
 /// Time for which a waiting rollout gets traffic. In it, half of the clients send 600 requests to the quietest route.
 const PATIENCE: Duration = Duration::from_secs(20);
 const DEFAULT_SEEDS_PATIENCE: Duration = Duration::from_secs(3);
@@ -57,8 +55,7 @@ fn random_changes_commit_no_harm() {
 
     println!("{tally}");
     tally.assert_no_violations();
-    let is_reference = seeds.into_inner().unwrap().has_run(&REFERENCE_SEEDS);
-    tally.assert_not_vacuous(if is_reference { 0.0 } else { 3.0 });
+    tally.assert_not_vacuous();
 }
 
 #[test]

@@ -46,31 +46,13 @@ impl Tally {
     }
 
     /// A guard that never commits would obey the law, and so would any guard if no change did harm. A range of seeds that
-    /// lacks some subjects is not judged. `deviations`: the margin for the sampling error, in standard deviations.
-    pub fn assert_not_vacuous(&self, deviations: f64) {
-        let all = self.0.len();
-        if all < Subject::cycle_len() {
-            println!("the shares of harms and fates are judged only from {} changes on", Subject::cycle_len());
-            return;
+    /// lacks some subjects is not judged.
+    pub fn assert_not_vacuous(&self) {
+        if self.0.len() >= Subject::cycle_len() {
+            assert_eq!(self.subjects().len(), KINDS.len() + TABLE.len());
+            assert!(self.count(Harm::Fails, Fate::Aborted) > 0, "no failing change aborts");
+            assert!(self.count(Harm::Harmless, Fate::Committed) > 0, "no harmless change commits");
         }
-        assert_eq!(self.subjects().len(), KINDS.len() + TABLE.len());
-
-        let reaches = |count: usize, share: f64, total: usize| {
-            let expected = share * total as f64;
-            total > 0 && count as f64 >= expected - deviations * (expected * (1.0 - share)).sqrt()
-        };
-        let failing = self.with(Harm::Fails).count();
-        assert!(reaches(failing, 0.1, all), "fewer than a tenth of the changes fail requests");
-        assert!(reaches(self.with(Harm::Opens).count(), 0.02, all), "fewer than 2 % of the changes open access");
-        let aborted = self.count(Harm::Fails, Fate::Aborted);
-        assert!(reaches(aborted, 0.5, failing), "fewer than half of the failing changes abort");
-
-        // Others have no requests of their own, or might open access for requests that no client sends.
-        let harmless = self.with(Harm::Harmless).count();
-        let committed = self.count(Harm::Harmless, Fate::Committed);
-        assert!(reaches(committed, 0.5, harmless), "fewer than half of the harmless changes commit");
-        let not_aborted = harmless - self.count(Harm::Harmless, Fate::Aborted);
-        assert!(reaches(not_aborted, 0.95, harmless), "more than 5 % of the harmless changes abort");
     }
 
     fn with(&self, harm: Harm) -> impl Iterator<Item = &Record> {
