@@ -2,10 +2,11 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
+use crate::harness::process::Running;
 use crate::harness::tools;
 
 /// The installed browser.
@@ -13,7 +14,7 @@ pub struct Chromium(PathBuf);
 
 /// A running browser with a new profile. It ends when this is dropped.
 pub struct OpenPage {
-    browser: Child,
+    _browser: Running,
     _profile: TempDir,
 }
 
@@ -36,13 +37,6 @@ impl Chromium {
             command.arg("--no-sandbox");
         }
         let browser = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        OpenPage { browser, _profile: profile }
-    }
-}
-
-impl Drop for OpenPage {
-    fn drop(&mut self) {
-        let _ = self.browser.kill();
-        let _ = self.browser.wait();
+        OpenPage { _browser: Running(browser), _profile: profile }
     }
 }

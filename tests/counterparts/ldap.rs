@@ -13,9 +13,9 @@ use tempfile::TempDir;
 
 use crate::harness::backend::Backend;
 use crate::harness::process::{Node, START_LIMIT, free_address};
+use crate::harness::requests;
 use crate::harness::time_limits::in_time;
 use crate::harness::tools;
-use crate::scenario::client::Client;
 
 /// A name with all characters that are special in a distinguished name.
 const SPECIAL_USER: &str = "#a,b+c\"d\\e<f>g;h=\u{e4}";
@@ -157,8 +157,7 @@ fn entries() -> String {
 
 /// Returns the status of a request with the login `USER:PASSWORD`.
 fn status(node: &Node, path: &str, login: &str) -> u16 {
-    let headers = [("Authorization".to_owned(), format!("ldap {}", BASE64_STANDARD.encode(login)))];
-    Client::new(node.proxy, false).request("GET", path, &headers, b"", START_LIMIT).unwrap().status
+    requests::get(node.proxy, path, &[("Authorization", &format!("ldap {}", BASE64_STANDARD.encode(login)))]).status
 }
 
 #[test]

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use crate::counterparts::python;
 use crate::harness::backend::Backend;
 use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::requests;
 use crate::plugins::log_receivers::recorder::{RecordedRequest, Recorder};
-use crate::scenario::client::Client;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
@@ -66,14 +66,13 @@ fn start(signal: &str, collector: &Recorder, spans: &str) -> (Node, Backend) {
 }
 
 fn request(node: &Node, path: &str) -> u16 {
-    let headers = [("traceparent".to_owned(), format!("00-{TRACE}-{PARENT}-01"))];
-    Client::new(node.proxy, false).request("GET", path, &headers, b"", START_LIMIT).unwrap().status
+    requests::get(node.proxy, path, &[("traceparent", &format!("00-{TRACE}-{PARENT}-01"))]).status
 }
 
 /// Waits until the metrics of the node count these numbers of delivered and dropped entries.
 fn wait_for_counts(node: &mut Node, delivered: usize, dropped: usize) {
     node.wait_for("the entries were not counted", START_LIMIT, |node| {
-        let page = node.get(node.status, "/metrics").unwrap().text();
+        let page = node.metrics();
         [("delivered", delivered), ("dropped", dropped)].iter().all(|(result, count)| {
             page.contains(&format!("{{plugin=\"opentelemetry\",result=\"{result}\"}} {count}\n"))
         })

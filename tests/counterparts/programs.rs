@@ -3,19 +3,19 @@
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::harness::streams::WAIT_MAX;
-use crate::harness::time_limits::in_time;
+use crate::harness::process::Running;
+use crate::harness::time_limits::{PAUSE_MAX, WAIT_MAX, becomes_true};
 use crate::harness::tools;
 
 /// A folder in which programs run. The servers among them are killed when it is dropped.
 pub(super) struct Programs {
+    servers: Vec<Running>,
     folder: TempDir,
-    servers: Vec<Child>,
 }
 
 impl Programs {
@@ -53,17 +53,13 @@ impl Programs {
     pub(super) fn serve_within(&mut self, address: SocketAddr, line: &str, limit: Duration) {
         let log = File::create(self.folder.path().join("log")).unwrap();
         let server = self.command(line).stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log).spawn();
-        self.servers.push(server.unwrap());
-        let start = Instant::now();
-        while TcpStream::connect(address).is_err() {
-            assert!(in_time(start.elapsed(), limit), "{line}: {}", self.read("log"));
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        self.servers.push(Running(server.unwrap()));
+        assert!(becomes_true(limit, PAUSE_MAX, || TcpStream::connect(address).is_ok()), "{line}: {}", self.read("log"));
     }
 
     /// Ends the servers with SIGTERM. A script that starts a server passes that signal on, which it cannot do with SIGKILL.
     pub(super) fn terminate(&mut self) {
-        for server in &mut self.servers {
+        for Running(server) in &mut self.servers {
             let _ = Command::new("sh").args(["-c", &format!("kill {}", server.id())]).status();
             let _ = server.wait();
         }
@@ -82,14 +78,5 @@ impl Programs {
         let key = format!("-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key");
         let names = format!("-subj /CN={name}.test -addext subjectAltName=DNS:{name}.test");
         self.run(&format!("openssl req -x509 {key} {names} -out {name}.pem"), "").unwrap();
-    }
-}
-
-impl Drop for Programs {
-    fn drop(&mut self) {
-        for server in &mut self.servers {
-            let _ = server.kill();
-            let _ = server.wait();
-        }
     }
 }

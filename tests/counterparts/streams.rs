@@ -84,7 +84,7 @@ fn dig_resolves_through_a_route_for_udp_and_tcp() {
         let answer = programs.run(&format!("dig -r {options} -p {port} +short +tries=1 +time=60 a.test"), "");
         assert_eq!(answer.as_deref(), Ok("192.0.2.7"), "{options}");
     }
-    let streams = node.admin_ok("GET", "/status", &Value::Null)["streams"].take();
+    let streams = node.read("/status")["streams"].take();
     assert_eq!((&streams["udp"]["total"], &streams["tcp"]["total"]), (&json!(2), &json!(1)));
 }
 

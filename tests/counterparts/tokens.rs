@@ -1,13 +1,11 @@
 //! The plugin `jwt` with tokens from PyJWT, and the plugin `oauth2` with the client of Authlib.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use crate::counterparts::python;
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::scenario::client::Client;
+use crate::harness::requests;
 
 const SECRET_ALGORITHMS: [&str; 3] = ["HS256", "HS384", "HS512"];
 const PUBLIC_KEY_ALGORITHMS: [&str; 10] =
@@ -37,10 +35,12 @@ fn check_tokens(key_form: &str, algorithms: &[&str]) {
             ("other key", "Bearer", Some(json!({"message": "Invalid signature"}))),
             ("unsigned", "Bearer", Some(json!({"message": "Invalid algorithm"}))),
         ] {
-            let headers = [("Authorization".to_owned(), format!("{scheme} {}", case[name].as_str().unwrap()))];
-            let response =
-                Client::new(node.proxy, false).request("GET", "/api", &headers, b"", Duration::from_secs(30));
-            let (response, status) = (response.unwrap(), if expected.is_some() { 401 } else { 200 });
+            let response = requests::get(
+                node.proxy,
+                "/api",
+                &[("Authorization", &format!("{scheme} {}", case[name].as_str().unwrap()))],
+            );
+            let (response, status) = (response, if expected.is_some() { 401 } else { 200 });
             assert_eq!((response.status, response.json()), (status, expected), "{} {name}", case["credential"]["key"]);
         }
     }

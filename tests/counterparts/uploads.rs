@@ -7,9 +7,10 @@ use std::path::PathBuf;
 use serde_json::json;
 
 use crate::counterparts::python;
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, read_head, response};
 use crate::harness::curl;
 use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::requests;
 
 /// Length in bytes of a large upload; more than the socket buffers of both sides hold.
 const LARGE_BYTES: usize = 30_000_000;
@@ -210,8 +211,10 @@ fn curl_gets_the_status_of_a_refused_upload() {
 fn a_temporary_file_has_no_name_and_ends_with_its_request() {
     let mut uploads = Uploads::start(&[]);
     for is_completed in [false, true] {
-        let mut stream = TcpStream::connect(uploads.node.proxy).unwrap();
-        write!(stream, "POST / HTTP/1.1\r\nHost: a\r\n{CHUNKED}\r\n\r\n{:x}\r\n", 200_000).unwrap();
+        let mut stream = requests::begin(
+            uploads.node.proxy,
+            format!("POST / HTTP/1.1\r\nHost: a\r\n{CHUNKED}\r\n\r\n{:x}\r\n", 200_000),
+        );
         stream.write_all(&content(200_000)).unwrap();
         uploads.wait_for_temporary_files(1);
         if is_completed {
@@ -229,11 +232,10 @@ fn a_temporary_file_has_no_name_and_ends_with_its_request() {
 
 #[test]
 fn proxy_buffer_size_raises_the_limit_of_response_heads() {
-    let backend = Backend::with_handler(|mut stream| {
-        let Some(head) = read_head(&mut BufReader::new(stream.try_clone().unwrap())) else { return };
-        let kilobytes: usize = head.text.split([' ', '/']).nth(2).unwrap().parse().unwrap();
+    let backend = Backend::answering(|request| {
+        let kilobytes: usize = request.head.split([' ', '/']).nth(2).unwrap().parse().unwrap();
         let lines = format!("Set-Cookie: {}\r\n", "a".repeat(9_986)).repeat(kilobytes / 10);
-        let _ = write!(stream, "HTTP/1.1 200 OK\r\n{lines}Content-Length: 0\r\nConnection: close\r\n\r\n");
+        response(200, &format!("{lines}Connection: close\r\n"), "")
     });
     for (size, statuses) in [("4k", [200, 502, 502]), ("160k", [200, 200, 502])] {
         let node = Node::started([("nginx_proxy_proxy_buffer_size", size)]);

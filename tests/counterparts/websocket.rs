@@ -3,7 +3,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::counterparts::chromium::Chromium;
 use crate::counterparts::python;
-use crate::harness::process::Node;
+use crate::harness::process::{Node, Running};
 use crate::harness::time_limits::scaled;
 
 const SCRIPT: &str = "websocket_peers.py";
@@ -47,7 +47,7 @@ struct Gateway {
 
 /// The process of the servers.
 struct Servers {
-    process: Child,
+    _process: Running,
     printed: mpsc::Receiver<String>,
 }
 
@@ -148,7 +148,7 @@ impl Servers {
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
         let (sender, printed) = mpsc::channel();
         thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Self { process, printed }
+        Self { _process: Running(process), printed }
     }
 
     fn next_line(&self) -> Value {
@@ -157,18 +157,11 @@ impl Servers {
     }
 }
 
-impl Drop for Servers {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 mod browser {
     use super::*;
 
     #[test]
-    #[ignore = "keeps a processor busy for long; Python runs the same cases"]
+    #[ignore = "suite compatibility: keeps a processor busy for long; Python runs the same cases"]
     fn chromium_talks_over_websockets() {
         let chromium = Chromium::installed();
         let gateway = Gateway::start();

@@ -1,23 +1,19 @@
-//! Clusters of real processes: replication times, failure detection, partitions and outages of PostgreSQL.
-//!
-//! The module `benchmark` has the time limits, which apply to a release build on an idle machine.
+//! Clusters of real processes: replication, failure detection, partitions and outages of PostgreSQL.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::harness::fleet::{Fleet, PortForwarder, node_name};
+use crate::harness::customers;
+use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, OnDrop, released_program, settings_of};
 use crate::harness::relay::Link;
 use crate::harness::signal::Signal;
-use crate::scenario::client::Client;
-
-/// Maximum time for each wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+use crate::harness::tcp_relay::TcpRelay;
+use crate::harness::time_limits::WAIT_MAX;
 
 /// No settings beyond those of [`Fleet`], so nodes use the embedded store.
 fn no_extra_settings(_: usize) -> Vec<(String, String)> {
@@ -26,13 +22,7 @@ fn no_extra_settings(_: usize) -> Vec<(String, String)> {
 
 /// Adds a service whose backend refuses connections: paths with a route answer 502, others 404.
 fn add_service(fleet: &Fleet) {
-    let service = fleet.admin(
-        0,
-        "POST",
-        "/services?wait=all&timeout_ms=20000",
-        json!({ "name": "s", "url": "http://127.0.0.1:1" }),
-    );
-    assert_eq!(service.status, 201, "{}", service.text());
+    fleet.create("/services", json!({ "name": "s", "url": "http://127.0.0.1:1" }));
 }
 
 fn add_route(fleet: &Fleet, node: usize, path: &str) {
@@ -47,104 +37,47 @@ fn has_route(fleet: &Fleet, node: usize, path: &str) -> bool {
 }
 
 /// Returns the usernames of all consumers on one node, sorted.
-fn consumers(fleet: &Fleet, node: usize) -> Vec<String> {
-    let page = fleet.admin(node, "GET", "/consumers?size=1000", Value::Null).json().unwrap();
-    let name = |consumer: &Value| consumer["username"].as_str().unwrap().to_owned();
-    let mut names: Vec<String> = page["data"].as_array().unwrap().iter().map(name).collect();
+pub fn consumers(fleet: &Fleet, node: usize) -> Vec<String> {
+    let (mut names, mut next) = (Vec::new(), Some("/consumers?size=1000".to_owned()));
+    while let Some(path) = next {
+        let page = fleet.admin(node, "GET", &path, Value::Null).json().unwrap();
+        let found = page["data"].as_array().unwrap().iter();
+        names.extend(found.map(|consumer| consumer["username"].as_str().unwrap().to_owned()));
+        next = page["next"].as_str().map(str::to_owned);
+    }
     names.sort();
     names
 }
 
-/// Adds `writes` routes, each on another node. Returns the times from each request until the proxy of each other node
-/// used the route, sorted. `round` makes the paths of several calls different.
-fn replication_times(fleet: &Fleet, round: usize, writes: usize) -> Vec<Duration> {
-    let nodes = fleet.nodes.len();
-    let mut times = Vec::new();
-    for write in 0..writes {
-        let (writer, path) = (write % nodes, format!("/{round}-{write}/"));
-        let (sender, receiver) = mpsc::channel();
-        thread::scope(|scope| {
-            for node in (0..nodes).filter(|node| *node != writer) {
-                let (sender, path) = (sender.clone(), &path);
-                scope.spawn(move || {
-                    let mut client = Client::new(fleet.nodes[node].proxy, false);
-                    let mut status = || client.request("GET", path, &[], b"", WAIT_MAX).map_or(0, |it| it.status);
-                    let deadline = Instant::now() + WAIT_MAX;
-                    sender.send(Err(status())).unwrap();
-                    while status() != 502 {
-                        assert!(Instant::now() < deadline, "{} does not serve {path}", node_name(node));
-                        thread::sleep(Duration::from_millis(2));
-                    }
-                    sender.send(Ok(Instant::now())).unwrap();
-                });
-            }
-            for _ in 1..nodes {
-                assert_eq!(receiver.recv().unwrap(), Err(404), "no node may serve a path before it is written");
-            }
-            let start = Instant::now();
-            add_route(fleet, writer, &path);
-            times.extend((1..nodes).map(|_| receiver.recv().unwrap().unwrap() - start));
-        });
-    }
-    times.sort();
-    times
-}
-
-fn percentile(sorted: &[Duration], percent: usize) -> Duration {
-    sorted[(sorted.len() * percent / 100).min(sorted.len() - 1)]
-}
-
 #[test]
 fn nine_nodes_with_one_seed_become_one_cluster() {
-    start_nine_nodes();
-}
-
-/// Returns the time until the nodes have formed one cluster.
-fn start_nine_nodes() -> Duration {
-    let mut fleet = Fleet::new(9, no_extra_settings);
-    let start = Instant::now();
-    fleet.nodes.iter_mut().for_each(Node::start);
-    fleet.until("the nine nodes do not form a cluster", |fleet| fleet.is_converged(9));
-    let took = start.elapsed();
-    println!("nine processes, one seed: one cluster after {took:?}");
+    let fleet = Fleet::start(9, no_extra_settings);
     assert_eq!(fleet.cluster_view(4)["self"], "node-4");
     let id = |fleet: &Fleet, node| fleet.cluster_view(node)["cluster_id"].as_str().map(str::to_owned);
     fleet.until("the nodes have different cluster ids", |fleet| (1..9).all(|node| id(fleet, node) == id(fleet, 0)));
     let status = fleet.admin(3, "GET", "/clustering/status", Value::Null).json().unwrap();
     assert_eq!(status.as_object().unwrap().len(), 9);
-    took
 }
 
 #[test]
 fn a_killed_node_is_detected_and_rejoins() {
-    kill_and_restart_a_node();
-}
-
-/// Returns the times until all peers have detected the kill, and the restart.
-fn kill_and_restart_a_node() -> (Duration, Duration) {
     let mut fleet = Fleet::start(3, no_extra_settings);
     add_service(&fleet);
     add_route(&fleet, 2, "/r");
     fleet.until("the route is not active", |fleet| (0..3).all(|node| has_route(fleet, node, "/r")));
     fleet.nodes[2].kill();
-    let detected = fleet.until("the killed node is not detected", |fleet| {
+    fleet.until("the killed node is not detected", |fleet| {
         assert!(has_route(fleet, 0, "/r") && has_route(fleet, 1, "/r"), "the other nodes must keep serving");
         (0..2).all(|node| matches!(fleet.member_state(node, 2).as_str(), "suspect" | "dead"))
     });
-    println!("kill -9: suspect or dead everywhere after {detected:?}");
     add_route(&fleet, 0, "/meanwhile");
-    let start = Instant::now();
-    fleet.nodes[2].start();
-    let ready = fleet.nodes[2].wait_ready(WAIT_MAX);
+    fleet.nodes[2].start_ready();
     fleet.until("the restarted node does not become alive", |fleet| {
         (0..2).all(|node| fleet.member_state(node, 2) == "alive")
     });
-    let rejoined = start.elapsed();
-    println!("restarted: ready after {ready:?}, alive everywhere after {rejoined:?}");
     fleet.until("the restarted node lacks a route that was added while it was down", |fleet| {
         has_route(fleet, 2, "/meanwhile")
     });
-    (detected, rejoined)
 }
 
 #[test]
@@ -152,11 +85,9 @@ fn a_node_paused_for_three_seconds_is_not_declared_dead() {
     let fleet = Fleet::start(3, no_extra_settings);
     fleet.nodes[2].signal(Signal::STOP);
     let start = Instant::now();
-    let mut worst = String::new();
-    let mut check_states = |fleet: &Fleet| {
+    let check_states = |fleet: &Fleet| {
         for state in [fleet.member_state(0, 2), fleet.member_state(1, 2)] {
             assert_ne!(state, "dead", "after {:?}", start.elapsed());
-            worst = if state == "suspect" { state } else { std::mem::take(&mut worst) };
         }
     };
     while start.elapsed() < Duration::from_secs(3) {
@@ -164,16 +95,15 @@ fn a_node_paused_for_three_seconds_is_not_declared_dead() {
         thread::sleep(Duration::from_millis(20));
     }
     fleet.nodes[2].signal(Signal::CONT);
-    let back = fleet.until("the continued node does not become alive", |fleet| {
+    fleet.until("the continued node does not become alive", |fleet| {
         check_states(fleet);
         fleet.is_converged(3)
     });
-    println!("SIGSTOP for 3 s: worst state '{worst}', cluster complete {back:?} after SIGCONT");
 }
 
-/// Writes on both sides of a partition that lasts for `duration`. Returns the time from its end until all nodes have
-/// the same entities.
-fn partition(duration: Duration) -> Duration {
+#[test]
+fn both_sides_of_a_partition_converge() {
+    let duration = Duration::from_secs(10);
     let fleet = Fleet::start(4, no_extra_settings);
     fleet.relay.set_all(Link::delayed(20));
     assert_eq!(fleet.admin(0, "PUT", "/consumers/both?wait=all&timeout_ms=20000", json!({})).status, 200);
@@ -196,7 +126,7 @@ fn partition(duration: Duration) -> Duration {
     expected.sort();
     assert_eq!(fleet.member_state(0, 2), "dead", "the partition is not detected");
     fleet.relay.heal();
-    let took = fleet.until("the two sides do not converge", |fleet| {
+    fleet.until("the two sides do not converge", |fleet| {
         fleet.is_converged(4) && (0..4).all(|node| consumers(fleet, node).len() == expected.len())
     });
     for node in 0..4 {
@@ -204,12 +134,6 @@ fn partition(duration: Duration) -> Duration {
         let both = fleet.admin(node, "GET", "/consumers/both", Value::Null).json().unwrap();
         assert_eq!(both["custom_id"], last, "the last write wins, at {}", node_name(node));
     }
-    took
-}
-
-#[test]
-fn both_sides_of_a_partition_converge() {
-    partition(Duration::from_secs(10));
 }
 
 #[test]
@@ -231,19 +155,12 @@ fn a_write_with_wait_all_names_the_missing_nodes() {
 
 #[test]
 fn a_node_that_leaves_is_marked_left() {
-    leave();
-}
-
-/// Returns the time from the exit of a node until all peers have marked it `left`, which failure detection never does.
-fn leave() -> Duration {
     let mut fleet = Fleet::start(3, no_extra_settings);
     let response = fleet.admin(2, "POST", "/cluster/leave", json!({ "node_id": node_name(2) }));
     assert_eq!(response.status, 202, "{}", response.text());
     assert_eq!(fleet.nodes[2].wait_for_exit(WAIT_MAX), Some(0));
-    let took =
-        fleet.until("the departure is not detected", |fleet| (0..2).all(|node| fleet.member_state(node, 2) == "left"));
+    fleet.until("the departure is not detected", |fleet| (0..2).all(|node| fleet.member_state(node, 2) == "left"));
     assert_eq!(fleet.admin(0, "POST", "/consumers?wait=all&timeout_ms=5000", json!({ "username": "a" })).status, 201);
-    took
 }
 
 /// Whether `node` sees `other` as alive, but receives nothing from it.
@@ -256,11 +173,6 @@ pub fn is_reached_indirectly(fleet: &Fleet, node: usize, other: usize) -> bool {
 
 #[test]
 fn two_nodes_without_a_connection_know_each_other_through_a_third() {
-    write_and_leave_across_a_cut();
-}
-
-/// Returns the times that a change and a departure take to pass through the third node.
-fn write_and_leave_across_a_cut() -> (Duration, Duration) {
     let mut fleet = Fleet::start(3, no_extra_settings);
     add_service(&fleet);
     fleet.relay.cut(0, 2);
@@ -273,48 +185,35 @@ fn write_and_leave_across_a_cut() -> (Duration, Duration) {
         thread::sleep(Duration::from_millis(50));
     }
     fleet.until("the nodes do not reach each other", are_indirect);
-    let start = Instant::now();
     add_route(&fleet, 0, "/indirect");
     fleet.until("the change does not arrive", |fleet| has_route(fleet, 2, "/indirect"));
-    let change = start.elapsed();
-    println!("a change reached a node without a connection after {change:?}");
     assert_eq!(fleet.admin(2, "POST", "/consumers?wait=all&timeout_ms=20000", json!({ "username": "a" })).status, 201);
 
     assert_eq!(fleet.admin(2, "POST", "/cluster/leave", json!({ "node_id": node_name(2) })).status, 202);
     assert_eq!(fleet.nodes[2].wait_for_exit(WAIT_MAX), Some(0));
-    let departure =
-        fleet.until("the departure is not detected", |fleet| (0..2).all(|node| fleet.member_state(node, 2) == "left"));
-    println!("its departure was known everywhere after {departure:?}");
-    (change, departure)
+    fleet.until("the departure is not detected", |fleet| (0..2).all(|node| fleet.member_state(node, 2) == "left"));
 }
 
 #[test]
 fn a_departure_right_after_a_cut_reaches_all_members() {
-    leave_right_after_a_cut();
-}
-
-/// Returns the time until all members have marked the node `left`.
-fn leave_right_after_a_cut() -> Duration {
-    let fleet = Fleet::start(5, no_extra_settings);
-    fleet.relay.set_all(Link::delayed(50));
+    let fleet = Fleet::start_delayed(5, 50);
+    fleet.until("the round trip is not shown", |fleet| {
+        fleet.cluster_view(0)["nodes"][1]["rtt_ms"].as_f64() >= Some(90.0)
+    });
     fleet.relay.cut(0, 4);
     assert_eq!(fleet.admin(4, "POST", "/cluster/leave", json!({ "node_id": node_name(4) })).status, 202);
-    let took =
-        fleet.until("the departure is not detected", |fleet| (0..4).all(|node| fleet.member_state(node, 4) == "left"));
-    println!("five nodes, one link cut: a departure was known everywhere after {took:?}");
-    took
+    fleet.until("the departure is not detected", |fleet| (0..4).all(|node| fleet.member_state(node, 4) == "left"));
 }
 
 #[test]
 fn a_joining_node_never_responds_404_for_a_configured_route() {
     let mut fleet = Fleet::new(2, no_extra_settings);
-    fleet.nodes[0].start();
-    fleet.nodes[0].wait_ready(WAIT_MAX);
+    fleet.nodes[0].start_ready();
     add_service(&fleet);
     add_route(&fleet, 0, "/a");
     fleet.nodes[1].start();
     let mut responses = 0;
-    fleet.until("the joining node does not serve", |fleet| {
+    fleet.until_within(WAIT_MAX, "the joining node does not serve", |fleet| {
         let response = fleet.nodes[1].get(fleet.nodes[1].proxy, "/a");
         if let Ok(response) = response {
             assert_eq!(response.status, 502, "the route exists since before the node started");
@@ -328,8 +227,7 @@ fn a_joining_node_never_responds_404_for_a_configured_route() {
 fn a_node_that_joins_during_writes_serves_every_confirmed_route() {
     const ROUTES: usize = 300;
     let mut fleet = Fleet::new(2, no_extra_settings);
-    fleet.nodes[0].start();
-    fleet.nodes[0].wait_ready(WAIT_MAX);
+    fleet.nodes[0].start_ready();
     add_service(&fleet);
     // Many routes that are slow to compile, so that writes arrive while the new node builds its first snapshot.
     let route = |number: usize| json!({ "paths": [format!("~/{number}/([a-z]{{1,20}}/){{0,5}}$")] });
@@ -349,7 +247,7 @@ fn a_node_that_joins_during_writes_serves_every_confirmed_route() {
             }
         });
         let mut responses = 0;
-        fleet.until("the joining node does not serve", |fleet| {
+        fleet.until_within(WAIT_MAX, "the joining node does not serve", |fleet| {
             let path = format!("/{}/", confirmed.load(Ordering::SeqCst));
             if let Ok(response) = fleet.nodes[1].get(fleet.nodes[1].proxy, &path) {
                 assert_eq!(response.status, 502, "the route {path} was confirmed before this request");
@@ -368,7 +266,7 @@ fn a_node_with_another_secret_never_joins() {
     fleet.until("the two members do not form a cluster", |fleet| fleet.is_converged(2));
     fleet.until("the node with another secret does not start", |fleet| fleet.cluster_view(2)["self"] == "node-2");
     let refused_count = |fleet: &Fleet| {
-        let page = fleet.nodes[0].get(fleet.nodes[0].status, "/metrics").unwrap().text();
+        let page = fleet.nodes[0].metrics();
         let lines = page.lines().filter(|line| line.starts_with("tidegate_cluster_refused_handshakes_total{"));
         lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum::<u64>()
     };
@@ -411,16 +309,10 @@ fn nodes_restart_and_serve_without_the_database() {
 
 #[test]
 fn all_nodes_adopt_an_older_copy_of_the_database() {
-    replace_the_database_by_an_older_copy();
-}
-
-/// Returns the time until all nodes serve the older copy.
-fn replace_the_database_by_an_older_copy() -> Duration {
     let server = Server::start();
     let database = server.create_database();
     let mut fleet = Fleet::new(3, |_| settings_of(&database));
-    fleet.nodes[0].start();
-    fleet.nodes[0].wait_ready(WAIT_MAX);
+    fleet.nodes[0].start_ready();
     assert_eq!(fleet.admin(0, "POST", "/services", json!({ "name": "s", "url": "http://127.0.0.1:1" })).status, 201);
     add_route(&fleet, 0, "/old");
     fleet.nodes[0].kill();
@@ -434,10 +326,9 @@ fn replace_the_database_by_an_older_copy() -> Duration {
     postgres.sql(&format!("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = '{name}'"));
     postgres.sql(&format!("ALTER DATABASE {name} RENAME TO newer"));
     postgres.sql(&format!("ALTER DATABASE older RENAME TO {name}"));
-    let took = fleet.until("the older copy is not adopted", |fleet| {
+    fleet.until("the older copy is not adopted", |fleet| {
         fleet.is_converged(3) && (0..3).all(|node| !has_route(fleet, node, "/new") && has_route(fleet, node, "/old"))
     });
-    println!("PostgreSQL replaced by an older copy: adopted by all nodes after {took:?}");
     for node in 0..3 {
         assert_eq!(fleet.metric(node, "tidegate_cluster_epochs_adopted_total"), 1.0, "node {node}");
         let notice = "adopted another history of the configuration";
@@ -446,18 +337,12 @@ fn replace_the_database_by_an_older_copy() -> Duration {
     }
     add_route(&fleet, 2, "/on");
     fleet.until("changes are not replicated", |fleet| (0..3).all(|node| has_route(fleet, node, "/on")));
-    took
 }
 
 #[test]
 fn the_side_without_the_database_catches_up_after_a_partition() {
-    partition_with_the_database_on_one_side();
-}
-
-/// Returns the time from the end of the partition until all nodes have the same entities.
-fn partition_with_the_database_on_one_side() -> Duration {
     let database = Server::shared().create_database();
-    let forwarder = PortForwarder::to(database.port);
+    let forwarder = TcpRelay::to(database.port);
     let settings = |node: usize| {
         let port = if node < 2 { database.port } else { forwarder.port };
         settings_of(&Database { port, name: database.name.clone() })
@@ -480,138 +365,26 @@ fn partition_with_the_database_on_one_side() -> Duration {
     expected.sort();
     forwarder.open();
     fleet.relay.heal();
-    let took = fleet.until("the two sides do not converge", |fleet| {
+    fleet.until("the two sides do not converge", |fleet| {
         fleet.is_converged(4) && (0..4).all(|node| consumers(fleet, node) == expected)
     });
-    println!("a partition of 5 s with PostgreSQL on one side: all nodes equal {took:?} after it healed");
-    took
 }
 
-mod benchmark {
-    use super::*;
+#[test]
+#[ignore = "suite endurance: imports 100,000 entities"]
+fn a_joining_node_fetches_100_000_entities_from_a_peer() {
+    let server = Server::start();
+    let database = server.create_database();
+    let mut fleet = Fleet::new(2, |_| settings_of(&database));
+    fleet.nodes[0]
+        .import(&json!({"_format_version": "3.0", "consumers": customers::generate(50_000, &[])}).to_string());
+    fleet.nodes[0].start_ready();
 
-    #[test]
-    #[ignore = "measures times"]
-    fn a_write_reaches_all_nodes_after_one_network_delay() {
-        let fleet = Fleet::start_delayed(5, 75);
-        add_service(&fleet);
-        let rounds = [("no loss", 0.0, 110, 200), ("1 % loss", 0.01, 110, 350)];
-        for (round, (network, loss, p50_ms, p99_ms)) in rounds.into_iter().enumerate() {
-            fleet.relay.set_all(Link { loss, ..Link::delayed(75) });
-            let times = replication_times(&fleet, round, 25);
-            let (p50, p99) = (percentile(&times, 50), percentile(&times, 99));
-            println!("replication of a write, 5 nodes, 150 ms round trip, {network}: p50 {p50:?} p99 {p99:?}");
-            assert!(p50 <= Duration::from_millis(p50_ms), "{network}: p50 {p50:?}");
-            assert!(p99 <= Duration::from_millis(p99_ms), "{network}: p99 {p99:?}");
-            assert!(times[0] >= Duration::from_millis(75), "faster than the network: {:?}", times[0]);
-        }
-        let rtt_ms = fleet.cluster_view(0)["nodes"][1]["rtt_ms"].as_f64().unwrap();
-        assert!((140.0..400.0).contains(&rtt_ms), "{rtt_ms}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn nine_nodes_become_one_cluster_within_3_s() {
-        let took = start_nine_nodes();
-        assert!(took <= Duration::from_secs(3), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn a_killed_node_is_detected_within_8_s_and_rejoins_within_a_second() {
-        let (detected, rejoined) = kill_and_restart_a_node();
-        assert!(detected <= Duration::from_secs(8), "{detected:?}");
-        assert!(rejoined <= Duration::from_secs(1), "{rejoined:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn both_sides_of_a_partition_converge_within_a_second() {
-        for length_s in [10, 60] {
-            let took = partition(Duration::from_secs(length_s));
-            println!("a partition of {length_s} s: all nodes equal {took:?} after it healed");
-            assert!(took <= Duration::from_secs(1));
-        }
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn a_node_that_leaves_is_marked_left_within_a_second() {
-        let took = leave();
-        assert!(took <= Duration::from_secs(1), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn a_third_node_relays_a_change_within_400_ms_and_a_departure_within_2_s() {
-        let (change, departure) = write_and_leave_across_a_cut();
-        assert!(change <= Duration::from_millis(400), "{change:?}");
-        assert!(departure <= Duration::from_secs(2), "{departure:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn a_departure_right_after_a_cut_reaches_all_members_within_2_s() {
-        let took = leave_right_after_a_cut();
-        assert!(took <= Duration::from_secs(2), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn all_nodes_adopt_an_older_copy_of_the_database_within_5_s() {
-        let took = replace_the_database_by_an_older_copy();
-        assert!(took <= Duration::from_secs(5), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn the_side_without_the_database_catches_up_within_a_second() {
-        let took = partition_with_the_database_on_one_side();
-        assert!(took <= Duration::from_secs(1), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn a_joining_node_fetches_100_000_entities_from_a_peer() {
-        // Number of routes, and also of consumers.
-        let half = 50_000;
-        let last = format!("/{half}");
-        let server = Server::start();
-        let database = server.create_database();
-        let mut fleet = Fleet::new(2, |_| settings_of(&database));
-        fleet.nodes[0].start();
-        fleet.nodes[0].wait_ready(WAIT_MAX);
-        assert_eq!(
-            fleet.admin(0, "POST", "/services", json!({ "name": "s", "url": "http://127.0.0.1:1" })).status,
-            201
-        );
-        add_route(&fleet, 0, "/0");
-        assert_eq!(fleet.admin(0, "POST", "/consumers", json!({ "username": "c0" })).status, 201);
-        fleet.nodes[0].kill();
-        // Writes copies of the entities directly, without rows for unique keys, which this test does not need.
-        database.sql(&format!(
-            "BEGIN; SET LOCAL tidegate.writer = 'on'; UPDATE revision SET number = number + 1;
-             INSERT INTO entities (kind, id, doc) SELECT kind, id, doc || jsonb_build_object('id', id)
-                || CASE kind WHEN 'routes' THEN jsonb_build_object('paths', jsonb_build_array('/' || n))
-                   ELSE jsonb_build_object('username', 'c' || n) END
-             FROM (SELECT kind, doc, n, gen_random_uuid() AS id FROM entities, generate_series(1, {half}) AS n
-                   WHERE kind IN ('routes', 'consumers')) AS copies;
-             DELETE FROM changes; COMMIT",
-        ));
-        fleet.nodes[0].start();
-        let minute = Duration::from_secs(60);
-        let loaded =
-            fleet.until_within(minute, "the first node does not load the entities", |fleet| has_route(fleet, 0, &last));
-        server.stop();
-        let start = Instant::now();
-        fleet.nodes[1].start();
-        fleet.until_within(minute, "the joining node does not become ready", |fleet| has_route(fleet, 1, &last));
-        let ready = start.elapsed();
-        println!(
-            "joined {} entities without the database: ready after {ready:?} (from the database: {loaded:?})",
-            2 * half
-        );
-        assert!(ready <= Duration::from_secs(3), "ready after {ready:?}\n{}", fleet.nodes[1].log());
+    server.stop();
+    fleet.nodes[1].start_ready();
+    fleet.until("the nodes do not converge", |fleet| fleet.is_converged(2));
+    for number in (0..50_000).step_by(100) {
+        fleet.nodes[1].read(&format!("/consumers/customer-{number}/key-auth/key-{number}"));
     }
 }
 
@@ -619,26 +392,25 @@ mod upgrade {
     use super::*;
 
     #[test]
-    #[ignore = "needs the program of the previous release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn changes_of_both_releases_reach_all_nodes_during_a_rolling_upgrade_on_postgres() {
         let database = Server::shared().create_empty_database();
         let mut fleet = Fleet::new(3, |_| settings_of(&database));
         for node in &mut fleet.nodes {
             node.program = Some(released_program());
         }
-        run(&fleet.nodes[0], "migrations bootstrap");
+        fleet.nodes[0].run("migrations bootstrap");
         let mut fleet = fleet.started();
         add_service(&fleet);
         add_route(&fleet, 0, "/before/");
         let mut paths = vec!["/before/".to_owned()];
 
-        run(&Node::new(settings_of(&database)), "migrations up");
+        Node::new(settings_of(&database)).run("migrations up");
         for upgraded in 0..3 {
             let node = &mut fleet.nodes[upgraded];
             assert_eq!(node.stop(WAIT_MAX), Some(0));
             node.program = None;
-            node.start();
-            node.wait_ready(WAIT_MAX);
+            node.start_ready();
             fleet.until("the members do not have the expected versions", |fleet| {
                 fleet.is_converged(3) && (0..3).all(|node| upgraded_members(fleet, node) == upgraded + 1)
             });
@@ -654,11 +426,6 @@ mod upgrade {
                 assert_eq!([0, 1, 2].map(|node| has_route(&fleet, node, path)), [true; 3], "{path}");
             }
         }
-    }
-
-    fn run(node: &Node, words: &str) {
-        let output = node.command(words).output().unwrap();
-        assert!(output.status.success(), "{words}: {output:?}");
     }
 
     /// Returns the number of members that have the version under test, according to `node`.

@@ -1,18 +1,18 @@
 //! Clusters in which some nodes have no link to each other: a chain, and a link that works in one direction only.
 
-use std::io::{BufReader, Write};
-use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::cluster::is_reached_indirectly;
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::clock::HOUR;
-use crate::harness::fleet::{Fleet, PortForwarder, node_name};
+use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
 use crate::harness::relay::Link;
+use crate::harness::requests;
+use crate::harness::tcp_relay::TcpRelay;
 use crate::lua::plugin_folder::add_route;
 use crate::plugins::logins::{TOKEN, add_app, log_in, log_out, provider_of, status};
 use crate::rate_limits::strict_automatic::until_settled;
@@ -53,12 +53,11 @@ fn get(node: &Node, path: &str, header: &str) -> Option<String> {
 
 /// Starts a service that responds to all paths, except that it holds requests for one that ends with `/hold`.
 fn service() -> Backend {
-    Backend::with_handler(|mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            if !head.text.contains("/hold ") {
-                let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok");
-            }
+    Backend::answering(|request| {
+        if request.target().ends_with("/hold") {
+            String::new()
+        } else {
+            response(200, "Content-Type: text/plain\r\n", "ok")
         }
     })
 }
@@ -100,7 +99,7 @@ fn changes_counts_logouts_purges_and_a_death_pass_along_a_chain() {
     }
     until(&fleet, "the counts do not arrive, or count twice", || lacks(last) == 0);
     until(&fleet, "the usage does not arrive", || {
-        let report = last.admin_ok("GET", "/usage/report", &Value::Null);
+        let report = last.read("/usage/report");
         report["data"].as_array().unwrap().iter().map(|row| row["requests"].as_i64().unwrap()).sum::<i64>() == sent
     });
 
@@ -153,7 +152,7 @@ fn a_credit_without_a_store_passes_along_a_chain() {
 #[test]
 fn calls_pass_a_link_that_is_cut_in_one_direction() {
     let (backend, database) = (service(), Server::shared().create_database());
-    let forwarder = PortForwarder::to(database.port);
+    let forwarder = TcpRelay::to(database.port);
     let port = |node| ("pg_port".to_owned(), if node == 1 { database.port } else { forwarder.port }.to_string());
     let fleet = Fleet::start(3, |node| [settings_of(&database), vec![port(node)]].concat());
     let [_, near, far] = &fleet.nodes[..] else { unreachable!() };
@@ -165,20 +164,16 @@ fn calls_pass_a_link_that_is_cut_in_one_direction() {
     let are_indirect = |fleet: &Fleet| is_reached_indirectly(fleet, 1, 2) && is_reached_indirectly(fleet, 2, 1);
     fleet.until("the cut is not detected", are_indirect);
 
-    let hold = |_| {
-        let mut stream = TcpStream::connect(near.proxy).unwrap();
-        stream.write_all(b"GET /slow/hold HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
-        stream
-    };
+    let hold = |_| requests::begin(near.proxy, b"GET /slow/hold HTTP/1.1\r\nHost: a\r\n\r\n");
     let held = [(); 3].map(hold);
     fleet.until("the requests are not held", |fleet| fleet.metric(1, "tidegate_limits_in_progress") == 3.0);
-    fleet.until("the concurrency limit is exceeded", |_| far.get(far.proxy, "/slow").unwrap().status == 429);
+    fleet.until("the concurrency limit is exceeded", |_| far.status_of("/slow") == 429);
     drop(held);
-    fleet.until("the slots do not return", |_| far.get(far.proxy, "/slow").unwrap().status == 200);
+    fleet.until("the slots do not return", |_| far.status_of("/slow") == 200);
 
     let today_s = fleet.clock.now().as_secs() / 86_400 * 86_400;
     let past = format!("/usage/report?from={}&to={}", today_s - 3 * 86_400, today_s - 2 * 86_400);
-    fleet.until("a past day is not final", |_| far.admin_ok("GET", &past, &Value::Null)["final"] == true);
+    fleet.until("a past day is not final", |_| far.read(&past)["final"] == true);
 
     fill(far, "next", &[("POST /services", json!({"host": "next.test"}))]);
     start(far, "next", json!([{"seconds": 600}]));

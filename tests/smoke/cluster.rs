@@ -18,7 +18,7 @@ fn a_change_on_any_node_applies_on_all() {
     add_route(&fleet, &backend);
     assert_eq!(statuses(&fleet), [200; NODES]);
 
-    create(&fleet, 2, "/plugins", json!({ "name": "key-auth" }));
+    fleet.nodes[2].write_everywhere("POST", "/plugins", json!({ "name": "key-auth" }));
     assert_eq!(statuses(&fleet), [401; NODES]);
     assert_eq!(backend.request_count(), NODES);
 }
@@ -30,7 +30,11 @@ fn a_limit_counts_the_requests_of_all_nodes() {
     let fleet = Fleet::start_delayed(NODES, ONE_WAY_DELAY_MS);
     fleet.clock.reserve(10 * MINUTE, HOUR);
     add_route(&fleet, &backend);
-    create(&fleet, 2, "/plugins", json!({ "name": "rate-limiting", "config": { "hour": LIMIT, "policy": "cluster" } }));
+    fleet.nodes[2].write_everywhere(
+        "POST",
+        "/plugins",
+        json!({ "name": "rate-limiting", "config": { "hour": LIMIT, "policy": "cluster" } }),
+    );
 
     for sent in 1..=LIMIT {
         assert_eq!(status(&fleet, sent % NODES), 200, "request {sent}");
@@ -64,14 +68,8 @@ fn the_status_lists_the_members_and_reports_a_dead_one() {
 
 /// Creates a service on one node, and its route on another.
 fn add_route(fleet: &Fleet, backend: &Backend) {
-    create(fleet, 0, "/services", json!({ "name": "shop", "url": backend.url() }));
-    create(fleet, 1, "/services/shop/routes", json!({ "paths": ["/"] }));
-}
-
-/// Creates an entity on a node, which responds when all nodes use it.
-fn create(fleet: &Fleet, node: usize, path: &str, entity: Value) {
-    let response = fleet.admin(node, "POST", &format!("{path}?wait=all&timeout_ms=20000"), entity);
-    assert_eq!(response.status, 201, "{}", response.text());
+    fleet.nodes[0].write_everywhere("POST", "/services", json!({ "name": "shop", "url": backend.url() }));
+    fleet.nodes[1].write_everywhere("POST", "/services/shop/routes", json!({ "paths": ["/"] }));
 }
 
 fn statuses(fleet: &Fleet) -> [u16; NODES] {
@@ -81,7 +79,7 @@ fn statuses(fleet: &Fleet) -> [u16; NODES] {
 /// Sends a request to the proxy of a node, and returns the status of the response.
 fn status(fleet: &Fleet, node: usize) -> u16 {
     let node = &fleet.nodes[node];
-    node.get(node.proxy, "/").unwrap().status
+    node.status_of("/")
 }
 
 /// Returns the requests of all nodes in the only counter, according to one node.

@@ -17,7 +17,7 @@ fn all_uses_give_the_verdicts_of_openssl() {
 }
 
 #[test]
-#[ignore = "starts thousands of processes"]
+#[ignore = "suite compatibility: starts thousands of processes"]
 fn all_uses_give_the_verdicts_of_openssl_for_500_chains() {
     compare_chains("500");
 }

@@ -13,9 +13,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
+use crate::harness::customers;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, settings_of};
+use crate::harness::signal::Signal;
 use crate::lua::example;
 
 use program::{Changes, Deck};
@@ -79,9 +81,8 @@ fn a_dump_and_a_sync_keep_hashed_keys() {
     node.admin_ok("POST", "/routes", &json!({"name": "all", "paths": ["/"]}));
     node.admin_ok("POST", "/plugins", &json!({"name": "key-auth"}));
     node.admin_ok("POST", "/plugins", &json!({"name": "request-termination", "config": {"status_code": 200}}));
-    let stored = node.admin_ok("GET", "/key-auths/key-of-ann", &Value::Null)["key"].as_str().unwrap().to_owned();
-    let statuses =
-        || ["key-of-ann", &stored].map(|key| node.get(node.proxy, &format!("/?apikey={key}")).unwrap().status);
+    let stored = node.read("/key-auths/key-of-ann")["key"].as_str().unwrap().to_owned();
+    let statuses = || ["key-of-ann", &stored].map(|key| node.status_of(&format!("/?apikey={key}")));
     assert_eq!(statuses(), [200, 401]);
 
     let deck = deck.of(&node);
@@ -101,9 +102,7 @@ fn without_hashes(dump: &str) -> String {
 
 /// Returns a state file with `count` consumers, each with a key.
 fn consumers(count: usize) -> String {
-    let consumer =
-        |i| json!({ "username": format!("user-{i}"), "keyauth_credentials": [{ "key": format!("key-{i}") }] });
-    json!({ "_format_version": "3.0", "consumers": (0..count).map(consumer).collect::<Vec<_>>() }).to_string()
+    json!({ "_format_version": "3.0", "consumers": customers::generate(count, &[]) }).to_string()
 }
 
 #[test]
@@ -123,16 +122,15 @@ fn a_sync_can_be_repeated_after_a_crash() {
     let file = deck.write("consumers.json", &consumers(500));
     thread::scope(|scope| {
         let sync = scope.spawn(|| deck.of(&node).run(&[], "sync", &[&file]));
-        let stored = || node.admin_ok("GET", "/consumers?size=1000", &Value::Null)["data"].as_array().unwrap().len();
+        let stored = || node.read("/consumers?size=1000")["data"].as_array().unwrap().len();
         while stored() < 50 {
             assert!(!sync.is_finished(), "the sync ended early");
         }
-        node.kill_by_pid();
+        node.signal(Signal::KILL);
         assert!(!sync.join().unwrap().succeeded);
     });
-    node.reap();
-    node.start();
-    node.wait_ready(Duration::from_secs(60));
+    node.kill();
+    node.start_ready();
     let deck = deck.of(&node);
     let repeated = deck.changes("sync", &[&file]);
     assert!(repeated.created < 1_000 && repeated.updated == 0 && repeated.deleted == 0, "{repeated:?}");
@@ -151,7 +149,7 @@ fn updates_keep_the_time_of_creation() {
         let state = json!({ "_format_version": "3.0", "services": [service], "consumers": [consumer] });
         deck.changes("sync", &[&deck.write("state.json", &state.to_string())]);
         ["/services/a", "/routes/a", "/consumers/a"].map(|path| {
-            let entity = node.admin_ok("GET", path, &Value::Null);
+            let entity = node.read(path);
             ["created_at", "updated_at"].map(|field| entity[field].as_u64().unwrap())
         })
     };
@@ -179,7 +177,7 @@ fn upstreams_with_more_targets_than_a_page_are_read_completely() {
 }
 
 #[test]
-#[ignore = "writes 2,000 entities one by one"]
+#[ignore = "suite compatibility: writes 2,000 entities one by one"]
 fn a_thousand_consumers_are_synced_and_dumped() {
     const CONSUMERS: usize = 1_000;
     let deck = Deck::built();
@@ -210,7 +208,7 @@ fn a_node_without_a_database_can_be_read() {
     let errors = deck.run(&[], "sync", &[&other]).errors;
     assert!(errors.contains("HTTP status 405") && errors.contains("when not using a database"), "{errors}");
 
-    let root = node.admin_ok("GET", "/", &Value::Null);
+    let root = node.read("/");
     assert_eq!(root["configuration"]["database"], "off");
     assert_eq!(root["configuration"]["stream_listeners"], json!([]));
     assert_eq!(root["configuration"]["proxy_listeners"][0]["port"], node.proxy.port());

@@ -81,10 +81,10 @@ const NEEDED: &[(&str, &str)] = &[
 /// Returns a state file in which each plugin is global with defaults, and belongs to a service with all fields set.
 /// The default of `api_uri` is a real authority, so that field is always set.
 pub fn all(node: &Node) -> String {
-    let root = node.admin_ok("GET", "/", &Value::Null);
+    let root = node.read("/");
     let (mut global, mut of_service) = (Vec::new(), Vec::new());
     for name in root["plugins"]["available_on_server"].as_object().unwrap().keys() {
-        let schema = node.admin_ok("GET", &format!("/schemas/plugins/{name}"), &Value::Null);
+        let schema = node.read(&format!("/schemas/plugins/{name}"));
         let config = fields(&schema).find(|(field, _)| *field == "config").unwrap().1;
         let mut full = value(name, "config", config);
         for (field, value) in lookup(EXCEPTIONS, name).into_iter().flat_map(object) {
@@ -111,7 +111,7 @@ pub fn all(node: &Node) -> String {
 pub fn old_names(node: &Node) -> String {
     let mut services = Vec::new();
     for name in tidegate_plugins::bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name) {
-        let schema = node.admin_ok("GET", &format!("/schemas/plugins/{name}"), &Value::Null);
+        let schema = node.read(&format!("/schemas/plugins/{name}"));
         let config = fields(&schema).find(|(field, _)| *field == "config").unwrap().1;
         // `acme` can only be global, and has aliases like those of `rate-limiting`.
         for (field, old) in with_old_name(name, config).into_iter().filter(|_| name != "acme") {

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::counterparts::clients::program::{built, module};
 use crate::counterparts::python;
-use crate::harness::process::{Node, free_address};
+use crate::harness::process::{Node, Running, free_address};
 
 const SCRIPT: &str = "grpc/peers.py";
 /// Maximum time until a condition holds.
@@ -39,7 +39,7 @@ pub(super) struct Gateway {
 
 /// A process of grpcio's server.
 pub(super) struct Server {
-    pub(super) process: Child,
+    pub(super) process: Running,
     ports: Value,
 }
 
@@ -57,8 +57,7 @@ impl Gateway {
             std::fs::write(gateway.file(name), text).unwrap();
             gateway.node.change_setting(setting, &gateway.file(name));
         }
-        gateway.node.start();
-        gateway.node.wait_ready(WAIT_MAX);
+        gateway.node.start_ready();
         gateway
     }
 
@@ -71,7 +70,7 @@ impl Gateway {
         command.args(["serve", &self.file("certificate.pem"), &self.file("key.pem")]);
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let line = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
-        Server { process, ports: serde_json::from_str(&line).unwrap() }
+        Server { process: Running(process), ports: serde_json::from_str(&line).unwrap() }
     }
 
     /// Sends all calls to this service.
@@ -102,7 +101,7 @@ impl Gateway {
 
     pub(super) fn wait_for_further_calls(&mut self, calls: u64) {
         let count = |node: &Node| {
-            let traffic = node.admin_ok("GET", "/cluster/traffic?window=900", &Value::Null);
+            let traffic = node.read("/cluster/traffic?window=900");
             traffic["data"][0]["requests"].as_u64().unwrap_or(0)
         };
         let before = count(&self.node);
@@ -113,12 +112,5 @@ impl Gateway {
 impl Server {
     pub(super) fn address(&self, protocol: &str) -> String {
         format!("127.0.0.1:{}", self.ports[protocol])
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

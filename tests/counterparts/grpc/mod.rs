@@ -85,7 +85,7 @@ fn plugins_apply_to_calls_and_failed_calls_count_as_errors() {
 
     let mut row = Value::Null;
     gateway.node.wait_for("the calls are not counted and logged", WAIT_MAX, |node| {
-        row = node.admin_ok("GET", "/cluster/traffic?window=900&route=calls", &Value::Null)["data"][0].clone();
+        row = node.read("/cluster/traffic?window=900&route=calls")["data"][0].clone();
         row["requests"] == 6 && std::fs::read_to_string(&log).is_ok_and(|lines| lines.matches('\n').count() == 6)
     });
     assert_eq!((&row["client_errors"], &row["server_errors"]), (&json!(3), &json!(2)), "{row:#}");
@@ -100,8 +100,8 @@ fn calls_move_to_the_other_target_when_a_server_stops_gracefully() {
     load.args(["load", &gateway.node.proxy.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let load = load.spawn().unwrap();
     gateway.wait_for_further_calls(300);
-    drop(servers[0].process.stdin.take());
-    assert!(servers[0].process.wait().unwrap().success());
+    drop(servers[0].process.0.stdin.take());
+    assert!(servers[0].process.0.wait().unwrap().success());
     // More than the budget for retries allows.
     gateway.wait_for_further_calls(900);
 
@@ -109,7 +109,7 @@ fn calls_move_to_the_other_target_when_a_server_stops_gracefully() {
     // grpcio itself gives this answer to the calls that reach it at the moment of its stop, also without a gateway. The
     // test with grpc-go allows no failure.
     counts.as_object_mut().unwrap().remove("['CANCELLED', 'CANCELLED']");
-    let answered = |server: &Server| counts.get(server.process.id().to_string()).is_some();
+    let answered = |server: &Server| counts.get(server.process.0.id().to_string()).is_some();
     assert!(servers.iter().all(answered) && counts.as_object().unwrap().len() == 2, "{counts}");
 }
 
@@ -130,7 +130,7 @@ fn active_checks_call_the_health_service() {
         for (status, health) in [("NOT_SERVING", "UNHEALTHY"), ("SERVING", "HEALTHY")] {
             python::json_output(script().args(["call", &server.address("grpc"), "set_health", status]));
             gateway.node.wait_for(&format!("the target is not {health} by {protocol}"), WAIT_MAX, |node| {
-                let targets = node.admin_ok("GET", &format!("/upstreams/{protocol}.test/health"), &Value::Null);
+                let targets = node.read(&format!("/upstreams/{protocol}.test/health"));
                 targets["data"][0]["health"] == health
             });
         }
@@ -140,7 +140,7 @@ fn active_checks_call_the_health_service() {
 }
 
 #[test]
-#[ignore = "building grpc-go takes minutes"]
+#[ignore = "suite compatibility: building grpc-go takes minutes"]
 fn grpc_go_passes_its_interoperability_cases_and_loses_no_call_when_it_stops() {
     let program = go_program();
     let gateway = Gateway::start();

@@ -1,6 +1,6 @@
 //! The price of a call follows its status and its trailers.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::counterparts::grpc::gateway::{Gateway, script};
 use crate::counterparts::python;
@@ -20,7 +20,7 @@ fn a_call_costs_what_its_trailers_say_unless_it_fails() {
     let results = python::json_output(script().args(["prices", &gateway.node.proxy.to_string()]).args(cases));
     assert_eq!(json!([results[0], results[1]]), json!([["OK", ["x-own"]], ["INTERNAL", ["x-own"]]]));
 
-    let first_row = |path| gateway.node.admin_ok("GET", path, &Value::Null)["data"][0].take();
+    let first_row = |path| gateway.node.read(path)["data"][0].take();
     let report = first_row("/usage/report");
     assert_eq!(["requests", "units", "failed", "failed_units"].map(|name| report[name].clone()), [4, 102, 4, 51]);
     assert_eq!(["/consumers/guest/usage", "/usage/statements"].map(|path| first_row(path)["used"].take()), [102; 2]);

@@ -1,6 +1,5 @@
 //! Each kind of response that the gateway makes itself, as clients of gRPC and gRPC-Web report it.
 
-use std::io;
 use std::process::Command;
 
 use percent_encoding::percent_decode_str;
@@ -10,6 +9,7 @@ use crate::counterparts::grpc::gateway::{Gateway, Server, WAIT_MAX, go_program, 
 use crate::counterparts::python;
 use crate::harness::backend::Backend;
 use crate::harness::process::free_address;
+use crate::harness::requests;
 use crate::scenario::client::Client;
 
 /// The name of a route, the gRPC status and message that a call gets there, and the HTTP status in the log.
@@ -60,8 +60,7 @@ fn grpcio_and_web_clients_get_the_status_and_logs_the_http_status() {
         for (name, code, message, _) in CASES {
             let content_type = "Application/grpc-web+proto";
             let headers = [("Content-Type", content_type), ("Origin", "http://a.test"), ("X-Case", name)];
-            let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            let response = client.request("POST", "/test.Peer/echo", &headers, b"\0\0\0\0\x02hi", WAIT_MAX).unwrap();
+            let response = client.call("POST", "/test.Peer/echo", &headers, "\0\0\0\0\x02hi");
             let header = |name| response.header(name).unwrap_or_default();
             let seen = (response.status, header("content-type"), header("grpc-status"), response.body.len());
             assert_eq!(seen, (200, content_type, &*code.to_string(), 0), "{name}: {response:?}");
@@ -79,7 +78,7 @@ fn grpcio_and_web_clients_get_the_status_and_logs_the_http_status() {
 }
 
 #[test]
-#[ignore = "building grpc-go takes minutes"]
+#[ignore = "suite compatibility: building grpc-go takes minutes"]
 fn grpc_go_gets_the_status() {
     let program = go_program();
     let (gateway, _server) = refusing_gateway();
@@ -105,7 +104,7 @@ fn refusing_gateway() -> (Gateway, Server) {
             node.admin_ok("POST", &format!("/routes/{name}/plugins"), &json!({"name": plugin, "config": config}));
         }
     };
-    let silent = Backend::with_handler(|mut stream| drop(io::copy(&mut stream, &mut io::sink())));
+    let silent = Backend::silent();
     node.admin_ok("POST", "/upstreams", &json!({"name": "empty.test"}));
     for (name, service) in [
         ("echo", json!({"url": format!("grpc://{}", server.address("grpc"))})),
@@ -144,7 +143,6 @@ fn refusing_gateway() -> (Gateway, Server) {
         add(name, "echo", &plugins);
     }
     // Uses up the limit.
-    let headers = [("X-Case".to_owned(), "rate".to_owned())];
-    Client::new(node.proxy, false).request("POST", "/", &headers, b"", WAIT_MAX).unwrap();
+    requests::send(node.proxy, "POST", "/", &[("X-Case", "rate")], "");
     (gateway, server)
 }

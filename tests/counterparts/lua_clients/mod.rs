@@ -3,30 +3,27 @@
 use serde_json::{Value, json};
 
 use crate::counterparts::programs::Programs;
+use crate::harness::nginx::Nginx;
 use crate::harness::process::{Node, free_address};
 
 #[test]
 fn lua_clients_work_with_nginx_and_redis() {
-    let mut programs = Programs::with(&["nginx", "redis-server", "openssl"]);
+    let mut programs = Programs::with(&["redis-server", "openssl"]);
     let [plain, tls, redis] = std::array::from_fn(|_| free_address());
     ["server", "client"].into_iter().for_each(|name| programs.create_certificate(name));
-    let temporary =
-        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {kind};"));
-    let nginx = format!(
-        "daemon off; master_process off; pid pid; events {{}}
-        http {{ access_log off; {} server {{
+    let files = programs.path("server").display().to_string();
+    let server = format!(
+        "server {{
             listen {plain}; listen {tls} ssl;
-            ssl_certificate server.pem; ssl_certificate_key server.key; ssl_verify_client optional_no_ca;
+            ssl_certificate {files}.pem; ssl_certificate_key {files}.key; ssl_verify_client optional_no_ca;
             location = /moved {{ return 302 /; }}
             location = /upload {{ proxy_pass http://{plain}/length; }}
             location = /length {{ return 200 $content_length; }}
             location = /compressed {{ gzip on; gzip_types *; gzip_min_length 1; return 200 inflated; }}
             location / {{ return 200 '$connection_requests $ssl_client_s_dn'; }}
-        }} }}",
-        temporary.concat()
+        }}"
     );
-    programs.write("nginx.conf", &nginx);
-    programs.serve(tls, "nginx -e stderr -c nginx.conf -p .");
+    let _nginx = Nginx::start(tls, &server);
     programs.serve(redis, &format!("redis-server --bind 127.0.0.1 --port {} --appendonly no", redis.port()));
 
     let (trusted, certificate, key) =

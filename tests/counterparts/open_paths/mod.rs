@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
 
 use crate::counterparts::programs::Programs;
+use crate::harness::nginx::Nginx;
 use crate::harness::process::{Node, free_address};
 use crate::scenario::client::Client;
 
@@ -50,8 +50,7 @@ fn generated_paths() -> BTreeSet<String> {
 }
 
 fn page(client: &mut Client, host: &str, path: &str) -> String {
-    let host = [("Host".to_owned(), host.to_owned())];
-    client.request("GET", path, &host, b"", Duration::from_secs(60)).unwrap().text()
+    client.call("GET", path, &[("Host", host)], "").text()
 }
 
 fn check_all_gateways_in_front_of(service: SocketAddr) {
@@ -80,25 +79,14 @@ fn check_all_gateways_in_front_of(service: SocketAddr) {
 
 #[test]
 fn no_path_reaches_a_protected_page_of_nginx() {
-    let mut programs = Programs::with(&["nginx"]);
     let address = free_address();
-    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path .;"));
-    let nginx = format!(
-        "daemon off; master_process off; pid nginx.pid; events {{}}
-        http {{ access_log off; keepalive_requests 100000; {} server {{
-            listen {address};
-            location ~ ^/adm(/|$) {{ return 200 protected; }}
-            location / {{ return 200 open; }}
-        }} }}",
-        temporary.concat()
-    );
-    programs.write("nginx.conf", &nginx);
-    programs.serve(address, "nginx -e stderr -c nginx.conf -p .");
+    let pages = "location ~ ^/adm(/|$) { return 200 protected; } location / { return 200 open; }";
+    let _nginx = Nginx::start(address, &format!("keepalive_requests 100000; server {{ listen {address}; {pages} }}"));
     check_all_gateways_in_front_of(address);
 }
 
 #[test]
-#[ignore = "repeats the thousands of requests of the test with nginx"]
+#[ignore = "suite compatibility: repeats the thousands of requests of the test with nginx"]
 fn no_path_reaches_a_protected_page_of_node() {
     let mut programs = Programs::with(&["node"]);
     let address = free_address();

@@ -9,8 +9,7 @@ use crate::counterparts::chromium::Chromium;
 use crate::counterparts::openid::provider::{RealProvider, config, secret_of};
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::process::{Node, free_address};
-use crate::harness::streams::WAIT_MAX;
-use crate::harness::time_limits::scaled;
+use crate::harness::time_limits::{WAIT_MAX, scaled};
 use crate::lua::plugin_folder::add_route;
 
 /// Starts a service that reports each request, and answers it with a page that opens the next of `steps` after a pause in

@@ -13,11 +13,13 @@ use crate::counterparts::openid::visitor::{Visitor, location};
 use crate::counterparts::programs::Programs;
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
+use crate::harness::manual::blocks;
 use crate::harness::process::{Node, free_address};
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::harness::tools;
 use crate::lua::plugin_folder::add_route;
-use crate::scenario::client::{Client, Response};
+use crate::scenario::client::Response;
 
 /// Life of access tokens in seconds. Keycloak keeps the real time, so the test waits for their end.
 const TOKEN_LIFE_S: u64 = 15;
@@ -89,7 +91,7 @@ fn recipe(address: SocketAddr, further: Value) -> Value {
         .replace("https://app.example.com", "http://app.test");
     let block = |heading: &str| {
         let (_, section) = page.split_once(&format!("# {heading}\n")).unwrap();
-        parse(section.split("```").nth(1).unwrap().strip_prefix("yaml").unwrap().as_bytes()).unwrap()
+        parse(blocks(section, "yaml").next().unwrap().as_bytes()).unwrap()
     };
     let blocks = [block("Recipes for providers"), block("Keycloak"), further.as_object().unwrap().clone()];
     Value::Object(blocks.into_iter().flatten().collect())
@@ -105,7 +107,7 @@ fn log_in(visitor: &mut Visitor, at_keycloak: &mut Visitor, keycloak: SocketAddr
 }
 
 #[test]
-#[ignore = "builds and starts Keycloak, and waits until its tokens expire"]
+#[ignore = "suite compatibility: builds and starts Keycloak, and waits until its tokens expire"]
 fn keycloak_works_with_its_recipe() {
     let (address, backend) = (free_address(), Backend::responding_ok());
     let _keycloak = start(address);
@@ -140,9 +142,7 @@ fn keycloak_works_with_its_recipe() {
 
     assert_eq!(log_in(&mut Visitor::default(), &mut at_keycloak, address, &nodes[0], "/wrong").status, 500);
     nodes[0].wait_for_log("check client_id, client_secret");
-    let statuses = [JOB_SECRET, "job%2Bsecret%2F1", "wrong"].map(|secret| {
-        let headers = [("Authorization".to_owned(), basic("job", secret))];
-        Client::new(nodes[0].proxy, false).request("GET", "/jobs", &headers, b"", WAIT_MAX).unwrap().status
-    });
+    let statuses = [JOB_SECRET, "job%2Bsecret%2F1", "wrong"]
+        .map(|secret| requests::get(nodes[0].proxy, "/jobs", &[("Authorization", &basic("job", secret))]).status);
     assert_eq!(statuses, [200, 200, 401]);
 }

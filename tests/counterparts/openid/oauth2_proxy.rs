@@ -6,7 +6,7 @@ use crate::counterparts::openid::provider::{RealProvider, secret_of};
 use crate::counterparts::openid::visitor::{Visitor, location};
 use crate::counterparts::programs::Programs;
 use crate::harness::backend::Backend;
-use crate::harness::manual::{commands_in, read};
+use crate::harness::manual::{blocks, commands_in, read};
 use crate::harness::process::{Node, free_address};
 
 const RECIPE: &str = "docs/recipes/forward-auth.md";
@@ -31,7 +31,7 @@ fn the_recipe_of_forward_auth_logs_a_user_in_and_out() {
         ("YOUR-COOKIE-SECRET", "0123456789abcdef".repeat(2)),
     ];
     let recipe = replacements.iter().fold(read(RECIPE), |text, (shown, real)| text.replace(shown, real));
-    let block = |language: &str| recipe.split("```").find_map(|block| block.strip_prefix(language)).unwrap();
+    let block = |language| blocks(&recipe, language).next().unwrap();
 
     for command in commands_in(RECIPE, &recipe) {
         let output = Command::new("sh").args(["-c", &command]).env_clear().output().unwrap();
@@ -39,7 +39,7 @@ fn the_recipe_of_forward_auth_logs_a_user_in_and_out() {
     }
     let public_requests = app.request_count();
     let mut programs = Programs::with(&["oauth2-proxy"]);
-    programs.write("oauth2-proxy.cfg", &format!("{}{RULE_FOR_GET}", block("toml\n")));
+    programs.write("oauth2-proxy.cfg", &format!("{}{RULE_FOR_GET}", block("toml")));
     programs.serve(login, "oauth2-proxy --config oauth2-proxy.cfg");
 
     let mut visitor = Visitor::default();
@@ -53,7 +53,7 @@ fn the_recipe_of_forward_auth_logs_a_user_in_and_out() {
 
     assert_eq!(visitor.send(node.proxy, "POST", "/headers", "a=1").text(), "ok", "{}", programs.read("log"));
     let received = app.last_head().to_lowercase();
-    for shown in block("text\n").lines() {
+    for shown in block("text").lines() {
         let line = shown.replace(['"', ','], "").to_lowercase();
         assert!(received.contains(&format!("\n{line}\r")), "{line} is not in {received}");
     }

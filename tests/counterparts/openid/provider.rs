@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::counterparts::npm;
 use crate::counterparts::programs::Programs;
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::Client;
 
 /// A running provider. It ends when this is dropped.
@@ -42,8 +42,9 @@ impl RealProvider {
         let headers =
             [("Authorization", basic("job", &secret)), ("Content-Type", "application/x-www-form-urlencoded".into())];
         let headers = headers.map(|(name, value)| (name.to_owned(), value));
-        let response = Client::new(self.address, false).request("POST", path, &headers, form.as_bytes(), WAIT_MAX);
-        response.unwrap().json().unwrap_or_default()
+        let response =
+            Client::new(self.address, false).request("POST", path, &headers, form.as_bytes(), WAIT_MAX).unwrap();
+        response.json().unwrap_or_default()
     }
 
     /// Returns how often the provider has reported a request, such as `GET /jwks`, or an event.

@@ -9,7 +9,7 @@ use crate::counterparts::openid::visitor::{Visitor, location};
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, free_address};
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::lua::plugin_folder::add_route;
 
 fn log_in(provider: &RealProvider, node: &Node, path: &str) -> Visitor {
@@ -52,8 +52,7 @@ fn a_user_with_200_groups_stays_logged_in_through_a_refresh_and_a_deployment() {
         let node = &mut fleet.nodes[number];
         node.stop(WAIT_MAX);
         std::fs::remove_file(node.prefix().join("sessions")).unwrap();
-        node.start();
-        node.wait_ready(WAIT_MAX);
+        node.start_ready();
         fleet.until("the node has not joined", |fleet| fleet.is_converged(3));
     }
     visitor.get_in_parallel(&fleet.nodes, path);
@@ -76,7 +75,7 @@ fn a_single_node_keeps_sessions_and_logouts_across_a_restart() {
     let visitors = [(); 2].map(|()| log_in(&provider, &node, "/app"));
     assert!(visitors[0].cookies_len() < 450);
     visitors[1].clone().send(node.proxy, "POST", "/app/logout", "");
-    let marks = |node: &Node| node.admin_ok("GET", "/sessions", &json!(null))["data"].as_array().unwrap().len();
+    let marks = |node: &Node| node.read("/sessions")["data"].as_array().unwrap().len();
     node.wait_for("the logout is not stored", WAIT_MAX, |node| marks(node) == 1);
     node.restart_with("database", "embedded");
     assert_eq!(visitors.map(|mut visitor| visitor.get(node.proxy, "/app").status), [200, 302]);

@@ -1,7 +1,6 @@
 //! Programs that call an API with tokens or secrets.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -9,8 +8,10 @@ use crate::counterparts::openid::provider::{RealProvider, basic, config, secret_
 use crate::harness::backend::Backend;
 use crate::harness::clock::MINUTE;
 use crate::harness::fleet::Fleet;
+use crate::harness::load::Load;
 use crate::harness::process::{Node, free_address};
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::lua::plugin_folder::add_route;
 use crate::scenario::client::{Client, Response};
 
@@ -18,8 +19,7 @@ const API: Option<&str> = Some("urn:api");
 
 fn get(node: &Node, path: &str, authorization: &str) -> Response {
     let headers = [("Authorization", authorization), ("X_Client", "forged"), ("X-Missing", "forged")];
-    let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    Client::new(node.proxy, false).request("GET", path, &headers, b"", WAIT_MAX).unwrap()
+    requests::get(node.proxy, path, &headers)
 }
 
 fn status(node: &Node, path: &str, token: &str) -> u16 {
@@ -64,8 +64,9 @@ fn tokens_of_a_real_provider_pass_through_its_outages_and_a_new_key() {
             .map(|(name, value)| (name.to_owned(), value.to_owned()));
     for (last, expected) in [("b", 200), ("access_token", 400)] {
         let form = format!("a={}&{last}=other", "1".repeat(100_000));
-        let response = Client::new(node.proxy, false).request("POST", "/api", &headers, form.as_bytes(), WAIT_MAX);
-        assert_eq!(response.unwrap().status, expected);
+        let response =
+            Client::new(node.proxy, false).request("POST", "/api", &headers, form.as_bytes(), WAIT_MAX).unwrap();
+        assert_eq!(response.status, expected);
     }
     assert_eq!(status(&node, "/api?access_token=other", &signed), 400);
 
@@ -120,7 +121,7 @@ fn a_custom_plugin_named_oidc_replaces_the_bundled_one() {
 }
 
 #[test]
-#[ignore = "takes half a minute"]
+#[ignore = "suite compatibility: takes half a minute"]
 fn a_user_of_the_provider_has_one_limit_in_three_regions() {
     let (address, backend) = (free_address(), Backend::responding_ok());
     let provider = RealProvider::start(address, &[]);
@@ -132,19 +133,8 @@ fn a_user_of_the_provider_has_one_limit_in_three_regions() {
     // Each region gets another token of the same subject, and five requests a second.
     let tokens = [(); 3].map(|()| provider.token(API));
     let end = fleet.clock.next_window(MINUTE) + Duration::from_secs(20);
-    let send = |node: &Node, token: &str| {
-        let mut statuses = Vec::new();
-        while Instant::now() < end {
-            statuses.push(status(node, "/api", token));
-            thread::sleep(Duration::from_millis(200));
-        }
-        statuses
-    };
-    let statuses: Vec<u16> = thread::scope(|scope| {
-        let regions: Vec<_> =
-            fleet.nodes.iter().zip(&tokens).map(|(node, token)| scope.spawn(move || send(node, token))).collect();
-        regions.into_iter().flat_map(|region| region.join().unwrap()).collect()
-    });
+    let load = Load::new(fleet.nodes.iter().map(|node| node.proxy), 15);
+    let statuses = load.until(end, |_, number| status(&fleet.nodes[number % 3], "/api", &tokens[number % 3]));
     let count = |status: u16| statuses.iter().filter(|found| **found == status).count();
     println!("{} of {} requests were admitted", count(200), statuses.len());
     assert!((98..=102).contains(&count(200)) && count(200) + count(429) == statuses.len(), "{statuses:?}");

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::thread;
 
 use crate::harness::process::Node;
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::{Client, Response};
 
 /// The cookies for one site.

@@ -3,7 +3,6 @@
 
 mod quota_messages;
 
-use std::io::{BufReader, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -11,12 +10,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::counterparts::python;
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::fleet::Fleet;
 use crate::harness::process::Node;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::Client;
-
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn messages_pass_if_the_reference_library_accepts_them() {
@@ -45,7 +43,7 @@ fn a_threshold_that_three_regions_cross_is_delivered_after_its_sender_is_killed(
 }
 
 #[test]
-#[ignore = "waits for more than a minute"]
+#[ignore = "suite compatibility: waits for more than a minute"]
 fn a_threshold_is_delivered_after_a_minute_without_its_receiver() {
     a_threshold_is_delivered(Some(Duration::from_secs(60)));
 }
@@ -56,16 +54,12 @@ fn a_threshold_is_delivered(outage: Option<Duration>) {
     let mut verifier = python::script("webhooks/receiver.py");
     let (is_up, (sender, attempts)) = (Arc::new(AtomicBool::new(false)), mpsc::channel());
     let accepts = Arc::clone(&is_up);
-    let receiver = Backend::with_handler(move |mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            let (mut body, is_accepted) = (String::new(), accepts.load(Ordering::SeqCst));
-            (&mut reader).take(head.length).read_to_string(&mut body).unwrap();
-            let _ = write!(stream, "HTTP/1.1 {} X\r\nContent-Length: 0\r\n\r\n", if is_accepted { 200 } else { 503 });
-            let lines = head.text.lines().filter_map(|line| line.split_once(": "));
-            let headers: Value = lines.map(|(name, value)| (name.to_lowercase(), value)).collect();
-            let _ = sender.send((headers, body, is_accepted));
-        }
+    let receiver = Backend::answering(move |request| {
+        let is_accepted = accepts.load(Ordering::SeqCst);
+        let lines = request.head.lines().filter_map(|line| line.split_once(": "));
+        let headers: Value = lines.map(|(name, value)| (name.to_lowercase(), value)).collect();
+        let _ = sender.send((headers, request.text(), is_accepted));
+        response(if is_accepted { 200 } else { 503 }, "", "")
     });
     let (mut fleet, backend) = (Fleet::start(3, |_| Vec::new()), Backend::responding_ok());
     let notify = json!({"url": receiver.url(), "secret": SECRET, "at": [80]});
@@ -78,8 +72,7 @@ fn a_threshold_is_delivered(outage: Option<Duration>) {
         ("/plugins", json!({"name": "key-auth"})),
         ("/plugins", json!({"name": "quota", "config": {"limits": limits, "anchor": "consumer", "notify": notify}})),
     ] {
-        let response = fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=30000"), body);
-        assert_eq!(response.status, 201, "{}", response.text());
+        fleet.create(path, body);
     }
     std::thread::scope(|scope| {
         for proxy in fleet.nodes.iter().map(|node| node.proxy) {

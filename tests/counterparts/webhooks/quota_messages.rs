@@ -8,11 +8,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::counterparts::python;
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, read_head, response};
 use crate::harness::clock::HOUR;
 use crate::harness::process::Node;
-use crate::rate_limits::usage::{WAIT_MAX, admitted, lines, usage};
-use crate::scenario::client::{Client, Response};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::usage::{admitted, lines, usage};
+use crate::scenario::client::Response;
 
 const SECRET: &str = "whsec_dGhlIHNlY3JldCBvZiBhIHRlc3QsIDMyIGJ5dGVzID8=";
 
@@ -149,8 +151,7 @@ fn a_message_outlasts_its_window_and_its_process_and_the_next_period_follows_on(
     let end_s = first["window_end"].as_u64().unwrap();
     shop.node.clock.set_offset(Duration::from_secs(end_s + 86_400) - std::time::UNIX_EPOCH.elapsed().unwrap());
     *shop.answer.lock().unwrap() = "200 OK";
-    shop.node.start();
-    shop.node.wait_ready(WAIT_MAX);
+    shop.node.start_ready();
     let first_id = std::mem::take(&mut shop.ids);
     assert_eq!((shop.data(), &shop.ids), (first, &first_id));
 
@@ -216,16 +217,12 @@ fn the_next_attempt_waits_for_retry_after() {
 
 /// Returns a provider whose tokens are `USER-GROUP`. Its answer is both the discovery document and the user info.
 fn provider() -> Backend {
-    Backend::with_handler(|mut stream| {
-        let url = format!("http://{}", stream.local_addr().unwrap());
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            let token = head.text.lines().find_map(|line| line.split_once("Bearer ")?.1.split_once('-'));
-            let (user, group) = token.unwrap_or_default();
-            let body = json!({"issuer": url, "userinfo_endpoint": url, "sub": user, "plan": [group]}).to_string();
-            let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json";
-            let _ = write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        }
+    Backend::answering(|request| {
+        let url = format!("http://{}", request.server);
+        let token = request.head.lines().find_map(|line| line.split_once("Bearer ")?.1.split_once('-'));
+        let (user, group) = token.unwrap_or_default();
+        let body = json!({"issuer": url, "userinfo_endpoint": url, "sub": user, "plan": [group]}).to_string();
+        response(200, "Content-Type: application/json\r\n", &body)
     })
 }
 
@@ -250,15 +247,14 @@ fn users_of_tokens_get_messages_usage_and_credits_with_and_without_a_consumer() 
         }
         let unknown = shop.node.admin("POST", "/consumers/zoey/usage/credit", &json!({"amount": 1})).unwrap();
         assert_eq!(unknown.status, 404);
-        let fullest = shop.node.admin_ok("GET", "/cluster/limits/fullest", &Value::Null);
+        let fullest = shop.node.read("/cluster/limits/fullest");
         assert_eq!(fullest["data"].as_array().unwrap().len(), 2, "{mode}: {fullest}");
     }
 }
 
 fn a_user_is_a_customer(shop: &mut Shop, (user, group): (&str, &str), limit: usize) {
-    let headers = [("Authorization".to_owned(), format!("Bearer {user}-{group}"))];
     let proxy = shop.node.proxy;
-    let status = || Client::new(proxy, false).request("GET", "/100", &headers, b"", WAIT_MAX).unwrap().status;
+    let status = || requests::get(proxy, "/100", &[("Authorization", &format!("Bearer {user}-{group}"))]).status;
     let served = || 100 * (0..3).filter(|_| status() == 200).count();
     assert_eq!(served(), limit);
     let customer = shop.data()["consumer"].take();
@@ -273,6 +269,6 @@ fn a_user_is_a_customer(shop: &mut Shop, (user, group): (&str, &str), limit: usi
     assert_eq!(served(), 100);
     assert_eq!(usage(&shop.node, &format!("consumer={user}"), &["limit", "remaining"]), [format!("{limit} 0")]);
     assert_eq!(shop.message(), json!([user, limit, 100, limit, false]));
-    let credits = shop.node.admin_ok("GET", &format!("/consumers/{user}/usage/credits"), &Value::Null);
+    let credits = shop.node.read(&format!("/consumers/{user}/usage/credits"));
     assert_eq!(lines(&credits, &["amount", "state"]), ["100 active"]);
 }

@@ -1,7 +1,6 @@
 //! `GET /debug/match` must agree with the proxy: random configurations and requests get the explained route, plugin and
 //! target.
 
-use std::io::{BufReader, Write};
 use std::time::Duration;
 
 use form_urlencoded::Serializer;
@@ -14,7 +13,7 @@ use serde_json::{Value, json};
 use tidegate_core::testing::search::Seeds;
 use uuid::Uuid;
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::process::Node;
 use crate::scenario::client::{Client, Response};
 
@@ -41,12 +40,7 @@ struct SentRequest {
 
 /// Starts a backend whose responses have its port in the header `X-Target`.
 fn start_target() -> Backend {
-    Backend::with_handler(|mut stream| {
-        let port = stream.local_addr().unwrap().port();
-        let response = format!("HTTP/1.1 200 OK\r\nX-Target: {port}\r\nContent-Length: 0\r\n\r\n");
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while read_head(&mut reader).is_some() && stream.write_all(response.as_bytes()).is_ok() {}
-    })
+    Backend::answering(|request| response(200, &format!("X-Target: {}\r\n", request.server.port()), ""))
 }
 
 fn id(kind: u128, number: usize) -> String {
@@ -154,7 +148,7 @@ impl SentRequest {
             arguments.append_pair("header", &format!("{name}: {value}"));
         }
         let target = format!("/debug/match?{}", arguments.finish());
-        let response = admin.request("GET", &target, &[], b"", TIMEOUT).unwrap();
+        let response = admin.call("GET", &target, &[], "");
         assert_eq!(response.status, 200, "{}", response.text());
         response.json().unwrap()
     }

@@ -1,12 +1,11 @@
 //! What the forms of the console write: hidden secrets stay with their rows, and a published service gets the right path.
 
-use std::time::Duration;
-
 use regex::Regex;
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
+use crate::harness::requests;
 use crate::scenario::client::{Client, Response};
 
 /// The form of a disabled plugin, as a browser would send it.
@@ -52,7 +51,7 @@ impl<'a> Form<'a> {
         let mut body = form_urlencoded::Serializer::new(String::new());
         let body = body.extend_pairs(&self.fields).append_pair(button, value).finish();
         let mut client = Client::new(self.node.admin, false);
-        client.request("POST", &self.path(), &[], body.as_bytes(), Duration::from_secs(60)).unwrap()
+        client.call("POST", &self.path(), &[], body)
     }
 
     /// Presses Review, and Save if the review is shown. Returns the last response.
@@ -70,7 +69,7 @@ impl<'a> Form<'a> {
     }
 
     fn config(&self) -> Value {
-        self.node.admin_ok("GET", &format!("/plugins/{}", self.id), &Value::Null)["config"].take()
+        self.node.read(&format!("/plugins/{}", self.id))["config"].take()
     }
 
     /// Returns the model, the key and the weight of each stored target.
@@ -190,8 +189,7 @@ fn publish(node: &Node, app: &Backend, entries: &str) -> String {
     let mut form = form_urlencoded::Serializer::new(String::new());
     let form = form.extend_pairs(hidden_fields(&opened)).append_pair("url", &app.url()).finish();
     let form = format!("{form}&consumer=ann&limit=100&period=hour&{entries}");
-    let page = Client::new(node.admin, false).request("POST", path, &[], form.as_bytes(), Duration::from_secs(60));
-    let page = page.unwrap();
+    let page = requests::send(node.admin, "POST", path, &[], form);
     assert_eq!(page.status, 200, "{}", page.text());
     page.text()
 }
@@ -206,7 +204,7 @@ fn a_published_app_receives_the_whole_path_unless_the_form_strips_it() {
         let app = Backend::responding_ok();
         let page = publish(&node, &app, &format!("{entries}&_step=publish"));
         let key = &key.captures(&page).unwrap_or_else(|| panic!("{page}"))[1];
-        assert_eq!(node.get(node.proxy, &format!("{sent}?apikey={key}")).unwrap().status, 200);
+        assert_eq!(node.status_of(&format!("{sent}?apikey={key}")), 200);
         assert!(app.last_head().starts_with(&format!("GET {received}?")), "{}", app.last_head());
     }
 }

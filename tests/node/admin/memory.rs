@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::harness::gauges;
 use crate::harness::process::Node;
 use crate::scenario::client::Client;
 
@@ -21,8 +22,6 @@ const IDLE_MB: f64 = 30.0;
 /// Time limit for a response. A configuration is parsed on a thread of low priority.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(600);
 
-/// Makes a node return freed memory to the system at once.
-const RETURN_MEMORY: &str = "export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0";
 const TOKEN: &str = "a-token-that-is-long-enough-for-the-node";
 
 const JSON: &str = "application/json";
@@ -115,21 +114,11 @@ fn config_bodies() -> Vec<(&'static str, String)> {
     json.chain(texts).chain(yaml.map(|text| (YAML, text))).collect()
 }
 
-/// Returns a value from `/proc/PID/status` of the node in MB: `VmRSS` is its resident memory, `VmHWM` the maximum of
-/// that.
-fn memory_mb(node: &Node, name: &str) -> f64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("the node runs");
-    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).expect("the line exists");
-    line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1024.0
-}
-
-/// Starts a node that returns freed memory to the system at once, so that its resident memory is what it uses.
 fn start(database: &str) -> Node {
     let config = "{_format_version: '3.0', consumers: [{username: first}]}";
     let mut node = Node::new([("database", database), ("declarative_config_string", config)]);
-    node.limits = Some(RETURN_MEMORY.to_owned());
-    node.start();
-    node.wait_ready(Duration::from_secs(60));
+    node.return_freed_memory();
+    node.start_ready();
     node
 }
 
@@ -138,13 +127,12 @@ fn start(database: &str) -> Node {
 fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
     let (method, path) = line.split_once(' ').unwrap();
     for (media, body) in bodies {
-        // Sets VmHWM to the present value.
-        std::fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").expect("the process belongs to this user");
-        let before = memory_mb(node, "VmRSS");
+        gauges::reset_peak(node.pid());
+        let before = node.memory().resident_mb;
         let headers = [("Content-Type".to_owned(), (*media).to_owned())];
         let mut client = Client::new(node.admin, false);
         let response = client.request(method, path, &headers, body.as_bytes(), RESPONSE_LIMIT).unwrap();
-        let taken = memory_mb(node, "VmHWM") - before;
+        let taken = node.memory().peak_mb - before;
         let name = format!("{line} with {media} {}", body[..60].escape_debug());
         println!("{taken:5.1} MB, status {}: {name}", response.status);
         assert!(taken <= REQUEST_MB_MAX, "{taken} MB for {name}");
@@ -159,11 +147,9 @@ fn reads_of_the_history_and_of_a_rollout_do_not_copy_all_plugins() {
         ["key-auth", "cors", "correlation-id", "bot-detection"].map(|it| json!({"name": it, "tags": ["shop"]}));
     let route = |number| json!({"paths": [format!("/{number}/")], "tags": ["shop"], "plugins": plugins});
     let mut node = Node::new([("database", "embedded"), ("admin_token", TOKEN)]);
-    let file = node.prefix().join("import.json");
     let routes = Vec::from_iter((0..2_000).map(route));
-    std::fs::write(&file, json!({"_format_version": "3.0", "routes": routes}).to_string()).unwrap();
-    assert!(node.command("config db_import").arg(&file).output().unwrap().status.success());
-    node.limits = Some(RETURN_MEMORY.to_owned());
+    node.import(&json!({"_format_version": "3.0", "routes": routes}).to_string());
+    node.return_freed_memory();
     node.start();
     node.wait_ready(RESPONSE_LIMIT);
 
@@ -182,21 +168,21 @@ fn reads_of_the_history_and_of_a_rollout_do_not_copy_all_plugins() {
         (team["token"].as_str().unwrap(), format!("/history/{}?size=1", import.as_str().unwrap()), 2.0),
         (TOKEN, "/debug/match?url=/7/&rollout=next".to_owned(), 3.0),
     ] {
-        std::fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").unwrap();
+        gauges::reset_peak(node.pid());
         // The code that the first call loads does not count.
-        let before = memory_mb(&node, "VmRSS") - memory_mb(&node, "RssFile");
+        let before = node.memory().data_peak_mb;
         call(token, "GET", &path, "");
-        let taken = memory_mb(&node, "VmHWM") - memory_mb(&node, "RssFile") - before;
+        let taken = node.memory().data_peak_mb - before;
         println!("{taken:.1} MB for {path}");
         assert!(taken <= mb_max, "{taken} MB for {path}");
     }
 }
 
-mod benchmark {
+mod capacity {
     use super::*;
 
     #[test]
-    #[ignore = "measures the memory of the release program"]
+    #[ignore = "suite capacity: measures the memory of the release program"]
     fn a_refused_configuration_of_the_largest_size_fits_a_small_machine() {
         let list = |start: &str, element: &str, end: &str| {
             format!("{start}{}{end}", element.repeat(9_000_000 / element.len()))
@@ -212,19 +198,19 @@ mod benchmark {
             (YAML, list("_format_version: '3.0'\nservices: &a\n", "- []\n", "")),
         ] {
             let node = start("off");
-            let before = memory_mb(&node, "VmHWM");
+            let before = node.memory().peak_mb;
             let headers = [("Content-Type".to_owned(), media.to_owned())];
             let response = Client::new(node.admin, false)
                 .request("POST", "/config", &headers, body.as_bytes(), RESPONSE_LIMIT)
                 .unwrap();
-            let peak = memory_mb(&node, "VmHWM") - before + IDLE_MB;
+            let peak = node.memory().peak_mb - before + IDLE_MB;
             println!("{peak:5.1} MB: {}", body[..60].escape_debug());
             assert!(response.status == 400 && peak <= 160.0, "status {}, {peak} MB: {}", response.status, &body[..60]);
         }
     }
 
     #[test]
-    #[ignore = "measures the memory of the release program"]
+    #[ignore = "suite capacity: measures the memory of the release program"]
     fn large_bodies_take_little_memory() {
         let node = start("off");
         check(&node, "POST /config?flatten_errors=1", &config_bodies());

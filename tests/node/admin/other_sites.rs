@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::counterparts::chromium::Chromium;
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::process::{Node, free_address};
+use crate::harness::requests;
 use crate::harness::time_limits::scaled;
 use crate::scenario::client::{Client, Response};
 
@@ -59,9 +60,7 @@ fn pages_of_other_sites_cannot_use_the_admin_api() {
             let case = format!("token {token:?}, admin_gui_url {gui:?}");
             let operator = |method: &str, path: &str, headers: &[(&str, &str)], body: &str| {
                 let headers = [&[("Kong-Admin-Token", TOKEN), ("Content-Type", "application/json")], headers].concat();
-                let headers: Vec<_> =
-                    headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-                Client::new(node.admin, false).request(method, path, &headers, body.as_bytes(), WAIT_MAX).unwrap()
+                requests::send(node.admin, method, path, &headers, body)
             };
             assert_eq!(operator("POST", "/consumers", &[], r#"{"username":"ann"}"#).status, 201);
             for (name, request) in ATTACKS {
@@ -89,7 +88,7 @@ fn raw(admin: SocketAddr, request: &str) -> Response {
 }
 
 fn node_id(node: &Node) -> String {
-    let cluster = node.admin_ok("GET", "/cluster", &Value::Null);
+    let cluster = node.read("/cluster");
     cluster["self"].as_str().unwrap().to_owned()
 }
 
@@ -209,7 +208,7 @@ mod browser {
         node.admin_ok("POST", "/consumers", &json!({ "username": "ann" }));
         let site = AttackingSite::start(node.admin, &node_id(&node));
         assert_eq!(site.visit(&chromium), json!([]), "reads that showed a page something");
-        assert_eq!(names(&node.admin_ok("GET", "/consumers", &Value::Null)), ["ann"]);
+        assert_eq!(names(&node.read("/consumers")), ["ann"]);
 
         let admin = free_address();
         let site = AttackingSite::start(admin, "another-node");
@@ -220,7 +219,7 @@ mod browser {
         open.admin_ok("POST", "/consumers", &json!({ "username": "ann" }));
         let shown = site.visit(&chromium);
         assert_eq!(shown, json!(["evil reads", "evil reads with credentials", "evil reads the browser's cache"]));
-        let mut written = names(&open.admin_ok("GET", "/consumers", &Value::Null));
+        let mut written = names(&open.read("/consumers"));
         written.sort();
         assert_eq!(written, ["evil-fetch", "evil-form", "evil-json", "evil-multipart", "evil-put"]);
     }

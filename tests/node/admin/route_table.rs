@@ -15,6 +15,7 @@ use crate::admin::explain::runner_with;
 use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded_node};
 use crate::commands::command::check;
 use crate::harness::backend::Backend;
+use crate::harness::gauges;
 use crate::harness::process::Node;
 use crate::scenario::client::Client;
 
@@ -143,11 +144,11 @@ fn a_random_route_is_shown_as_open_exactly_if_a_stranger_reaches_its_service() {
         let loaded = node.admin("POST", "/config", &configuration).unwrap();
         assert_eq!(loaded.status, 201, "{}\n{configuration}", loaded.text());
 
-        let table = node.admin_ok("GET", "/debug/routes", &Value::Null);
+        let table = node.read("/debug/routes");
         assert_eq!(table["total"], ROUTES);
         for route in table["data"].as_array().unwrap() {
             let [method, path] = ["methods", "paths"].map(|field| route["matches"][field][0].as_str().unwrap());
-            let response = proxy.request(method, path, &[], b"", TIMEOUT).unwrap();
+            let response = proxy.call(method, path, &[], "");
             let status = response.status;
             assert_eq!(route["access"] == "open", status == 200, "status {status}\n{route:#}\n{configuration:#}");
             reasons.extend(route["reason"].as_str().map(str::to_owned));
@@ -190,11 +191,11 @@ fn the_command_reads_all_pages_and_needs_no_node_for_a_file() {
     let table = printed_json(&node, "routes --json");
     assert_eq!(column(&table, "name"), names);
     assert_eq!(table["open"], 2);
-    let first = node.admin_ok("GET", "/debug/routes?open=1&size=1", &Value::Null);
-    let second = node.admin_ok("GET", first["next"].as_str().unwrap(), &Value::Null);
+    let first = node.read("/debug/routes?open=1&size=1");
+    let second = node.read(first["next"].as_str().unwrap());
     assert_eq!(column(&second, "name"), ["r0001"]);
     assert!(second["next"].is_null());
-    assert_eq!(column(&node.admin_ok("GET", "/debug/routes?search=/77/", &Value::Null), "name"), ["r0077"]);
+    assert_eq!(column(&node.read("/debug/routes?search=/77/"), "name"), ["r0077"]);
     assert_eq!(node.admin("GET", "/debug/routes?offset=x", &Value::Null).unwrap().status, 400);
 
     node.kill();
@@ -237,20 +238,17 @@ fn a_page_takes_no_memory_for_the_routes_that_it_does_not_show() {
         |number: usize| json!({"name": format!("r{number}"), "paths": [format!("/{number}/")], "plugins": plugins});
     let routes = Vec::from_iter((0..2_000).map(route));
     let mut node = Node::new([("database", "off")]);
-    let file = node.prefix().join("file.json");
-    fs::write(&file, json!({"_format_version": "3.0", "services": [{"host": "a.test", "routes": routes}]}).to_string())
-        .unwrap();
-    node.change_setting("declarative_config", file.to_str().unwrap());
+    node.declare(&json!({"_format_version": "3.0", "services": [{"host": "a.test", "routes": routes}]}));
     // Otherwise the allocator would keep the memory of the start for a moment, and a page could use that unnoticed.
-    node.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
+    node.return_freed_memory();
     node.start();
     node.wait_ready(10 * TIMEOUT);
 
-    fs::write(format!("/proc/{}/clear_refs", node.pid()), "5").unwrap();
+    gauges::reset_peak(node.pid());
     // Code that runs for the first time becomes resident too.
-    let peak_of_data = || node.memory_mb("VmHWM:") - node.memory_mb("RssFile:");
+    let peak_of_data = || node.memory().data_peak_mb;
     let before = peak_of_data();
-    assert_eq!(node.admin_ok("GET", "/debug/routes?size=10", &Value::Null)["total"], 2_000);
+    assert_eq!(node.read("/debug/routes?size=10")["total"], 2_000);
     let growth = peak_of_data() - before;
     assert!(growth < 5.0, "{growth} MB");
 }

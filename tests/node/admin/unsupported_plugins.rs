@@ -14,5 +14,5 @@ fn a_plugin_that_was_stored_without_effect_runs() {
     let plugin = json!({"name": "ai-prompt-guard", "config": {"deny_patterns": ["a"]}});
     let response = node.admin("POST", "/services/s/plugins", &plugin).unwrap();
     assert_eq!((response.status, response.header("warning")), (201, None));
-    assert_eq!(node.get(node.proxy, "/r").unwrap().status, 400, "the request has no prompt");
+    assert_eq!(node.status_of("/r"), 400, "the request has no prompt");
 }

@@ -97,7 +97,7 @@ pub fn customer(number: u64) -> String {
 
 /// Reads what these customers have been charged so far. Each has the name of a service with its plan.
 pub fn charges(node: &Node, customers: impl Iterator<Item = (String, String)>) -> Charges {
-    let rows = |path: &str| node.admin_ok("GET", path, &Value::Null)["data"].as_array().unwrap().clone();
+    let rows = |path: &str| node.read(path)["data"].as_array().unwrap().clone();
     let report = rows("/usage/report?size=1000");
     let statements = rows("/usage/statements?size=1000&limit=billed");
 

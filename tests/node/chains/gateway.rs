@@ -12,7 +12,7 @@ use crate::chains::chain::{Chain, Route};
 use crate::chains::plugins::consumers;
 use crate::chains::requests::Request;
 use crate::chains::service::{FRAME, Services};
-use crate::harness::process::{Node, START_LIMIT, free_address};
+use crate::harness::process::{Node, free_address};
 use crate::scenario::client::{Client, Response};
 use crate::scenario::http2;
 
@@ -47,8 +47,7 @@ impl Gateway {
             ("declarative_config_string", &consumers().to_string()),
         ]);
         node.proxy = http1;
-        node.start();
-        node.wait_ready(START_LIMIT);
+        node.start_ready();
         let http2 = http2::Connection::open(http2, LIMIT).unwrap();
         Self { node, services: Services::start(), http1: Client::new(http1, false), http2 }
     }

@@ -147,7 +147,7 @@ impl Services {
             http: Backend::with_handler(move |socket| drop(serve_http(socket, &of_http))).address.port(),
             grpc: Backend::with_handler(move |socket| drop(serve_grpc(socket, &of_grpc))).address.port(),
             ldap: directory.other_ports.iter().find(|(name, _)| *name == "ldap_port").unwrap().1,
-            tcp_logs: Backend::with_handler(|mut socket| drop(io::copy(&mut socket, &mut io::sink()))).address.port(),
+            tcp_logs: Backend::silent().address.port(),
             udp_logs: udp_logs.local_addr().unwrap().port(),
         };
         Self { ports, state, directory, _udp_logs: udp_logs }

@@ -1,16 +1,15 @@
 //! What a node reports about its cluster, and the commands that repair it.
 
 use std::net::{SocketAddr, UdpSocket};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::commands::command::check;
 use crate::harness::fleet::SECRET;
 use crate::harness::process::{Node, free_address};
-use crate::scenario::client::Client;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const OTHER_SECRET: (&str, &str) =
     ("cluster_secret", "b7a1c04e95d3f2684c1e7a90d5b3f8e2260c9d47a1e5b8f3097c2d6e4a8b1f53");
 const SECRET_DIFFERS: &str = "their cluster_secret or cluster_ca_cert differs";
@@ -45,11 +44,7 @@ fn listed(node: &Node, list: &str, member: &str) -> Option<String> {
 
 fn wait_for_list(node: &mut Node, list: &str, member: &str, expected: &str) {
     let complaint = format!("{list} are not {expected:?}");
-    node.wait_for(&complaint, WAIT_MAX, |node| {
-        // Slower than `wait_for`, because some of these waits take seconds.
-        std::thread::sleep(Duration::from_millis(50));
-        listed(node, list, member).as_deref() == Some(expected)
-    });
+    node.wait_for(&complaint, WAIT_MAX, |node| listed(node, list, member).as_deref() == Some(expected));
 }
 
 fn readiness(node: &Node) -> (u16, String) {
@@ -60,8 +55,7 @@ fn readiness(node: &Node) -> (u16, String) {
 /// Waits until `count` handshakes of a node have failed, at two per second.
 fn wait_for_refusals(node: &mut Node, count: u64) {
     node.wait_for("the handshakes are not repeated", WAIT_MAX, |node| {
-        std::thread::sleep(Duration::from_millis(100));
-        let page = node.get(node.status, "/metrics").unwrap().text();
+        let page = node.metrics();
         let lines = page.lines().filter(|line| line.starts_with("tidegate_cluster_refused_handshakes_total{"));
         lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum::<u64>() >= count
     });
@@ -81,7 +75,7 @@ fn a_node_with_a_wrong_secret_is_not_ready_and_both_nodes_log_the_cause_once() {
     let sentence = format!("problem: the node at {seed_address} and this node refuse each other: {SECRET_DIFFERS}");
     check(&node, "cluster status --check", 2, &sentence, "");
     check(&node, "health", 1, "", SECRET_DIFFERS);
-    assert!(node.get(node.status, "/metrics").unwrap().text().contains("tidegate_cluster_problem{code=\"refused\"} 1"));
+    assert!(node.metrics().contains("tidegate_cluster_problem{code=\"refused\"} 1"));
     for logging in [&node, &seed] {
         assert_eq!(logging.wait_for_log(SECRET_DIFFERS).matches(SECRET_DIFFERS).count(), 1, "{}", logging.log());
     }
@@ -211,10 +205,15 @@ fn peers_see_a_drain_begin_and_end() {
     let mut a = start_ready("a", seeds[0], &seeds, &[]);
     let b = start_ready("b", free_address(), &seeds, &[]);
     for (status, ready, draining) in [("draining", 503, "false true"), ("ready", 200, "false false")] {
-        let form = [("Content-Type".to_owned(), "application/x-www-form-urlencoded".to_owned())];
         let body = format!("status={status}");
-        let response = Client::new(b.status, false).request("POST", "/status/ready", &form, body.as_bytes(), WAIT_MAX);
-        assert_eq!((response.unwrap().status, readiness(&b).0), (204, ready));
+        let response = requests::send(
+            b.status,
+            "POST",
+            "/status/ready",
+            &[("Content-Type", "application/x-www-form-urlencoded")],
+            body,
+        );
+        assert_eq!((response.status, readiness(&b).0), (204, ready));
         wait_for_list(&mut a, "nodes", "draining", draining);
     }
 }

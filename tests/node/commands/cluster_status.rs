@@ -29,8 +29,7 @@ fn without_other_seeds(count: usize, database: &Database) -> Fleet {
 }
 
 fn start(fleet: &mut Fleet, node: usize) {
-    fleet.nodes[node].start();
-    fleet.nodes[node].wait_ready(START_LIMIT);
+    fleet.nodes[node].start_ready();
 }
 
 /// Waits until a node shows these states of members, followed by these codes of problems.
@@ -175,7 +174,7 @@ fn all_nodes_name_a_broken_link() {
 }
 
 #[test]
-#[ignore = "a seed is missing only after a minute"]
+#[ignore = "suite endurance: a seed is missing only after a minute"]
 fn a_silent_seed_is_a_problem_and_a_second_address_of_a_member_is_not() {
     let mut fleet = Fleet::new(3, impatient);
     let port = free_address().port();

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, UdpSocket};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::harness::claim::Claim;
 use crate::harness::clock::{Clock, HOUR, MINUTE};
-use crate::harness::process::program;
+use crate::harness::process::{Running, program};
 use crate::harness::signal::{self, Signal};
 use crate::harness::time_limits::in_time;
 use crate::scenario::client::Client;
@@ -29,7 +29,7 @@ pub fn claim_demo_ports() -> Claim {
 
 /// A demo that creates its files in a temporary folder of the test.
 pub struct Demo {
-    child: Child,
+    child: Running,
     stdout: BufReader<ChildStdout>,
     folder: TempDir,
     /// Lines of its output that were read so far.
@@ -52,7 +52,7 @@ impl Demo {
         command.envs([clock.variable()]);
         let mut child = command.arg("demo").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
-        Self { child, stdout, folder, output: Vec::new(), clock, _ports: ports }
+        Self { child: Running(child), stdout, folder, output: Vec::new(), clock, _ports: ports }
     }
 
     /// Starts a demo and waits until all regions are ready.
@@ -87,13 +87,13 @@ impl Demo {
     }
 
     fn signal(&self, signal: Signal) {
-        signal::send(self.child.id(), signal);
+        signal::send(self.child.0.id(), signal);
     }
 
     /// Waits for the process to end. Returns its exit code and its error output.
     fn wait(&mut self) -> (Option<i32>, String) {
-        let status = self.child.wait().unwrap();
-        let stderr = std::io::read_to_string(self.child.stderr.take().unwrap()).unwrap();
+        let status = self.child.0.wait().unwrap();
+        let stderr = std::io::read_to_string(self.child.0.stderr.take().unwrap()).unwrap();
         (status.code(), stderr)
     }
 
@@ -115,13 +115,6 @@ impl Demo {
             assert!(in_time(start.elapsed(), WAIT_MAX), "the demo left (processes, files, ports): {left:?}");
             sleep(Duration::from_millis(10));
         }
-    }
-}
-
-impl Drop for Demo {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -199,7 +192,7 @@ fn use_up_the_limit(demo: &Demo, load: &str) -> (usize, usize) {
 /// Returns the number of requests that count against Ann's limit in the region with this port of the Admin API.
 fn requests_of_ann(port: u16) -> u64 {
     let mut admin = Client::new(([127, 0, 0, 1], port).into(), false);
-    let listed = admin.request("GET", "/cluster/limits?size=1000", &[], b"", WAIT_MAX).unwrap().json().unwrap();
+    let listed = admin.call("GET", "/cluster/limits?size=1000", &[], "").json().unwrap();
     let row = listed["data"].as_array().unwrap().iter().find(|row| row["identifier"] == "ann" && row["limit"] == 10);
     row.map_or(0, |row| row["own"].as_u64().unwrap() + row["remote"].as_u64().unwrap())
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::fs::symlink;
 use std::process::Command;
-use std::time::Duration;
 
 use regex::Regex;
 use serde_json::Value;
@@ -14,7 +13,7 @@ use tempfile::TempDir;
 use crate::commands::demo::Demo;
 use crate::harness::backend::Backend;
 use crate::harness::clock::MINUTE;
-use crate::harness::manual::{commands, expected_statuses, is_status, pages, read};
+use crate::harness::manual::{blocks, commands, expected_statuses, is_status, pages, read};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, program, settings_of};
 
@@ -115,8 +114,7 @@ impl PageRun {
     fn execute(&mut self, command: &str) -> Vec<String> {
         if command == "tidegate start" {
             self.node.kill();
-            self.node.start();
-            self.node.wait_ready(Duration::from_secs(60));
+            self.node.start_ready();
             return Vec::new();
         }
         if let Some((name, value)) = command.strip_prefix("export TIDEGATE_").and_then(|rest| rest.split_once('=')) {
@@ -243,8 +241,8 @@ fn documented_files_have_no_holes() {
     let mut holes = Vec::new();
     for page in pages().into_iter().filter(|page| is_executed_here(page)) {
         let text = read(&page);
-        let blocks = text.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
-        for file in blocks.filter(|block| block.contains("_format_version") && block.contains("routes:")) {
+        for file in blocks(&text, "yaml").filter(|block| block.contains("_format_version") && block.contains("routes:"))
+        {
             std::fs::write(node.prefix().join("example.yml"), file).unwrap();
             let mut routes = node.command("routes --json");
             routes.arg(node.prefix().join("example.yml"));
@@ -270,7 +268,7 @@ mod upgrade {
 
     /// `RELEASED_COMMIT` selects an earlier release, whose program `RELEASED_PROGRAM` must then be.
     #[test]
-    #[ignore = "needs the program of the previous release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn the_examples_of_the_last_release_get_the_same_statuses() {
         let commit =
             std::env::var("RELEASED_COMMIT").unwrap_or_else(|_| read("tests/releases/latest").trim().to_owned());

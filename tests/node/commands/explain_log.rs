@@ -12,6 +12,7 @@ use uuid::Uuid;
 use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded_node};
 use crate::commands::command::check;
 use crate::harness::backend::{Backend, read_head};
+use crate::harness::gauges;
 use crate::harness::process::{Node, START_LIMIT};
 
 const APPLIED: &str = "wait=all&timeout_ms=1m";
@@ -101,7 +102,7 @@ Lines: 11, requests: 10, differences: 5
     write_log(&node, &[lines[10].clone(), lines[0].clone()]);
     report(&node, "", 3);
     assert_eq!(backend.request_count(), 0);
-    assert_eq!(node.get(node.proxy, "/orders").unwrap().status, 200);
+    assert_eq!(node.status_of("/orders"), 200);
 }
 
 #[test]
@@ -190,7 +191,7 @@ fn a_long_log_with_broken_lines_is_counted_exactly() {
 /// The command's code is left out: it shares those pages with the node, and a debug build maps over 50 MB of them when idle.
 fn check_long_log(lines: usize, longest_line: usize) -> f64 {
     let node = gateway(&Backend::responding_ok());
-    let before_mb = node.memory_mb("VmHWM:");
+    let before_mb = node.memory().peak_mb;
     let began = Instant::now();
     let mut command = node.command("explain --json --log -");
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
@@ -214,9 +215,7 @@ fn check_long_log(lines: usize, longest_line: usize) -> f64 {
     let mut output = child.stdout.take().unwrap();
     let mut text = vec![0];
     output.read_exact(&mut text).unwrap();
-    let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
-    let kb = |field: &str| status.split(field).nth(1)?.split_whitespace().next()?.parse::<f64>().ok();
-    let peak_kb = kb("VmHWM:").zip(kb("RssFile:")).map(|(peak, code)| peak - code);
+    let command_mb = gauges::memory(child.id()).expect("the command runs").data_peak_mb;
     output.read_to_end(&mut text).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(2));
 
@@ -230,17 +229,16 @@ fn check_long_log(lines: usize, longest_line: usize) -> f64 {
     assert!(broken["invalid_json"]["count"] == percent && broken["invalid_json"]["lines"][1] == 101);
     assert!(broken["unknown_format"]["count"] == percent - 2 && broken["unknown_format"]["lines"][0] == 100);
 
-    let command_mb = peak_kb.unwrap_or(f64::INFINITY) / 1024.0;
-    let node_mb = node.memory_mb("VmHWM:") - before_mb;
+    let node_mb = node.memory().peak_mb - before_mb;
     println!("{lines} lines in {:.1?}: command {command_mb:.1} MB, node +{node_mb:.1} MB", began.elapsed());
     command_mb + node_mb
 }
 
-mod benchmark {
+mod capacity {
     use super::*;
 
     #[test]
-    #[ignore = "measures the memory of the release program"]
+    #[ignore = "suite capacity: measures the memory of the release program"]
     fn a_million_lines_take_at_most_64_mb() {
         let memory_mb = check_long_log(1_000_000, 100 << 20);
         assert!(memory_mb <= 64.0, "{memory_mb} MB");

@@ -65,8 +65,9 @@ fn requests_reach_the_service_as_the_document_allows() {
     ] {
         for (headers, status) in [(&key[..0], without_key), (&key[..], with_key)] {
             let before = backend.request_count();
-            let response = Client::new(node.proxy, false).request(method, path, headers, b"", Duration::from_secs(60));
-            assert_eq!(response.unwrap().status, status, "{method} {path}");
+            let response =
+                Client::new(node.proxy, false).request(method, path, headers, b"", Duration::from_secs(60)).unwrap();
+            assert_eq!(response.status, status, "{method} {path}");
             assert_eq!(backend.request_count() - before, usize::from(status == 200), "{method} {path}");
             assert!(status != 200 || backend.last_head().starts_with(&format!("{method} {path} HTTP/1.1")), "{path}");
         }

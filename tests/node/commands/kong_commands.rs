@@ -1,6 +1,6 @@
 //! The commands `drain`, `migrations reset` and `vault get`.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::commands::command::check;
 use crate::harness::postgres::Server;
@@ -15,7 +15,7 @@ fn drain_ends_the_readiness_of_a_node_that_goes_on_serving() {
     node.change_setting("admin_token", "");
     check(&node, "drain", 0, "status successfully changed to 'draining'", "");
     assert_eq!(node.get(node.status, "/status/ready").unwrap().status, 503);
-    assert_eq!(node.get(node.proxy, "/").unwrap().status, 404);
+    assert_eq!(node.status_of("/"), 404);
 }
 
 #[test]
@@ -43,9 +43,8 @@ fn reset_drops_all_objects_of_tidegate_and_no_others() {
     assert_eq!(database.sql(OBJECTS), of_others);
 
     check(&node, "migrations bootstrap", 0, "", "");
-    node.into_ready().wait_for("the node keeps its local copy", START_LIMIT, |node| {
-        node.admin_ok("GET", "/consumers", &Value::Null)["data"] == json!([])
-    });
+    node.into_ready()
+        .wait_for("the node keeps its local copy", START_LIMIT, |node| node.read("/consumers")["data"] == json!([]));
 }
 
 #[test]

@@ -4,18 +4,16 @@ use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Stdio;
 use std::sync::{Mutex, mpsc};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::distance::{Break, Distance};
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, free_address, settings_of};
 use crate::harness::signal::{self, Signal};
+use crate::harness::tcp_relay::{Break, TcpRelay};
+use crate::harness::time_limits::WAIT_MAX;
 
-/// Maximum time for each wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const NO_SETTINGS: [(&str, &str); 0] = [];
 
 /// A backend that reports each request and holds its response until the test releases it.
@@ -80,8 +78,7 @@ fn a_prefix_can_run_one_node_and_health_reports_it() {
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     assert_eq!(run(&node, "health").0, Some(1));
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     assert_eq!(run(&node, "health").0, Some(0));
     let (code, again) = run(&node, "start");
     assert!(code == Some(1) && again.starts_with("Error: tidegate is already running in "), "{again}");
@@ -120,7 +117,7 @@ fn a_second_signal_ends_the_node_at_once() {
 #[test]
 fn a_second_signal_ends_the_wait_for_a_database_that_hangs() {
     let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
-    let distance = Distance::to(database.port, Duration::ZERO);
+    let distance = TcpRelay::to(database.port);
     let mut node = Node::started(settings_of(&Database { port: distance.port, name: database.name.clone() }));
     add_route(&node, &backend.url());
     node.admin_ok("POST", "/plugins", &json!({"name": "rate-limiting", "config": {"day": 9, "policy": "cluster"}}));
@@ -147,7 +144,7 @@ fn a_second_signal_ends_the_wait_for_a_database_that_hangs() {
 fn a_draining_node_serves_requests_and_reports_not_ready() {
     let mut node = Node::started([("drain_delay", "600")]);
     node.signal(Signal::QUIT);
-    node.wait_for("the node does not report that it is draining", WAIT_MAX, |node| {
+    node.watch("the node does not report that it is draining", WAIT_MAX, |node| {
         status(node, node.status, "/status/ready") == Some(503)
     });
     assert_eq!(status(&node, node.proxy, "/nothing"), Some(404));
@@ -223,8 +220,7 @@ fn a_declarative_configuration_survives_a_restart() {
     first.kill().unwrap();
     first.wait().unwrap();
 
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     assert_eq!(status(&node, node.proxy, "/r"), Some(502), "the last configuration must be served again");
 }
 

@@ -1,21 +1,16 @@
 //! Commands read the answers of older and newer nodes, which lack members, or have unknown members and values.
 
-use std::io::{BufReader, Write};
 use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::process::program;
 
 /// Runs a command against a server that gives one answer to all requests. Returns its output and its error output.
 fn output(words: &str, status: u16, answer: &Value) -> String {
     let body = answer.to_string();
-    let server = Backend::with_handler(move |stream| {
-        let mut stream = BufReader::new(stream);
-        read_head(&mut stream);
-        let _ = write!(stream.get_mut(), "HTTP/1.1 {status} Answer\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    });
+    let server = Backend::always(response(status, "Connection: close\r\n", &body.to_string()));
 
     let mut command = Command::new(program());
     let output = command.env_clear().args(words.split(' ')).args(["--admin", &server.url()]).output().unwrap();

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use crate::commands::command::check;
 use crate::harness::fleet::SECRET;
 use crate::harness::process::{Node, START_LIMIT, free_address, program};
+use crate::harness::requests;
 use crate::harness::signal::Signal;
-use crate::scenario::client::Client;
 
 /// Returns a configuration that accepts one key. Its route has no service, so an accepted request gets status 503.
 fn accepting(key: &str) -> Value {
@@ -23,8 +23,8 @@ fn accepting(key: &str) -> Value {
 
 fn accepted_keys(node: &Node) -> Vec<&'static str> {
     let is_accepted = |key: &&str| {
-        let response = Client::new(node.proxy, false).request("GET", &format!("/?apikey={key}"), &[], b"", START_LIMIT);
-        response.unwrap().status == 503
+        let response = requests::get(node.proxy, &format!("/?apikey={key}"), &[]);
+        response.status == 503
     };
     ["old", "new", "posted"].into_iter().filter(is_accepted).collect()
 }
@@ -54,7 +54,7 @@ fn reload(node: &Node, variables: &[(&str, &str)]) -> Result<(), String> {
 }
 
 fn has_problem(node: &Node) -> bool {
-    node.admin_ok("GET", "/cluster", &Value::Null).to_string().contains("reload_failed")
+    node.read("/cluster").to_string().contains("reload_failed")
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn sighup_loads_the_file_and_its_failure_is_a_problem() {
     node.signal(Signal::HUP);
     node.wait_for("the problem stays", START_LIMIT, |node| !has_problem(node));
     assert_eq!(accepted_keys(&node), ["new"]);
-    assert_eq!(node.admin_ok("GET", "/history", &Value::Null)["data"][0]["actor"], "reload");
+    assert_eq!(node.read("/history")["data"][0]["actor"], "reload");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_node_keeps_its_database_and_takes_the_settings_of_the_command() {
     let file = write(&node, "kong.yml", accepting("new"));
     let text = reload(&node, &[("KONG_DATABASE", "off"), ("KONG_DECLARATIVE_CONFIG", &file)]).unwrap_err();
     assert!(text.contains("database: restart"), "{text}");
-    node.admin_ok("GET", "/consumers/kept", &Value::Null);
+    node.read("/consumers/kept");
 
     write(&node, "other.conf", "admin_token = a-token-of-mine");
     check(&node, "reload -c other.conf", 0, "with the changes of admin_token\n", "");
@@ -240,7 +240,7 @@ fn changed_code_of_a_plugin_is_loaded_unless_it_is_invalid() {
     check(&node, "reload", 0, "mine/handler.lua", "");
     write(&node, "kong/plugins/mine/handler.lua", "return {");
     check(&node, "reload", 1, "", "the old process serves on");
-    assert_eq!(node.admin_ok("GET", "/", &Value::Null)["plugins"]["available_on_server"]["mine"]["priority"], 2);
+    assert_eq!(node.read("/")["plugins"]["available_on_server"]["mine"]["priority"], 2);
 }
 
 #[test]

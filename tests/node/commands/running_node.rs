@@ -157,8 +157,7 @@ fn tail_warns_of_an_unknown_route_and_ends_with_its_reader_or_its_node() {
 fn a_running_node_is_exported_like_its_store() {
     let mut node = Node::new(NO_SETTINGS);
     check(&node, "config db_export -", 1, "", "tidegate.redb does not exist: name the prefix");
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     node.admin_ok("POST", "/services", &json!({ "name": "orders", "host": "a.test", "tags": ["a", "b"] }));
     node.admin_ok("POST", "/services/orders/plugins", &json!({ "name": "key-auth" }));
     check(&node, "config db_export -", 0, "name: orders", "Exported 2 entities from the node at http://");

@@ -2,13 +2,13 @@
 //! with the cause.
 
 use std::net::TcpStream;
-use std::time::Duration;
 
 use rcgen::generate_simple_self_signed;
 use serde_json::{Value, json};
 
 use crate::commands::command::check;
 use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::requests;
 use crate::scenario::client::{Client, Response};
 
 const NO_SETTINGS: [(&str, &str); 0] = [];
@@ -28,8 +28,7 @@ fn saved_forms(text: &str) -> Vec<Vec<u8>> {
 }
 
 fn post(node: &Node, path: &str, media_type: &str, body: &[u8]) -> Response {
-    let headers = [("Content-Type".to_owned(), media_type.to_owned())];
-    Client::new(node.admin, false).request("POST", path, &headers, body, Duration::from_secs(60)).unwrap()
+    requests::send(node.admin, "POST", path, &[("Content-Type", media_type)], body)
 }
 
 fn started_without_database() -> Node {
@@ -51,7 +50,7 @@ fn a_declarative_file_means_the_same_in_all_forms() {
     for (media_type, body) in requests {
         let response = post(&node, "/config", media_type, &body);
         assert_eq!((response.status, response.header("warning")), (201, None), "{}", response.text());
-        assert_eq!(node.admin_ok("GET", "/consumers/zo%C3%AB", &Value::Null)["custom_id"], "a\nb");
+        assert_eq!(node.read("/consumers/zo%C3%AB")["custom_id"], "a\nb");
     }
     let commented = post(&node, "/config", "application/json", b"{\n/* c */\n}");
     assert!(commented.status == 400 && commented.text().contains("line 2 has a comment"), "{}", commented.text());
@@ -173,7 +172,7 @@ fn a_plugin_for_streams_does_not_run_for_http() {
     for (protocols, status) in [(json!(["tcp", "tls"]), 503), (json!(["tcp", "https"]), 403)] {
         let plugin = json!({"name": "ip-restriction", "protocols": protocols, "config": {"deny": ["127.0.0.1"]}});
         node.admin_ok("PUT", "/plugins/deny", &plugin);
-        assert_eq!(node.get(node.proxy, "/").unwrap().status, status, "{protocols}");
+        assert_eq!(node.status_of("/"), status, "{protocols}");
     }
 }
 
@@ -216,10 +215,7 @@ fn check_finds_the_files_with_which_start_fails() {
 fn a_token_file_with_a_byte_order_mark_protects_the_admin_api() {
     let files = Node::new(NO_SETTINGS);
     let node = Node::started([("admin_token_file", write(&files, "token", "\u{feff}T\r\n"))]);
-    let status = |token: &str| {
-        let headers = [("Kong-Admin-Token".to_owned(), token.to_owned())];
-        Client::new(node.admin, false).request("GET", "/services", &headers, b"", START_LIMIT).unwrap().status
-    };
+    let status = |token: &str| requests::get(node.admin, "/services", &[("Kong-Admin-Token", token)]).status;
     assert_eq!((status("T"), status("other")), (200, 401));
 }
 
@@ -234,7 +230,7 @@ fn key_and_certificate_can_be_one_untidy_text() {
     for server_name in [None, Some("a.test".to_owned())] {
         let mut client = Client::new(node.proxytls, true);
         client.set_server_name(server_name);
-        assert_eq!(client.request("GET", "/", &[], b"", START_LIMIT).unwrap().status, 404);
+        assert_eq!(client.call("GET", "/", &[], "").status, 404);
     }
 }
 
@@ -244,7 +240,7 @@ fn an_empty_configuration_without_a_database_is_served() {
         let mut node = Node::new([("database", "off"), ("declarative_config_string", text)]);
         node.start();
         node.wait_for("the proxy did not open", START_LIMIT, |node| TcpStream::connect(node.proxy).is_ok());
-        assert_eq!(node.get(node.proxy, "/").unwrap().status, 404);
+        assert_eq!(node.status_of("/"), 404);
         assert_eq!(node.get(node.status, "/status/ready").unwrap().status, 503);
         check(&node, "health", 0, "is healthy", "");
         assert_eq!(post(&node, "/config", "text/yaml", CONFIG.as_bytes()).status, 201);
@@ -257,6 +253,5 @@ fn a_directive_of_nginx_selects_the_address_that_plugins_see() {
     let node = Node::started([("trusted_ips", "127.0.0.1"), ("nginx_proxy_real_ip_header", "X-Forwarded-For")]);
     node.admin_ok("POST", "/routes", &json!({"paths": ["/"]}));
     node.admin_ok("POST", "/plugins", &json!({"name": "ip-restriction", "config": {"deny": ["203.0.113.7"]}}));
-    let headers = [("X-Forwarded-For".to_owned(), "203.0.113.7".to_owned())];
-    assert_eq!(Client::new(node.proxy, false).request("GET", "/", &headers, b"", START_LIMIT).unwrap().status, 403);
+    assert_eq!(requests::get(node.proxy, "/", &[("X-Forwarded-For", "203.0.113.7")]).status, 403);
 }

@@ -3,9 +3,9 @@
 use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use crate::harness::process::{Node, START_LIMIT, program};
+use crate::harness::process::{Node, Running, START_LIMIT, program};
 use crate::harness::signal::{self, Signal};
 use crate::harness::tools;
 
@@ -15,7 +15,7 @@ const RESTORE: &str = "\u{1b}[?1049l\u{1b}[?25h";
 
 /// A shell on a terminal of 80 by 24 characters, with the settings of a node and the program in `$PROGRAM`.
 struct TerminalSession {
-    script: Child,
+    script: Running,
     output: PathBuf,
 }
 
@@ -27,7 +27,7 @@ impl TerminalSession {
         command.envs([("TERM", "xterm"), ("SHELL", "/bin/sh")]).env("PROGRAM", program()).current_dir(node.prefix());
         command.args(["-qefc", &format!("stty cols 80 rows 24; {line}; echo status $?; stty -a"), "/dev/null"]);
         let script = command.stdin(Stdio::piped()).stdout(File::create(&output).unwrap()).spawn().unwrap();
-        Self { script, output }
+        Self { script: Running(script), output }
     }
 
     /// Waits until the terminal has received `text`, and returns all that it has received.
@@ -35,13 +35,6 @@ impl TerminalSession {
         let received = || String::from_utf8_lossy(&std::fs::read(&self.output).unwrap()).into_owned();
         node.wait_for(&format!("the terminal lacks {text:?}"), START_LIMIT, |_| received().contains(text));
         received()
-    }
-}
-
-impl Drop for TerminalSession {
-    fn drop(&mut self) {
-        let _ = self.script.kill();
-        let _ = self.script.wait();
     }
 }
 
@@ -57,7 +50,7 @@ fn top_restores_the_terminal_after_q_and_after_signals() {
         let pid = std::fs::read_to_string(node.prefix().join("top.pid")).unwrap();
         match ending {
             Some(signal) => signal::send(pid.trim().parse().unwrap(), signal),
-            None => session.script.stdin.as_mut().unwrap().write_all(b"q").unwrap(),
+            None => session.script.0.stdin.as_mut().unwrap().write_all(b"q").unwrap(),
         }
         let received = session.wait_for(&mut node, "icanon");
         let is_restored = received.contains(&format!("{RESTORE}status 0")) && !received.contains("-icanon");

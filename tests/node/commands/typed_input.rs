@@ -32,7 +32,7 @@ fn all_commands_read_the_same_times_and_names_of_consumers() {
     for (path, body) in &writes {
         node.admin_ok("POST", path, body);
     }
-    assert_eq!(node.get(node.proxy, "/?apikey=k").unwrap().status, 200);
+    assert_eq!(node.status_of("/?apikey=k"), 200);
     node.wait_for("no usage", START_LIMIT, |node| document(node, "usage --from", "1d")["data"][0]["requests"] == 1);
 
     let [day, next_day] = [72, 48].map({
@@ -55,7 +55,7 @@ fn all_commands_read_the_same_times_and_names_of_consumers() {
     assert_eq!(document(&node, "limits --consumer", "c-7")["data"][0]["limit"], 9);
     assert_eq!(document(&node, "explain / --consumer", "c-7")["consumer"]["name"], "ann");
     node.admin_ok("POST", "/plugins?wait=all&timeout_ms=1m", &json!({"name": "request-termination"}));
-    assert_eq!(node.get(node.proxy, "/?apikey=k").unwrap().status, 503);
+    assert_eq!(node.status_of("/?apikey=k"), 503);
     node.wait_for("no failure", START_LIMIT, |node| {
         node.get(node.admin, "/cluster/failures?consumer=c-7&min_latency_ms=0s").unwrap().text().contains("\"ann\"")
     });

@@ -90,7 +90,7 @@ fn only_a_cluster_warns_of_an_omitted_policy_and_lists_the_limits_per_node() {
     let limit = json!({"name": "rate-limiting", "instance_name": "hourly", "config": {"hour": 10}});
     let lone = Node::started([("database", "embedded")]);
     assert_eq!(write(&lone, "POST", "/plugins", &limit), (201, String::new()));
-    assert_eq!(lone.admin_ok("GET", "/cluster", &Value::Null)["per_node_limits"]["plugins"], json!([]));
+    assert_eq!(lone.read("/cluster")["per_node_limits"]["plugins"], json!([]));
     save(&lone, "plugins", &limit);
     check(&lone, "config parse --strict kong.yml", 0, "parse successful", "");
 
@@ -152,7 +152,7 @@ fn an_error_message_with_quotation_marks_is_valid_json() {
     let service = json!({"url": backend.url(), "routes": [{"paths": ["/"]}], "plugins": [limit]});
     let file = json!({"_format_version": "3.0", "services": [service]}).to_string();
     let node = Node::started([("database", "off"), ("declarative_config_string", file.as_str())]);
-    assert_eq!(node.get(node.proxy, "/").unwrap().status, 200);
+    assert_eq!(node.status_of("/"), 200);
     assert_eq!(node.get(node.proxy, "/").unwrap().json().unwrap()["message"], message);
 }
 

@@ -1,6 +1,6 @@
-//! HTTP backends for tests: one that answers every request with 200, one with a connection handler of the test, and many
-//! on one thread.
+//! HTTP backends for tests: with a fixed response, with a function for each request or connection, and many on one thread.
 
+use std::fmt::Display;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -95,7 +95,58 @@ pub struct RequestHead {
     chunked: bool,
 }
 
+/// A request that has reached [`Backend::answering`].
+pub struct Request {
+    pub head: String,
+    pub body: Vec<u8>,
+    /// The address of the backend.
+    pub server: SocketAddr,
+}
+
+impl Request {
+    pub fn target(&self) -> &str {
+        self.head.split(' ').nth(1).unwrap()
+    }
+
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+}
+
 impl Backend {
+    /// Starts a backend that sends these bytes after each request.
+    pub fn always(response: impl Into<Vec<u8>>) -> Self {
+        let response = response.into();
+        Self::answering(move |_| response.clone())
+    }
+
+    /// Starts a backend that reads each request with a body of known length, and sends the bytes that `answer` returns. It
+    /// closes the connection if they have the field `Connection: close`.
+    pub fn answering<R: AsRef<[u8]>>(answer: impl Fn(Request) -> R + Send + Sync + 'static) -> Self {
+        Self::with_handler(move |stream| {
+            let server = stream.local_addr().unwrap();
+            let mut connection = BufReader::new(stream);
+            while let Some(head) = read_head(&mut connection) {
+                let mut body = vec![0; head.length as usize];
+                if connection.read_exact(&mut body).is_err() {
+                    return;
+                }
+                let response = answer(Request { head: head.text, body, server });
+                let mut fields = response.as_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+                if connection.get_mut().write_all(response.as_ref()).is_err()
+                    || fields.any(|it| it == "Connection: close")
+                {
+                    return;
+                }
+            }
+        })
+    }
+
+    /// Starts a backend that reads all that it gets, and never answers.
+    pub fn silent() -> Self {
+        Self::with_handler(|mut stream| drop(std::io::copy(&mut stream, &mut std::io::sink())))
+    }
+
     /// Starts a backend that answers every request with 200 and the body `ok`, on keep-alive connections.
     pub fn responding_ok() -> Self {
         let request_count = Arc::new(AtomicUsize::new(0));
@@ -145,6 +196,11 @@ impl Backend {
     pub fn request_count(&self) -> usize {
         self.request_count.load(Ordering::SeqCst)
     }
+}
+
+/// Returns a response with the length of its body. Each of the further `fields` ends with a line break.
+pub fn response(status: impl Display, fields: &str, body: &str) -> String {
+    format!("HTTP/1.1 {status} -\r\n{fields}Content-Length: {}\r\n\r\n{body}", body.len())
 }
 
 /// Reads a request's head. Returns `None` at the end of the connection. Bytes that are not UTF-8 become U+FFFD.

@@ -1,10 +1,5 @@
 //! A cluster of several node processes, connected by a simulated network with delay, loss and cuts.
 
-use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
-use std::thread;
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -12,15 +7,12 @@ use serde_json::Value;
 use crate::harness::clock::Clock;
 use crate::harness::process::{Node, free_addresses};
 use crate::harness::relay::{Link, Relay};
-use crate::harness::time_limits::in_time;
-use crate::scenario::client::{Client, Response};
+use crate::harness::time_limits::{PAUSE_MAX, PAUSE_MIN, WAIT_MAX, becomes_true};
+use crate::scenario::client::Response;
 
 /// The cluster secret of the nodes. It has the form of 32 random bytes. From any other secret, each node would derive
 /// its keys with a slow password hash.
 pub const SECRET: &str = "6f0d5a3b91c2e87446d1f0a9b35c7e2880e4d7165fb2c39a1d68f7053ea4b9c2";
-
-/// Maximum time for waits without a limit of their own.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Nodes 0, 1, … on the addresses 127.0.1.1, 127.0.1.2, …, with all traffic between them passing through the relay.
 /// Node 0 is the seed of all nodes.
@@ -104,31 +96,40 @@ impl Fleet {
 
     /// Sends a request to the Admin API of a node. A `null` body means no body.
     pub fn admin(&self, node: usize, method: &str, target: &str, body: Value) -> Response {
-        let admin = Client::new(self.nodes[node].admin, false);
-        send(admin, method, target, &body).unwrap_or_else(|reason| panic!("{}: {reason}", node_name(node)))
+        let response = self.nodes[node].admin(method, target, &body);
+        response.unwrap_or_else(|error| panic!("{}: {}", node_name(node), error.text))
     }
 
-    /// Returns the value of a metric, or 0 if `/metrics` does not contain it. `sample`: its name with its labels, such
-    /// as `frames_total{kind="spans"}`.
+    /// Creates an entity on node 0, and returns it when it is in effect on all nodes.
+    pub fn create(&self, path: &str, entity: Value) -> Value {
+        self.nodes[0].write_everywhere("POST", path, entity)
+    }
+
+    /// Returns [`Node::metric`], or 0 if the node has no such sample.
     pub fn metric(&self, node: usize, sample: &str) -> f64 {
-        let node = &self.nodes[node];
-        let page = node.get(node.status, "/metrics").unwrap().text();
-        let value = page.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
-        value.and_then(|value| value.parse().ok()).unwrap_or_default()
+        self.nodes[node].metric(sample).unwrap_or_default()
     }
 
     /// Waits until `condition` is true and returns the time taken. Panics with `complaint` after [`WAIT_MAX`].
     pub fn until(&self, complaint: &str, condition: impl FnMut(&Self) -> bool) -> Duration {
-        self.until_within(WAIT_MAX, complaint, condition)
+        self.wait(WAIT_MAX, PAUSE_MAX, complaint, condition)
     }
 
-    /// Like [`Fleet::until`], with another time limit.
-    pub fn until_within(&self, limit: Duration, complaint: &str, mut condition: impl FnMut(&Self) -> bool) -> Duration {
+    /// Like [`Fleet::until`], but with a time limit of its own, and with checks in close succession. For a wait that is
+    /// measured, or whose condition must see a short state.
+    pub fn until_within(&self, limit: Duration, complaint: &str, condition: impl FnMut(&Self) -> bool) -> Duration {
+        self.wait(limit, PAUSE_MIN, complaint, condition)
+    }
+
+    fn wait(
+        &self,
+        limit: Duration,
+        pause_max: Duration,
+        complaint: &str,
+        mut condition: impl FnMut(&Self) -> bool,
+    ) -> Duration {
         let start = Instant::now();
-        while !condition(self) {
-            assert!(in_time(start.elapsed(), limit), "{complaint}\n{}", self.diagnostics());
-            sleep(Duration::from_millis(5));
-        }
+        assert!(becomes_true(limit, pause_max, || condition(self)), "{complaint}\n{}", self.diagnostics());
         start.elapsed()
     }
 
@@ -142,77 +143,6 @@ impl Fleet {
         };
         self.nodes.iter().enumerate().map(one).collect()
     }
-}
-
-/// A TCP forwarder to a port on this machine that tests can close and open.
-pub struct PortForwarder {
-    pub port: u16,
-    target: Arc<AtomicU16>,
-    open: Arc<AtomicBool>,
-    streams: Arc<Mutex<Vec<TcpStream>>>,
-}
-
-impl PortForwarder {
-    /// Starts an open forwarder to `port`. Its threads run until the test process ends.
-    pub fn to(port: u16) -> Self {
-        Self::at((Ipv4Addr::LOCALHOST, 0), port)
-    }
-
-    /// Like [`PortForwarder::to`], but listens at `address`.
-    pub fn at(address: impl std::net::ToSocketAddrs, port: u16) -> Self {
-        let listener = TcpListener::bind(address).unwrap();
-        let listen_port = listener.local_addr().unwrap().port();
-        let (target, open) = (Arc::new(AtomicU16::new(port)), Arc::new(AtomicBool::new(true)));
-        let forwarder = Self { port: listen_port, target: target.clone(), open: open.clone(), streams: Arc::default() };
-        let streams = forwarder.streams.clone();
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let port = target.load(Ordering::SeqCst);
-                let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) else { continue };
-                if open.load(Ordering::SeqCst) {
-                    let both = [&client, &server].map(|stream| stream.try_clone().unwrap());
-                    streams.lock().unwrap().extend(both);
-                    copy_stream(&client, &server);
-                    copy_stream(&server, &client);
-                }
-            }
-        });
-        forwarder
-    }
-
-    /// Closes all connections, and closes new ones immediately.
-    pub fn close(&self) {
-        self.open.store(false, Ordering::SeqCst);
-        for stream in self.streams.lock().unwrap().drain(..) {
-            let _ = stream.shutdown(Shutdown::Both);
-        }
-    }
-
-    /// Forwards new connections to another port.
-    pub fn move_to(&self, port: u16) {
-        self.target.store(port, Ordering::SeqCst);
-    }
-
-    pub fn open(&self) {
-        self.open.store(true, Ordering::SeqCst);
-    }
-}
-
-fn copy_stream(from: &TcpStream, to: &TcpStream) {
-    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-    thread::spawn(move || {
-        let _ = std::io::copy(&mut from, &mut to);
-        let _ = to.shutdown(Shutdown::Both);
-    });
-}
-
-fn send(mut client: Client, method: &str, target: &str, body: &Value) -> Result<Response, String> {
-    let json = [("Content-Type".to_owned(), "application/json".to_owned())];
-    let (headers, body) = match body {
-        Value::Null => (&[][..], Vec::new()),
-        body => (&json[..], body.to_string().into_bytes()),
-    };
-    client.request(method, target, headers, &body, WAIT_MAX).map_err(|none| none.text)
 }
 
 pub fn node_name(node: usize) -> String {

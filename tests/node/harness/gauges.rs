@@ -14,6 +14,8 @@ pub struct Memory {
     pub peak_mb: f64,
     /// Without the pages of files, such as the program's code, which the kernel may drop at any time.
     pub data_mb: f64,
+    /// The peak without the pages of files that are resident now.
+    pub data_peak_mb: f64,
 }
 
 /// What the scheduler has counted for one thread.
@@ -30,7 +32,12 @@ pub struct ThreadTimes {
 pub fn memory(pid: u32) -> Option<Memory> {
     let status = read(pid, "status")?;
     let mb = |label| Some(number_after(&status, label)? as f64 / 1024.0);
-    Some(Memory { resident_mb: mb("VmRSS:")?, peak_mb: mb("VmHWM:")?, data_mb: mb("RssAnon:")? + mb("VmSwap:")? })
+    Some(Memory {
+        resident_mb: mb("VmRSS:")?,
+        peak_mb: mb("VmHWM:")?,
+        data_mb: mb("RssAnon:")? + mb("VmSwap:")?,
+        data_peak_mb: mb("VmHWM:")? - mb("RssFile:")?,
+    })
 }
 
 /// Lowers the peak of a process's memory to its present resident memory.

@@ -42,6 +42,11 @@ pub fn pages() -> Vec<String> {
     pages
 }
 
+/// Returns the content of each code block in this language.
+pub fn blocks<'t>(text: &'t str, language: &'t str) -> impl Iterator<Item = &'t str> {
+    text.split("```").skip(1).step_by(2).filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
+}
+
 /// Returns all commands in the code blocks of a page. A configuration file (`ini`) becomes a command that checks it,
 /// and Lua code that begins with the name of its file one that writes it. Output (`text`), other code, YAML and parts of
 /// fly.toml (`toml`, which `tests/fly` deploys) are left out.

@@ -2,13 +2,12 @@
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::harness::process::{START_LIMIT, free_address};
-use crate::harness::time_limits::in_time;
+use crate::harness::process::{Running, free_address};
+use crate::harness::time_limits::until;
 use crate::harness::tools;
 
 /// Directives of nginx: names and arguments.
@@ -17,7 +16,7 @@ pub type Directives<'a> = &'a [(&'a str, &'a str)];
 /// A running nginx. It is killed when it is dropped.
 pub struct Nginx {
     pub address: SocketAddr,
-    child: Child,
+    child: Running,
     _folder: TempDir,
 }
 
@@ -43,14 +42,12 @@ impl Nginx {
     pub fn start(address: SocketAddr, http: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let child = command(folder.path(), &format!("access_log off; {http}")).spawn().expect("nginx starts");
-        let mut nginx = Self { address, child, _folder: folder };
+        let mut nginx = Self { address, child: Running(child), _folder: folder };
 
-        let start = Instant::now();
-        while TcpStream::connect(address).is_err() {
-            assert!(matches!(nginx.child.try_wait(), Ok(None)), "nginx has ended");
-            assert!(in_time(start.elapsed(), START_LIMIT), "nginx does not listen");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        until("nginx does not listen", || {
+            assert!(matches!(nginx.child.0.try_wait(), Ok(None)), "nginx has ended");
+            TcpStream::connect(address).is_ok()
+        });
         nginx
     }
 
@@ -64,12 +61,5 @@ impl Nginx {
              server {{ listen {address}; {directives} location / {{ proxy_pass http://app; proxy_pass_header Date; }} }}"
         );
         Self::start(address, &http)
-    }
-}
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

@@ -59,19 +59,15 @@ impl Server {
     /// Returns the server that the tests of this process share. Do not stop it.
     pub fn shared() -> &'static Server {
         static SHARED: OnceLock<Server> = OnceLock::new();
-        SHARED.get_or_init(|| Server::start_with(copy_initialized))
+        SHARED.get_or_init(Server::start)
     }
 
-    /// Starts a separate server, with a system identifier of its own, and waits until it accepts connections.
+    /// Starts a separate server, and waits until it accepts connections.
     pub fn start() -> Server {
-        Server::start_with(initialize)
-    }
-
-    fn start_with(create_data: fn(&Path)) -> Server {
         let directory = tempfile::Builder::new().prefix("tidegate-pg").tempdir().unwrap();
         give_to_postgres_user(directory.path());
         let data = directory.path().join("data");
-        create_data(&data);
+        copy_initialized(&data);
         let (certificate, key) = certificate();
         for (name, text) in [("server.crt", &certificate), ("server.key", &key)] {
             let path = data.join(name);

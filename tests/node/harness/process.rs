@@ -12,9 +12,10 @@ use tempfile::TempDir;
 
 use crate::harness::claim;
 use crate::harness::clock::Clock;
+use crate::harness::gauges::{self, Memory};
 use crate::harness::postgres::Database;
 use crate::harness::signal::{self, Signal};
-use crate::harness::time_limits::in_time;
+use crate::harness::time_limits::{PAUSE_MAX, PAUSE_MIN, WAIT_MAX, becomes_true, in_time};
 use crate::scenario::client::{Client, RequestError, Response};
 
 /// Environment variable with the path of another build of the program, such as a release build. Nodes then run it
@@ -22,8 +23,6 @@ use crate::scenario::client::{Client, RequestError, Response};
 const PROGRAM: &str = "NODE_PROGRAM";
 /// Maximum time until a started node is ready.
 pub const START_LIMIT: Duration = Duration::from_secs(60);
-/// Maximum time from an effect to its line in the log.
-const LOG_LIMIT: Duration = Duration::from_secs(10);
 
 /// Returns the program that the environment names, if any.
 pub fn other_program() -> Option<OsString> {
@@ -43,6 +42,8 @@ pub fn released_program() -> OsString {
 
 /// A node with its settings and ports. Its process may be stopped.
 pub struct Node {
+    /// First, so that the process ends before its files are removed.
+    child: Option<Running>,
     settings: Vec<(String, String)>,
     pub admin: SocketAddr,
     pub proxy: SocketAddr,
@@ -56,7 +57,6 @@ pub struct Node {
     pub clock: Clock,
     /// The node's directory.
     prefix: TempDir,
-    child: Option<Child>,
 }
 
 impl Node {
@@ -84,9 +84,13 @@ impl Node {
     }
 
     /// Starts the node, and waits until it is ready.
-    pub fn into_ready(mut self) -> Self {
+    pub fn start_ready(&mut self) {
         self.start();
         self.wait_ready(START_LIMIT);
+    }
+
+    pub fn into_ready(mut self) -> Self {
+        self.start_ready();
         self
     }
 
@@ -94,8 +98,7 @@ impl Node {
     pub fn restart_with(&mut self, name: &str, value: &str) {
         self.stop(START_LIMIT);
         self.change_setting(name, value);
-        self.start();
-        self.wait_ready(START_LIMIT);
+        self.start_ready();
     }
 
     /// Changes a setting for the next start.
@@ -122,7 +125,7 @@ impl Node {
         assert!(self.child.is_none(), "the node runs already");
         let log = File::options().create(true).append(true).open(self.log_path()).expect("a log file");
         let child = self.command("start").stdout(log.try_clone().expect("a log file")).stderr(log).spawn();
-        self.child = Some(child.expect("the program starts"));
+        self.child = Some(Running(child.expect("the program starts")));
     }
 
     /// Returns a command of the `tidegate` program with this node's settings.
@@ -160,7 +163,7 @@ impl Node {
             if ready && std::net::TcpStream::connect_timeout(&self.proxy, Duration::from_secs(1)).is_ok() {
                 return start.elapsed();
             }
-            let ended = self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(Some(_))));
+            let ended = self.child.as_mut().is_some_and(|child| matches!(child.0.try_wait(), Ok(Some(_))));
             assert!(!ended, "the node ended:\n{}", self.log());
             assert!(in_time(start.elapsed(), limit), "the node is not ready within {limit:?}:\n{}", self.log());
             sleep(Duration::from_millis(5));
@@ -179,7 +182,7 @@ impl Node {
             serde_json::Value::Null => (&[][..], Vec::new()),
             body => (&kind[..], body.to_string().into_bytes()),
         };
-        Client::new(self.admin, false).request(method, path, headers, &body, Duration::from_secs(10))
+        Client::new(self.admin, false).request(method, path, headers, &body, WAIT_MAX)
     }
 
     /// Like [`Node::admin`], but panics unless the status is 2xx.
@@ -189,34 +192,68 @@ impl Node {
         response.json().unwrap_or_default()
     }
 
-    pub fn pid(&self) -> u32 {
-        self.child.as_ref().expect("the node runs").id()
+    /// Like [`Node::admin_ok`], but returns only when the write is in effect on all nodes.
+    pub fn write_everywhere(&self, method: &str, path: &str, body: serde_json::Value) -> serde_json::Value {
+        self.admin_ok(method, &format!("{path}?wait=all&timeout_ms=50000"), &body)
     }
 
-    /// Returns a size in MB from the process's status: `VmRSS:` for the memory that the process occupies, and `RssAnon:`
-    /// for that without the program's code, which is much larger in a debug build.
-    pub fn memory_mb(&self, field: &str) -> f64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the node runs");
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("the process has memory");
-        line.trim().trim_end_matches(" kB").parse::<f64>().expect("a size in kB") / 1024.0
+    /// Returns the answer of the Admin API to a GET request, which must succeed.
+    pub fn read(&self, target: &str) -> serde_json::Value {
+        self.admin_ok("GET", target, &serde_json::Value::Null)
+    }
+
+    /// Returns the status of a GET request to the proxy.
+    pub fn status_of(&self, target: &str) -> u16 {
+        Client::new(self.proxy, false).call("GET", target, &[], "").status
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    pub fn run(&self, words: &str) -> String {
+        let output = self.command(words).output().unwrap();
+        assert!(output.status.success(), "{words}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Imports a declarative configuration into the node's store.
+    pub fn import(&self, configuration: &str) {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, configuration).unwrap();
+        self.run(&format!("config db_import {}", file.path().display()));
+    }
+
+    /// Gives the next start a file with this declarative configuration.
+    pub fn declare(&mut self, configuration: &serde_json::Value) {
+        let file = self.prefix().join("declared.json");
+        std::fs::write(&file, configuration.to_string()).unwrap();
+        self.change_setting("declarative_config", file.to_str().unwrap());
+    }
+
+    /// Returns the page `/metrics`.
+    pub fn metrics(&self) -> String {
+        self.get(self.status, "/metrics").unwrap().text()
+    }
+
+    /// Returns the value of a metric. `sample`: its name with its labels, such as `frames_total{kind="spans"}`.
+    pub fn metric(&self, sample: &str) -> Option<f64> {
+        self.metrics().lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.as_ref().expect("the node runs").0.id()
+    }
+
+    pub fn memory(&self) -> Memory {
+        gauges::memory(self.pid()).expect("the node runs")
+    }
+
+    /// Makes the next process return freed memory to the system at once, so that its resident memory is what it uses.
+    pub fn return_freed_memory(&mut self) {
+        self.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
     }
 
     /// Kills the process (SIGKILL) and waits for its end.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-
-    /// Kills the process through a shared reference. Call [`Node::reap`] afterwards.
-    pub fn kill_by_pid(&self) {
-        self.signal(Signal::KILL);
-    }
-
-    /// Waits for the end of a process that was killed by [`Node::kill_by_pid`].
-    pub fn reap(&mut self) {
-        self.kill();
+        self.child = None;
     }
 
     pub fn signal(&self, signal: Signal) {
@@ -233,7 +270,7 @@ impl Node {
     pub fn wait_for_exit(&mut self, limit: Duration) -> Option<i32> {
         let mut status = None;
         self.wait_for("the node did not stop", limit, |node| {
-            status = node.child.as_mut().expect("the node runs").try_wait().expect("the process can be asked");
+            status = node.child.as_mut().expect("the node runs").0.try_wait().expect("the process can be asked");
             status.is_some()
         });
         self.child = None;
@@ -243,33 +280,37 @@ impl Node {
     /// Waits until the log contains `text`, and returns the log. A node writes its log in a thread of its own, so a line
     /// may appear later than what it reports.
     pub fn wait_for_log(&self, text: &str) -> String {
-        let start = Instant::now();
-        loop {
-            let log = self.log();
-            if log.contains(text) {
-                return log;
-            }
-            assert!(
-                in_time(start.elapsed(), LOG_LIMIT),
-                "the log does not contain {text:?} within {LOG_LIMIT:?}:\n{log}"
-            );
-            sleep(Duration::from_millis(5));
-        }
+        let is_logged = becomes_true(WAIT_MAX, PAUSE_MAX, || self.log().contains(text));
+        assert!(is_logged, "the log does not contain {text:?}:\n{}", self.log());
+        self.log()
     }
 
     /// Waits until `condition` is true. Panics with `complaint` and the node's log after `limit`.
     pub fn wait_for(&mut self, complaint: &str, limit: Duration, mut condition: impl FnMut(&mut Self) -> bool) {
-        let start = Instant::now();
-        while !condition(self) {
-            assert!(in_time(start.elapsed(), limit), "{complaint} within {limit:?}:\n{}", self.log());
-            sleep(Duration::from_millis(5));
-        }
+        assert!(becomes_true(limit, PAUSE_MAX, || condition(self)), "{complaint} within {limit:?}:\n{}", self.log());
+    }
+
+    /// Like [`Node::wait_for`], with checks in close succession. For a test that must see a short state, or act at once.
+    pub fn watch(&mut self, complaint: &str, limit: Duration, mut condition: impl FnMut(&mut Self) -> bool) {
+        assert!(becomes_true(limit, PAUSE_MIN, || condition(self)), "{complaint} within {limit:?}:\n{}", self.log());
     }
 }
 
-impl Drop for Node {
+/// A child process that is killed when this value is dropped.
+pub struct Running(pub Child);
+
+impl Drop for Running {
     fn drop(&mut self) {
-        self.kill();
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Starts all nodes at once, and waits until they are ready.
+pub fn start_all(nodes: &mut [Node]) {
+    nodes.iter_mut().for_each(Node::start);
+    for node in nodes {
+        node.wait_ready(START_LIMIT);
     }
 }
 

@@ -2,15 +2,12 @@
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-
-/// Maximum time of a wait for something that must happen.
-pub const WAIT_MAX: Duration = Duration::from_secs(60);
+use crate::harness::time_limits::WAIT_MAX;
 
 /// Adds a service and a route with this name for the streams to a port. `service` has at least `url`. Returns when all
 /// nodes use the route.

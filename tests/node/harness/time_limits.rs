@@ -4,6 +4,12 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
+/// Maximum time of a wait for something that must happen.
+pub const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The shortest pause between two checks of a condition.
+pub const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The longest pause, unless a test has to notice a change at once.
+pub const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// CPU time that one measurement of the slowdown uses.
 const PROBE: Duration = Duration::from_millis(20);
 /// Maximum factor for time limits. On an even slower machine tests may fail.
@@ -19,16 +25,23 @@ pub fn scaled(limit: Duration) -> Duration {
     limit * slowdown()
 }
 
-/// Returns the CPU time of the present threads of a process, and the time for which they have waited for a CPU.
-pub fn scheduler_times(pid: u32) -> (Duration, Duration) {
-    let (mut running_ns, mut waiting_ns) = (0, 0);
-    for thread in std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten() {
-        let stats = std::fs::read_to_string(thread.path().join("schedstat")).unwrap_or_default();
-        let mut fields = stats.split_whitespace().map(|field| field.parse::<u64>().unwrap());
-        running_ns += fields.next().unwrap_or(0);
-        waiting_ns += fields.next().unwrap_or(0);
+/// Waits until `condition` is true. Panics with `complaint` after [`WAIT_MAX`].
+#[track_caller]
+pub fn until(complaint: &str, condition: impl FnMut() -> bool) {
+    assert!(becomes_true(WAIT_MAX, PAUSE_MAX, condition), "{complaint}");
+}
+
+/// Whether `condition` becomes true in time. The pauses grow with the wait, because most checks ask a node, which costs
+/// more CPU time than the work that the test waits for.
+pub fn becomes_true(limit: Duration, pause_max: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    let start = Instant::now();
+    while !condition() {
+        if !in_time(start.elapsed(), limit) {
+            return false;
+        }
+        std::thread::sleep((start.elapsed() / 4).clamp(PAUSE_MIN, pause_max));
     }
-    (Duration::from_nanos(running_ns), Duration::from_nanos(waiting_ns))
+    true
 }
 
 /// Measures the slowdown: the wall-clock time that a thread needs for [`PROBE`] of CPU time, divided by [`PROBE`]. The

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::io::{BufReader, Write};
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, START_LIMIT};
 use crate::holes::configuration::Apps;
 use crate::holes::probes::Request;
@@ -59,10 +58,7 @@ impl Gateway {
         let mut node = Node::new(settings);
         if database == "off" {
             // Without a configuration, the node is not ready.
-            let file = node.prefix().join("first.json");
-            let first = json!({"_format_version": "3.0", "consumers": [{"username": "guest"}]});
-            std::fs::write(&file, first.to_string()).unwrap();
-            node.change_setting("declarative_config", file.to_str().unwrap());
+            node.declare(&json!({"_format_version": "3.0", "consumers": [{"username": "guest"}]}));
         }
         let node = node.into_ready();
         Self {
@@ -147,15 +143,8 @@ impl fmt::Display for Hole {
 
 /// Starts an app that returns its number and each request line in the header `Arrival`.
 fn start_app(app: usize) -> Backend {
-    Backend::with_handler(move |mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            let line = head.text.lines().next().unwrap();
-            let response = format!("HTTP/1.1 200 OK\r\nArrival: {app} {line}\r\nContent-Length: 0\r\n\r\n");
-            if stream.write_all(response.as_bytes()).is_err() {
-                return;
-            }
-        }
+    Backend::answering(move |request| {
+        response(200, &format!("Arrival: {app} {}\r\n", request.head.lines().next().unwrap()), "")
     })
 }
 

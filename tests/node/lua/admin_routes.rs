@@ -47,7 +47,7 @@ fn a_plugin_adds_paths_to_the_admin_api() {
     let folder = PluginFolder::new().with("keys", HANDLER, "").with_file("kong/plugins/keys/api.lua", API);
     let (node, backend) = (folder.start(&[]), Backend::responding_ok());
     let status = |method: &str, path: &str, body: Value| node.admin(method, path, &body).unwrap().status;
-    assert_eq!(node.admin_ok("GET", "/rotation/a?q=1", &Value::Null), json!(["a", "1", true]));
+    assert_eq!(node.read("/rotation/a?q=1"), json!(["a", "1", true]));
     for (method, path, body, expected) in [
         ("POST", "/rotation/ann", json!({"custom_id": "1"}), 201),
         ("POST", "/rotation/bob", json!({"custom_id": "1"}), 409),
@@ -74,9 +74,9 @@ fn a_plugin_adds_paths_to_the_admin_api() {
 
     // A credential without a consumer has the groups of its `consumer_id`.
     add_route(&node, "a", &backend.url(), &[("keys", json!({})), ("acl", json!({"allow": ["staff"]}))]);
-    assert_eq!(node.get(node.proxy, "/a").unwrap().status, 403);
+    assert_eq!(node.status_of("/a"), 403);
     node.admin_ok("POST", "/consumers/ann/acls", &json!({"group": "staff"}));
-    assert_eq!(node.get(node.proxy, "/a").unwrap().status, 200);
+    assert_eq!(node.status_of("/a"), 200);
 
     assert_eq!(
         [status("DELETE", "/rotation/ann", Value::Null), status("GET", "/consumers/ann", Value::Null)],

@@ -1,6 +1,5 @@
 //! The plugin `token-check` of the documentation.
 
-use std::io::{BufReader, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -8,7 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::commands::command::check;
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::process::Node;
 use crate::lua::plugin_folder::add_route;
 use crate::scenario::client::Client;
@@ -24,14 +23,10 @@ pub fn settings() -> Vec<(String, String)> {
 fn the_example_asks_once_for_each_token_and_fails_closed() {
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
-    let identities = Backend::with_handler(move |mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            counted.fetch_add(1, Ordering::SeqCst);
-            let known = [("Bearer good", 200), ("Bearer bad", 401)].into_iter().find(|it| head.text.contains(it.0));
-            let status = known.map_or(500, |(_, status)| status);
-            let _ = write!(stream, "HTTP/1.1 {status} -\r\nContent-Length: 14\r\n\r\n{{\"user\":\"ann\"}}");
-        }
+    let identities = Backend::answering(move |request| {
+        counted.fetch_add(1, Ordering::SeqCst);
+        let known = [("Bearer good", 200), ("Bearer bad", 401)].into_iter().find(|it| request.head.contains(it.0));
+        response(known.map_or(500, |(_, status)| status), "", r#"{"user":"ann"}"#)
     });
     let (backend, node) = (Backend::responding_ok(), Node::started(settings()));
     add_route(&node, "r", &backend.url(), &[("token-check", json!({"url": identities.url(), "timeout": 30_000}))]);
@@ -43,6 +38,6 @@ fn the_example_asks_once_for_each_token_and_fails_closed() {
     assert_eq!(calls.load(Ordering::SeqCst), 4);
     let forwarded = backend.last_head().to_lowercase();
     assert!(forwarded.contains("x-user: ann") && !forwarded.contains("root"), "{forwarded}");
-    assert_eq!(node.get(node.proxy, "/r").unwrap().status, 401);
+    assert_eq!(node.status_of("/r"), 401);
     check(&node, &format!("plugin check {FOLDER}"), 0, "token-check: tidegate has all that the code needs", "");
 }

@@ -2,7 +2,6 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use base64::Engine;
@@ -12,6 +11,7 @@ use serde_json::{Value, json};
 use crate::harness::backend::Backend;
 use crate::harness::curl;
 use crate::harness::process::Node;
+use crate::harness::requests;
 use crate::scenario::client::{Client, Response};
 
 /// A node whose service responds with the request that it received.
@@ -50,9 +50,8 @@ impl Gateway {
     }
 
     fn post(&self, target: &str, headers: &[(&str, &str)], body: &str) -> Response {
-        let headers: Vec<_> = headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let mut client = Client::new(self.node.proxy, false);
-        client.request("POST", target, &headers, body.as_bytes(), Duration::from_secs(30)).unwrap()
+        client.call("POST", target, headers, body)
     }
 }
 
@@ -93,8 +92,8 @@ fn settings_raise_the_maximum_of_tables() {
     node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"rewrite": [access]}}));
     for (count, expected) in [(101, "101nil"), (102, "101truncated")] {
         let target = format!("/?{}", "a&".repeat(count));
-        let response = Client::new(node.proxy, false).request("GET", &target, &[], b"", Duration::from_secs(30));
-        assert_eq!(response.unwrap().text(), expected);
+        let response = requests::get(node.proxy, &target, &[]);
+        assert_eq!(response.text(), expected);
     }
 }
 

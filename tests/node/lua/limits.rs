@@ -1,12 +1,13 @@
 //! Plugins that wait, and plugins that would harm their worker.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::time::Duration;
 
 use serde_json::json;
 
 use crate::harness::backend::Backend;
+use crate::harness::requests;
 use crate::lua::plugin_folder::{PluginFolder, add_route};
 
 const TIME_MAX: Duration = Duration::from_secs(30);
@@ -25,12 +26,11 @@ fn requests_wait_at_the_same_time_and_end_when_their_client_leaves() {
     add_route(&node, "waiting", &backend.url(), &[("waiting", json!({}))]);
     add_route(&node, "other", &backend.url(), &[]);
     let begin = |_| {
-        let mut client = TcpStream::connect(node.proxy).unwrap();
-        client.write_all(b"GET /waiting HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").unwrap();
+        let client = requests::begin(node.proxy, b"GET /waiting HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
         (client, server.accept().unwrap().0)
     };
     let mut waiting: Vec<_> = (0..CLIENTS).map(begin).collect();
-    assert_eq!(node.get(node.proxy, "/other").unwrap().status, 200);
+    assert_eq!(node.status_of("/other"), 200);
 
     let (client, mut called) = waiting.remove(0);
     drop(client);
@@ -62,7 +62,7 @@ fn a_plugin_that_loops_or_hoards_fails_one_request() {
     let node = folder.start(&[("nginx_worker_processes", "1"), ("lua_memory_limit", "16m"), ("lua_time_limit", "1s")]);
     add_route(&node, "a", &backend.url(), &[("harmful", json!({}))]);
     for (harm, line) in [("loop", 4), ("hoard", 5), ("timers", 6)] {
-        assert_eq!(node.get(node.proxy, &format!("/a?harm={harm}")).unwrap().status, 500, "{harm}");
+        assert_eq!(node.status_of(&format!("/a?harm={harm}")), 500, "{harm}");
         let logged = format!("handler.lua:{line}: ");
         node.wait_for_log(&logged);
         assert_eq!(node.log().matches(&logged).count(), 1, "{}", node.log());

@@ -1,7 +1,5 @@
 //! Custom plugins in the commands, in the Admin API, and in a cluster whose nodes differ.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use crate::commands::command::check;
@@ -48,7 +46,7 @@ fn the_admin_api_treats_a_custom_plugin_like_a_bundled_one() {
     let node = folder.start(&settings);
     assert_eq!(node.get(node.proxy, "/").unwrap().text(), "hello");
 
-    let get = |path: &str| node.admin_ok("GET", path, &Value::Null);
+    let get = |path: &str| node.read(path);
     assert_eq!(get("/plugins/enabled")["enabled_plugins"], json!(["greeter"]));
     assert_eq!(get("/")["plugins"]["available_on_server"], json!({"greeter": {"version": "1.0.0", "priority": 1000}}));
     assert_eq!(get("/schemas/plugins/greeter")["fields"][1]["config"]["fields"][0]["text"]["match"], "^%l+$");
@@ -90,11 +88,11 @@ fn a_node_that_lacks_a_plugin_fails_its_requests_and_keeps_its_instances() {
     let statuses = |node: usize| {
         let mut client = Client::new(fleet.nodes[node].proxy, false);
         let paths = ["/greeted", "/keyed?apikey=k", "/open"];
-        paths.map(|path| client.request("GET", path, &[], b"", Duration::from_secs(30)).unwrap().status)
+        paths.map(|path| client.call("GET", path, &[], "").status)
     };
     fleet.until("other statuses", |_| [statuses(0), statuses(1)] == [[200; 3], [500, 500, 200]]);
     let path = format!("/plugins/{}", of_ann["id"].as_str().unwrap());
-    assert_eq!(without.admin_ok("GET", &path, &Value::Null), of_ann);
+    assert_eq!(without.read(&path), of_ann);
     check(without, "cluster status --check", 2, &sentence, "");
 
     let global = with.admin_ok("POST", "/plugins", &json!({"name": "greeter"}));

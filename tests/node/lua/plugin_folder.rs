@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::process::Node;
 
 /// A folder for `lua_package_path`.
 pub struct PluginFolder {
@@ -63,8 +63,7 @@ impl PluginFolder {
     /// As `node`, but the node serves.
     pub fn start(&self, further: &[(&str, &str)]) -> Node {
         let mut node = self.node(further);
-        node.start();
-        node.wait_ready(START_LIMIT);
+        node.start_ready();
         node
     }
 }

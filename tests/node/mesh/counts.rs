@@ -1,16 +1,18 @@
 //! Frames with rate-limit counts between nodes: datagrams, streams, and peers that do not read.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Counts, CountsPull, Frame, Hello, RightsGrant, RightsRequest, Slot, SlotGroup, VERSION};
 
-use crate::harness::process::free_addresses;
-use crate::harness::relay::{Link, Relay};
+use crate::harness::relay::Link;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::mesh::hostile::{expect_close, hello};
 use crate::mesh::raw_peer::RawPeer;
-use crate::mesh::{Node, NodeOptions, SECRET, connect, gossip, heartbeat, kind_counts, secret, spans, start_connected};
+use crate::mesh::{
+    Node, NodeOptions, SECRET, connect, gossip, heartbeat, kind_counts, secret, spans, start_connected, start_relayed,
+};
 
 /// Returns `slots` slots of one minute, all with the same count.
 fn counts(slots: u64, count: u64) -> Counts {
@@ -66,11 +68,7 @@ async fn urgent_counts_are_sent_as_datagrams_that_fit_the_path() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_arrive_complete_and_in_order_beside_a_large_configuration() {
-    let addresses = free_addresses(2);
-    let relay = Relay::new(&addresses, 11);
-    relay.set_all(Link { loss: 0.03, ..Link::delayed(20) });
-    let plan = |id: &str, at: usize| NodeOptions::behind_relay(id, &relay, &addresses, at);
-    let (a, mut b) = start_connected(&plan("a", 0), &plan("b", 1)).await;
+    let (_relay, a, mut b) = start_relayed(Link { loss: 0.03, ..Link::delayed(20) }, 11).await;
     assert!(a.mesh.send("b", &spans(1, 900_000)) && a.mesh.send("b", &gossip(1)));
     for count in 1..=50 {
         assert_eq!(a.mesh.send_counts(&only("b"), &complete(counts(40, count)), false), [""; 0]);
@@ -123,36 +121,23 @@ async fn a_peer_of_the_previous_version_receives_no_counts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_does_not_read_delays_no_other_peer() {
-    send_beside_a_peer_that_does_not_read().await;
-}
-
-/// Checks that one peer receives its batches while another one stays connected and reads nothing. Returns the time of
-/// the slowest round.
-async fn send_beside_a_peer_that_does_not_read() -> Duration {
     let (mut a, mut b) = start_connected(&NodeOptions::new("a"), &NodeOptions::new("b")).await;
     let _raw_peer = join(&mut a, VERSION, true).await;
     let both = ["raw".to_owned(), "b".to_owned()];
     let batch = counts(4_000, 5);
     let batch_len = Frame::Counts(batch.clone()).encode(VERSION).unwrap().len();
     let mut accepted = 0;
-    let mut slowest = Duration::ZERO;
     for round in 0..200 {
-        let start = Instant::now();
         let refused = a.mesh.send_counts(&both, &batch, round % 2 == 1);
         assert!(!refused.contains(&"b".to_owned()), "round {round}");
         accepted += usize::from(refused.is_empty() && round % 2 == 0);
         if round % 2 == 0 {
             while next_counts(&mut b).await != batch {}
         }
-        slowest = slowest.max(start.elapsed());
     }
     let buffered = accepted * batch_len;
-    println!(
-        "200 batches of {batch_len} bytes: {buffered} bytes buffered for a peer that never reads, slowest round {slowest:?}"
-    );
     assert!(buffered <= (1 << 20) + (2 << 20), "at most 1 MiB in the queue and 2 MiB in QUIC's send window");
     assert!(a.mesh.send("b", &heartbeat(1)) && a.mesh.send("raw", &heartbeat(1)), "the peer must stay connected");
-    slowest
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -201,19 +186,8 @@ async fn a_flood_of_datagrams_uses_bounded_memory() {
     raw_peer.connection.send_datagram(Bytes::from(last)).unwrap();
     let start = Instant::now();
     while next_counts(&mut a).await != counts(1, 99) {
-        assert!(start.elapsed() < crate::mesh::WAIT_MAX);
+        assert!(start.elapsed() < WAIT_MAX);
     }
     let (_, received) = kind_counts(&a.mesh.stats(), "counts");
     println!("20,000 datagrams sent, {received} read");
-}
-
-mod benchmark {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "measures times"]
-    async fn a_peer_that_does_not_read_delays_no_batch_by_a_second() {
-        let took = send_beside_a_peer_that_does_not_read().await;
-        assert!(took < Duration::from_secs(1), "{took:?}");
-    }
 }

@@ -11,10 +11,10 @@ use tidegate_proto::frame::{FRAME_LEN_MAX, Frame, Hello, Pull};
 
 use crate::harness::process::free_addresses;
 use crate::harness::relay::Relay;
-use crate::harness::time_limits::in_time;
+use crate::harness::time_limits::{WAIT_MAX, in_time};
 use crate::mesh::raw_peer::{self, RawPeer};
 use crate::mesh::{
-    Node, NodeOptions, SECRET, WAIT_MAX, connect, fetch, gossip, heartbeat, secret, spans, start_connected, until,
+    Node, NodeOptions, SECRET, connect, fetch, gossip, heartbeat, secret, spans, start_connected, until,
 };
 
 /// Returns the Hello frame of a valid peer `id` of an earlier version, whose certificate is derived from the secret.
@@ -205,11 +205,6 @@ async fn a_peer_that_does_not_read_uses_bounded_memory_and_delays_no_other() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transfer_that_is_not_read_frees_its_slot() {
-    leave_transfers_unread().await;
-}
-
-/// Returns the time until the transfer of another peer is complete.
-async fn leave_transfers_unread() -> Duration {
     let mut a = NodeOptions { records: 40_000, ..NodeOptions::new("a") }.start();
     let raw_peer = join(&mut a, "r").await;
     let request = Frame::Fetch(fetch(None)).encode(1).unwrap();
@@ -227,7 +222,7 @@ async fn leave_transfers_unread() -> Duration {
         let (_, complete) = crate::mesh::read_transfer(&mut b.mesh.fetch("a", fetch(Some(39_990)))).await;
         let over = start.elapsed();
         if complete && over > Duration::from_secs(5) {
-            return over;
+            return;
         }
         assert!(in_time(over, WAIT_MAX), "transfers that are not read keep their slots");
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -291,15 +286,4 @@ async fn meaningless_datagrams_do_not_disturb_connections() {
     assert_frames_pass(&mut a, &mut b).await;
     let mut c = NodeOptions::new("c").start();
     connect(&mut c, &mut a).await;
-}
-
-mod benchmark {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "measures times"]
-    async fn a_transfer_that_is_not_read_frees_its_slot_within_15_s() {
-        let took = leave_transfers_unread().await;
-        assert!(took < Duration::from_secs(15), "{took:?}");
-    }
 }

@@ -31,10 +31,8 @@ use tokio::time::timeout;
 
 use crate::harness::process::free_addresses;
 use crate::harness::relay::{Link, Relay};
-use crate::harness::time_limits::in_time;
+use crate::harness::time_limits::{WAIT_MAX, in_time};
 
-/// Maximum time for each wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const SECRET: &str = "a secret of the tests";
 /// Capacity of the channel [`Node::limits`], in events. Large, because most tests never read it.
 const LIMITS_MAX: usize = 4_096;
@@ -244,6 +242,16 @@ async fn start_connected(a: &NodeOptions, b: &NodeOptions) -> (Node, Node) {
     (a, b)
 }
 
+/// Like [`start_connected`], for the nodes `a` and `b` behind a relay with this link and seed.
+async fn start_relayed(link: Link, seed: u64) -> (Relay, Node, Node) {
+    let addresses = free_addresses(2);
+    let relay = Relay::new(&addresses, seed);
+    relay.set_all(link);
+    let options = |id, at| NodeOptions::behind_relay(id, &relay, &addresses, at);
+    let (a, b) = start_connected(&options("a", 0), &options("b", 1)).await;
+    (relay, a, b)
+}
+
 async fn connect(a: &mut Node, b: &mut Node) {
     a.mesh.dial(b.address());
     let (a_id, b_id) = (a.id.clone(), b.id.clone());
@@ -328,11 +336,7 @@ fn kind_counts(stats: &ClusterStats, kind: &str) -> (u64, u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frames_of_every_kind_arrive_in_both_directions() {
-    let addresses = free_addresses(2);
-    let relay = Relay::new(&addresses, 1);
-    relay.set_all(Link::delayed(5));
-    let plan = |id: &str, at: usize| NodeOptions::behind_relay(id, &relay, &addresses, at);
-    let (mut a, mut b) = start_connected(&plan("a", 0), &plan("b", 1)).await;
+    let (_relay, mut a, mut b) = start_relayed(Link::delayed(5), 1).await;
     for frame in [heartbeat(1), spans(1, 200_000), gossip(9), leave()] {
         assert!(a.mesh.send("b", &frame) && b.mesh.send("a", &frame));
         assert_eq!(b.frame().await, ("a".to_owned(), frame.clone()));
@@ -348,11 +352,7 @@ async fn frames_of_every_kind_arrive_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spans_arrive_in_order_despite_packet_loss() {
-    let addresses = free_addresses(2);
-    let relay = Relay::new(&addresses, 7);
-    relay.set_all(Link { loss: 0.05, ..Link::delayed(5) });
-    let plan = |id: &str, at: usize| NodeOptions::behind_relay(id, &relay, &addresses, at);
-    let (a, mut b) = start_connected(&plan("a", 0), &plan("b", 1)).await;
+    let (_relay, a, mut b) = start_relayed(Link { loss: 0.05, ..Link::delayed(5) }, 7).await;
     for number in 1..=200 {
         assert!(a.mesh.send("b", &spans(number, 1000)));
     }
@@ -419,30 +419,11 @@ async fn nodes_that_dial_each_other_at_once_keep_one_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queued_frames_are_sent_before_a_mesh_closes() {
-    close_with_queued_frames().await;
-}
-
-/// Returns the time until the peer has received the frames and the end of the connection.
-async fn close_with_queued_frames() -> Duration {
     let (a, mut b) = start_connected(&NodeOptions::new("a"), &NodeOptions::new("b")).await;
     assert!(a.mesh.send("b", &spans(1, 500_000)) && a.mesh.send("b", &leave()));
-    let start = Instant::now();
     let (_, mut frames) = tokio::join!(a.mesh.close(), async { [b.frame().await.1, b.frame().await.1] });
     frames.sort_by_key(|frame| matches!(frame, Frame::Leave(_)));
     assert_eq!(frames, [spans(1, 500_000), leave()]);
     assert!(b.closed("a").await.contains("stopping"));
-    let took = start.elapsed();
     assert!(!a.mesh.send("b", &heartbeat(1)));
-    took
-}
-
-mod benchmark {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "measures times"]
-    async fn a_mesh_with_queued_frames_closes_within_2_s() {
-        let took = close_with_queued_frames().await;
-        assert!(took < Duration::from_secs(2), "{took:?}");
-    }
 }

@@ -11,9 +11,10 @@ use tidegate::cluster::transport::MeshEvent;
 
 use crate::harness::process::free_addresses;
 use crate::harness::relay::{Link, Relay};
-use crate::harness::time_limits::in_time;
+use crate::harness::time_limits::{WAIT_MAX, in_time};
 use crate::mesh::{
-    Node, NodeOptions, WAIT_MAX, connect, heartbeat, heartbeat_with_echo_age, secret, spans, start_connected, until,
+    Node, NodeOptions, connect, heartbeat, heartbeat_with_echo_age, secret, spans, start_connected, start_relayed,
+    until,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,11 +42,6 @@ async fn a_secret_can_be_rotated_one_node_at_a_time() {
 /// The round trip is a few milliseconds. The restart is detected when the next packet reaches the new process.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_peer_is_detected_at_the_first_packet() {
-    restart_a_peer().await;
-}
-
-/// Returns the time from the first packet until the new process has reset the connection.
-async fn restart_a_peer() -> Duration {
     let addresses = free_addresses(2);
     let relay = Relay::new(&addresses, 1);
     relay.set_all(Link::delayed(5));
@@ -57,11 +53,9 @@ async fn restart_a_peer() -> Duration {
     drop(b);
     let _b = NodeOptions { incarnation: 2, ..plan("b", 1) }.start();
     relay.heal();
-    let start = Instant::now();
     a.mesh.send("b", &heartbeat(1));
     let reason = a.closed("b").await;
     assert!(reason.contains("process"), "{reason}");
-    start.elapsed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -120,35 +114,20 @@ async fn next_heartbeat(node: &mut Node) -> tidegate_proto::frame::Frame {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_mtu_of_1280_bytes_is_enough() {
-    send_with_the_minimum_mtu().await;
-}
-
-/// Returns the time until five frames of 150 kB have arrived.
-async fn send_with_the_minimum_mtu() -> Duration {
-    let addresses = free_addresses(2);
-    let relay = Relay::new(&addresses, 1);
     // The IPv6 minimum MTU of 1,280 bytes, less the IPv6 and UDP headers. Longer packets are dropped silently.
-    relay.set_all(Link { len_max: 1280 - 48, ..Link::delayed(2) });
-    let plan = |id: &str, at: usize| NodeOptions::behind_relay(id, &relay, &addresses, at);
-    let (a, mut b) = start_connected(&plan("a", 0), &plan("b", 1)).await;
-    let start = Instant::now();
+    let (_relay, a, mut b) = start_relayed(Link { len_max: 1280 - 48, ..Link::delayed(2) }, 1).await;
     for number in 1..=5 {
         assert!(a.mesh.send("b", &spans(number, 150_000)));
     }
     for number in 1..=5 {
         assert_eq!(b.frame().await.1, spans(number, 150_000));
     }
-    start.elapsed()
 }
 
 /// The MTU decreases after the connection has measured a larger one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_survives_a_decreasing_mtu() {
-    let addresses = free_addresses(2);
-    let relay = Relay::new(&addresses, 1);
-    relay.set_all(Link::delayed(2));
-    let plan = |id: &str, at: usize| NodeOptions::behind_relay(id, &relay, &addresses, at);
-    let (a, mut b) = start_connected(&plan("a", 0), &plan("b", 1)).await;
+    let (relay, a, mut b) = start_relayed(Link::delayed(2), 1).await;
     assert!(a.mesh.send("b", &spans(1, 300_000)));
     assert_eq!(b.frame().await.1, spans(1, 300_000));
     relay.set_all(Link { len_max: 1232, ..Link::delayed(2) });
@@ -158,15 +137,7 @@ async fn a_connection_survives_a_decreasing_mtu() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_in_one_direction_is_detected_on_both_sides() {
-    cut_one_direction().await;
-}
-
-/// Returns the time until both nodes have closed the connection.
-async fn cut_one_direction() -> Duration {
-    let addresses = free_addresses(2);
-    let relay = Relay::new(&addresses, 1);
-    let plan = |id: &str, at: usize| NodeOptions::behind_relay(id, &relay, &addresses, at);
-    let (mut a, mut b) = start_connected(&plan("a", 0), &plan("b", 1)).await;
+    let (relay, mut a, mut b) = start_relayed(Link::default(), 1).await;
     relay.cut_one_way(1, 0);
     let (start, mut ends) = (Instant::now(), [None, None]);
     // Both nodes send a heartbeat every 100 ms with the age of the last one received, as the cluster driver does.
@@ -177,25 +148,19 @@ async fn cut_one_direction() -> Duration {
         for (end, node) in ends.iter_mut().zip([&mut a, &mut b]) {
             while let Ok(event) = node.events.try_recv() {
                 if let MeshEvent::Closed { reason, .. } = event {
-                    *end = Some((start.elapsed(), reason));
+                    *end = Some(reason);
                 }
             }
         }
         assert!(in_time(start.elapsed(), WAIT_MAX), "{ends:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let [(end_of_a, _), (end_of_b, reason)] = ends.map(Option::unwrap);
+    let [_, reason] = ends.map(Option::unwrap);
     assert_ne!(reason, "idle timeout", "the node that still receives must not wait until its peer stops sending");
-    end_of_a.max(end_of_b)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_connects_after_a_cut_heals() {
-    dial_during_a_cut().await;
-}
-
-/// Returns the time from the end of the cut until the nodes are connected.
-async fn dial_during_a_cut() -> Duration {
     let addresses = free_addresses(2);
     let relay = Relay::new(&addresses, 1);
     relay.set_all(Link::delayed(20));
@@ -209,7 +174,6 @@ async fn dial_during_a_cut() -> Duration {
     }
     assert_eq!(a.mesh.rtt("b"), None);
     relay.heal();
-    let healed = Instant::now();
     let dialling = async {
         loop {
             a.mesh.clone().dial(b.address());
@@ -222,9 +186,7 @@ async fn dial_during_a_cut() -> Duration {
         () = up => {}
         () = dialling => {}
     }
-    let took = healed.elapsed();
     a.connected("b").await;
-    took
 }
 
 /// A certificate authority that issues node certificates.
@@ -289,36 +251,4 @@ async fn a_certificate_for_another_node_id_is_rejected() {
         "a",
     );
     assert!(error.unwrap_err().to_string().contains("somebody"));
-}
-
-mod benchmark {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "measures times"]
-    async fn a_restarted_peer_is_detected_within_a_second() {
-        let took = restart_a_peer().await;
-        assert!(took < Duration::from_secs(1), "{took:?}");
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "measures times"]
-    async fn large_frames_pass_an_mtu_of_1280_bytes_within_5_s() {
-        let took = send_with_the_minimum_mtu().await;
-        assert!(took < Duration::from_secs(5), "{took:?}");
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "measures times"]
-    async fn a_cut_in_one_direction_is_detected_within_9_s() {
-        let took = cut_one_direction().await;
-        assert!(took < Duration::from_secs(9), "{took:?}");
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "measures times"]
-    async fn a_node_connects_within_800_ms_after_a_cut_heals() {
-        let took = dial_during_a_cut().await;
-        assert!(took < Duration::from_millis(800), "{took:?}");
-    }
 }

@@ -2,7 +2,6 @@
 //! changes.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_proto::VersionVector;
@@ -10,11 +9,11 @@ use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{EntityChange, Extensions, Frame, Hello, Pull, Span, Spans};
 
 use crate::harness::process::{Node, free_addresses};
+use crate::harness::time_limits::WAIT_MAX;
 use crate::mesh::hostile::hello;
 use crate::mesh::raw_peer::{RawPeer, receive_frame};
 use crate::mesh::{SECRET, secret, secret_text, until};
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Node id of the third member.
 const MEMBER: &str = "third";
 /// Id of all entities that the third member writes.
@@ -40,8 +39,7 @@ impl Pair {
             ];
             let settings = settings.map(|(name, value)| (name.to_owned(), value));
             let mut node = Node::new(settings.into_iter().chain(store.iter().cloned()));
-            node.start();
-            node.wait_ready(WAIT_MAX);
+            node.start_ready();
             node
         };
         let pair = Self { nodes: [node(0), node(1)], address: addresses[0] };
@@ -58,7 +56,7 @@ impl Pair {
     }
 
     pub fn usernames(&self, node: usize) -> Vec<String> {
-        let page = self.nodes[node].admin_ok("GET", "/consumers?size=1000", &Value::Null);
+        let page = self.nodes[node].read("/consumers?size=1000");
         let name = |consumer: &Value| consumer["username"].as_str().unwrap().to_owned();
         let mut names: Vec<String> = page["data"].as_array().unwrap().iter().map(name).collect();
         names.sort();

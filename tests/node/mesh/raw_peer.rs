@@ -16,6 +16,8 @@ use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Frame, Hello};
 use tokio::io::AsyncReadExt;
 
+use crate::harness::time_limits::WAIT_MAX;
+
 /// Receive window in bytes: the maximum that a node can send to a peer that does not read.
 const WINDOW: u32 = 128 << 10;
 
@@ -116,7 +118,7 @@ impl RawPeer {
 
     /// Waits until the node closes the connection, and returns the reason.
     pub async fn closed(&self) -> ConnectionError {
-        tokio::time::timeout(crate::mesh::WAIT_MAX, self.connection.closed())
+        tokio::time::timeout(WAIT_MAX, self.connection.closed())
             .await
             .expect("the connection was not closed within the time limit")
     }

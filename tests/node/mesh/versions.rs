@@ -3,18 +3,17 @@
 //!
 //! Reading frames of this version with the next one is tested in the crate `tidegate-proto`.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 use tidegate::cluster::transport::MeshEvent;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::{Frame, Heartbeat, Hello, VERSION, VersionRange};
 
+use crate::harness::time_limits::WAIT_MAX;
 use crate::mesh::hostile::{expect_close, hello};
 use crate::mesh::pair::{Pair, ROUTE, change, route, send};
 use crate::mesh::raw_peer::{self, RawPeer};
-use crate::mesh::{Node, NodeOptions, SECRET, WAIT_MAX, fetch, heartbeat, read_transfer, secret, until};
+use crate::mesh::{Node, NodeOptions, SECRET, fetch, heartbeat, read_transfer, secret, until};
 
 const NEXT: VersionRange = VersionRange { oldest: 1, newest: VERSION + 1 };
 /// A frame of an unknown kind, in the negotiated version.
@@ -107,8 +106,7 @@ async fn nodes_keep_entities_of_kinds_that_only_a_newer_version_has() {
     drop(newer);
     pair.nodes.iter_mut().for_each(|node| _ = node.stop(WAIT_MAX));
     for node in &mut pair.nodes {
-        node.start();
-        node.wait_ready(Duration::from_secs(60));
+        node.start_ready();
     }
     let mut reader = NodeOptions::new("reader").start();
     reader.mesh.dial(pair.address);

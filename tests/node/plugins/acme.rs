@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Instant;
@@ -18,20 +18,21 @@ use tidegate_plugins::security::issuance::records::{NameRecord, account_key, cha
 use tidegate_snapshot::acme::ManagedCertificate;
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::fleet::{Fleet, PortForwarder, node_name};
+use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
+use crate::harness::process::{Node, Running, START_LIMIT, free_address, settings_of, start_all};
+use crate::harness::requests;
+use crate::harness::tcp_relay::TcpRelay;
 use crate::harness::{curl, tools};
-use crate::scenario::client::Client;
 
 const NAME: &str = "shop.test";
 
 /// A running Pebble with its name server, for which all names have the address 127.0.0.1.
 struct Pebble {
+    _processes: Vec<Running>,
     folder: TempDir,
     address: SocketAddr,
     management: SocketAddr,
-    processes: Vec<Child>,
     port_80: Arc<ValidationPort>,
     _forwarder: Backend,
 }
@@ -112,7 +113,7 @@ impl Pebble {
                 .env("PEBBLE_AUTHZREUSE", "0")
                 .env("PEBBLE_WFE_NONCEREJECT", "0");
             command.args(arguments.split(' ')).current_dir(folder.path());
-            command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
+            Running(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
         };
         let only_dns =
             format!("-dns01={dns} -management={dns_management} -defaultIPv6= -http01= -https01= -tlsalpn01=");
@@ -120,8 +121,10 @@ impl Pebble {
             spawn(dns_program, "dns.log", &only_dns),
             spawn(program, "log", &format!("-config=config -dnsserver={dns}")),
         ];
-        let (pebble, start) =
-            (Self { folder, address, management, processes, port_80, _forwarder: forwarder }, Instant::now());
+        let (pebble, start) = (
+            Self { folder, address, management, _processes: processes, port_80, _forwarder: forwarder },
+            Instant::now(),
+        );
         while [address, management, dns_management].iter().any(|address| TcpStream::connect(address).is_err()) {
             assert!(start.elapsed() < START_LIMIT, "Pebble does not start: {}", pebble.log());
             std::thread::sleep(std::time::Duration::from_millis(20));
@@ -166,18 +169,9 @@ impl Pebble {
     }
 }
 
-impl Drop for Pebble {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
-}
-
 /// Returns what `GET /acme/names` shows of a name, or null.
 fn state(node: &Node, name: &str) -> Value {
-    let names = node.admin_ok("GET", "/acme/names", &Value::Null);
+    let names = node.read("/acme/names");
     names["data"].as_array().unwrap().iter().find(|shown| shown["host"] == name).cloned().unwrap_or_default()
 }
 
@@ -193,11 +187,7 @@ fn order(node: &Node, name: &str) -> (u16, String) {
 /// Five nodes with `settings` get a new name. The node that orders is killed before the validation, and then all restart.
 fn five_nodes_make_one_order(pebble: &Pebble, settings: &[(String, String)], configure: impl FnOnce(&mut Node)) {
     let mut fleet = Fleet::new(5, |_| [settings, &[pebble.trust()]].concat());
-    let start_all = |fleet: &mut Fleet| {
-        fleet.nodes.iter_mut().for_each(Node::start);
-        fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(START_LIMIT));
-    };
-    start_all(&mut fleet);
+    start_all(&mut fleet.nodes);
     configure(&mut fleet.nodes[0]);
     fleet.until("there is no validation", |_| pebble.port_80.arrived.load(Ordering::SeqCst) > 0);
     let first = state(&fleet.nodes[0], NAME);
@@ -216,7 +206,7 @@ fn five_nodes_make_one_order(pebble: &Pebble, settings: &[(String, String)], con
     assert_eq!(pebble.totals(), (1, 1));
 
     others().for_each(|node| fleet.nodes[node].kill());
-    start_all(&mut fleet);
+    start_all(&mut fleet.nodes);
     pebble.port_80.lead_to(fleet.nodes.iter().map(|node| node.proxy));
     // The order for a second name shows that the restarted nodes would act.
     let second = format!("www.{NAME}");
@@ -254,10 +244,9 @@ fn accounts_orders_and_certificates_of_the_first_format_are_read() {
     let file = json!({"_format_version": "3.0", "plugins": [{"name": "acme", "config": config}]}).to_string();
     let mut node = Node::new([("database", "off"), ("declarative_config_string", &file)]);
     fs::write(node.prefix().join("acme.json"), text).unwrap();
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     assert_eq!(names.map(|(name, _)| state(&node, name)["state"].take()), names.map(|(_, state)| json!(state)));
-    let shown = node.admin_ok("GET", "/acme/certificates/valid.test", &Value::Null);
+    let shown = node.read("/acme/certificates/valid.test");
     assert!(shown["data"]["issuer_cn"].as_str().unwrap().starts_with("Pebble"), "{shown}");
     let (key, token) = sample.keys().find_map(|key| Some((key, challenge_token(key)?))).unwrap();
     assert_eq!(node.get(node.proxy, &format!("/.well-known/acme-challenge/{token}")).unwrap().text(), value(key));
@@ -267,14 +256,14 @@ mod interop {
     use super::*;
 
     #[test]
-    #[ignore = "waits until the nodes have lost the killed one"]
+    #[ignore = "suite compatibility: waits until the nodes have lost the killed one"]
     fn five_nodes_without_a_shared_store_make_one_order() {
         let pebble = Pebble::started(DAYS_90_S);
         five_nodes_make_one_order(&pebble, &[], |node| store_plugin(node, &pebble.plugin()));
     }
 
     #[test]
-    #[ignore = "repeats the test with five nodes for another store"]
+    #[ignore = "suite compatibility: waits until the nodes have lost the killed one"]
     fn five_nodes_with_postgres_make_one_order() {
         let pebble = Pebble::started(DAYS_90_S);
         let settings = settings_of(&Server::shared().create_database());
@@ -282,7 +271,7 @@ mod interop {
     }
 
     #[test]
-    #[ignore = "repeats the test with five nodes for another store"]
+    #[ignore = "suite compatibility: waits until the nodes have lost the killed one"]
     fn five_nodes_that_start_with_a_file_make_one_order() {
         let pebble = Pebble::started(DAYS_90_S);
         let file = json!({"_format_version": "3.0", "plugins": [pebble.plugin()]}).to_string();
@@ -294,7 +283,7 @@ mod interop {
     fn a_request_for_an_order_fails_only_during_an_outage_of_the_database() {
         let pebble = Pebble::started(DAYS_90_S);
         let database = Server::shared().create_database();
-        let forwarder = PortForwarder::to(database.port);
+        let forwarder = TcpRelay::to(database.port);
         let own = [("pg_port".to_owned(), forwarder.port.to_string()), pebble.trust()];
         let mut node = Node::started([settings_of(&database), own.into()].concat());
         pebble.port_80.lead_to([node.proxy]);
@@ -306,10 +295,10 @@ mod interop {
         assert!(status == 500 && text.contains("database"), "{status}: {text}");
         forwarder.open();
         node.wait_for("the database stays unreachable", START_LIMIT, |node| {
-            node.admin_ok("GET", "/status", &Value::Null)["database"]["reachable"] == true
+            node.read("/status")["database"]["reachable"] == true
         });
         let target = format!("/acme?host={NAME}");
-        let response = Client::new(node.admin, false).request("POST", &target, &[], b"", START_LIMIT).unwrap();
+        let response = requests::send(node.admin, "POST", &target, &[], "");
         assert_eq!(response.status, 201, "{}", response.text());
     }
 
@@ -362,7 +351,7 @@ mod interop {
     }
 
     #[test]
-    #[ignore = "builds Pebble"]
+    #[ignore = "suite compatibility: builds Pebble"]
     fn orders_have_the_profile_and_advice_renews_beyond_the_weekly_limit() {
         let pebble = Pebble::recent();
         let (mut node, mut plugin) = (Node::started([pebble.trust()]), pebble.plugin());
@@ -376,7 +365,7 @@ mod interop {
         while pebble.totals().1 < 4 {
             order(&node, NAME);
         }
-        let stored = |node: &Node| node.admin_ok("GET", "/certificates", &Value::Null)["data"][0]["cert"].take();
+        let stored = |node: &Node| node.read("/certificates")["data"][0]["cert"].take();
         let fourth = stored(&node);
         let read = ManagedCertificate::read(fourth.as_str().unwrap()).unwrap();
         assert!((read.not_after_s - read.not_before_s).unsigned_abs().abs_diff(SHORT_LIFE_S) <= 1);
@@ -394,7 +383,7 @@ mod interop {
     }
 
     #[test]
-    #[ignore = "waits until half of a certificate's life has passed"]
+    #[ignore = "suite compatibility: waits until half of a certificate's life has passed"]
     fn a_certificate_is_renewed_in_place_before_it_expires() {
         let pebble = Pebble::started(20);
         let mut node = Node::started([pebble.trust()]);
@@ -406,7 +395,7 @@ mod interop {
         node.wait_for("there is no renewal", START_LIMIT, |node| {
             state(node, NAME)["expires_at"] != first["expires_at"]
         });
-        assert_eq!(node.admin_ok("GET", "/certificates", &Value::Null)["data"].as_array().unwrap().len(), 1);
+        assert_eq!(node.read("/certificates")["data"].as_array().unwrap().len(), 1);
         assert_eq!(pebble.totals(), (1, 2));
     }
 }

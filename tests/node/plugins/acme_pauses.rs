@@ -125,7 +125,7 @@ fn order_from(node: &Node, path: &str, count: usize, refusals: &[Refusal]) -> Ar
 fn names_when(node: &mut Node, condition: impl Fn(&Value) -> bool) -> Vec<Value> {
     let mut names: Vec<Value> = Vec::new();
     node.wait_for("the names do not reach their state", START_LIMIT, |node| {
-        names = serde_json::from_value(node.admin_ok("GET", "/acme/names", &Value::Null)["data"].take()).unwrap();
+        names = serde_json::from_value(node.read("/acme/names")["data"].take()).unwrap();
         !names.is_empty() && names.iter().all(|name| name["state"] != "ordering" && condition(name))
     });
     names
@@ -143,7 +143,7 @@ fn an_order_continues_after_each_demanded_pause_and_outlasts_a_new_spelling_of_i
     let totals = || ["/account", "/new"].map(|path| authority.lock().unwrap().count(path));
     assert_eq!((totals(), authority.lock().unwrap().early.len()), ([1, 1], 0));
 
-    let plugin = node.admin_ok("GET", "/plugins/acme", &Value::Null);
+    let plugin = node.read("/plugins/acme");
     let base = plugin["config"]["api_uri"].as_str().unwrap().trim_end_matches("/directory");
     node.admin_ok("PATCH", "/plugins/acme", &json!({"config": {"api_uri": base, "domains": ["0.test", "1.test"]}}));
     let after = names_when(&mut node, |name| name["state"] == "valid");

@@ -290,7 +290,7 @@ fn slow_clients_are_neither_cut_nor_waited_for() {
         let length = if number % 2 == 0 { format!("Content-Length: {}\r\n", body.len()) } else { String::new() };
         service.next().answer_unframed(200, &format!("{FRESH}{length}"), &body);
     }
-    let lacks_room = |node: &mut Node| node.get(node.status, "/metrics").unwrap().text().contains("\"no_room\"");
+    let lacks_room = |node: &mut Node| node.metrics().contains("\"no_room\"");
     service.node.wait_for("all bodies are copied", LIMIT, lacks_room);
     assert!(misses.into_iter().all(|client| read_http2(client) == body));
 

@@ -1,25 +1,25 @@
 //! Purges and writes outdate the stored responses of all nodes, without the database and after a partition.
 
-use std::io::{BufReader, Write};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
-use crate::harness::fleet::{Fleet, PortForwarder};
+use crate::harness::backend::{Backend, response};
+use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
-use crate::scenario::client::{Client, Response};
+use crate::harness::requests;
+use crate::harness::tcp_relay::TcpRelay;
+use crate::scenario::client::Response;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn service() -> Backend {
-    Backend::with_handler(|mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        let response = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nCache-Control: max-age=3600\r\n\
-            Vary: Accept-Language\r\nContent-Length: 2\r\n\r\nok";
-        while read_head(&mut reader).is_some() && stream.write_all(response).is_ok() {}
-    })
+    Backend::always(response(
+        200,
+        "Content-Type: text/plain\r\nCache-Control: max-age=3600\r\nVary: Accept-Language\r\n",
+        "ok",
+    ))
 }
 
 /// Only the route for reads has the cache.
@@ -33,8 +33,7 @@ fn configure(node: &Node, backend: &Backend) {
 }
 
 fn send(node: &Node, method: &str, target: &str, language: &str) -> Response {
-    let headers = [("Host", "a.test"), ("Accept-Language", language)].map(|(name, value)| (name.into(), value.into()));
-    Client::new(node.proxy, false).request(method, target, &headers, b"", LIMIT).unwrap()
+    requests::send(node.proxy, method, target, &[("Host", "a.test"), ("Accept-Language", language)], "")
 }
 
 /// Requests two variants of a path, and returns the number of hits.
@@ -46,7 +45,7 @@ fn hits(node: &Node, path: &str) -> usize {
 #[test]
 fn purges_and_writes_reach_all_nodes_without_the_database() {
     let database = Server::shared().create_database();
-    let forwarder = PortForwarder::to(database.port);
+    let forwarder = TcpRelay::to(database.port);
     let settings = [settings_of(&database), vec![("pg_port".to_owned(), forwarder.port.to_string())]].concat();
     let fleet = Fleet::start(3, |_| settings.clone());
     let backend = service();
@@ -92,7 +91,7 @@ fn a_written_url_stays_out_of_the_cache_of_all_nodes_while_replicas_lag() {
     let fleet = Fleet::start(2, |_| vec![("database".to_owned(), "embedded".to_owned())]);
     let backend = service();
     configure(&fleet.nodes[0], &backend);
-    let plugins = fleet.nodes[0].admin_ok("GET", "/plugins", &Value::Null);
+    let plugins = fleet.nodes[0].read("/plugins");
     let plugin = format!("/plugins/{}?wait=all&timeout_ms=20000", plugins["data"][0]["id"].as_str().unwrap());
     let set_lag =
         |lag: &str| fleet.nodes[0].admin_ok("PATCH", &plugin, &json!({"tags": [format!("replica-lag:{lag}")]}));

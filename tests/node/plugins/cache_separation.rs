@@ -1,16 +1,13 @@
 //! `proxy-cache` returns a response only for requests to which the service would have given the same one.
 
-use std::io::{BufReader, Write};
-use std::time::Duration;
-
 use serde_json::json;
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, free_address};
+use crate::harness::time_limits::WAIT_MAX;
 use crate::rollouts;
 use crate::scenario::client::Client;
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The statuses of two requests that are sent in turn, twice.
 const SEPARATE: [&str; 4] = ["Miss", "Miss", "Hit", "Hit"];
 const SHARED: [&str; 4] = ["Miss", "Hit", "Hit", "Hit"];
@@ -128,13 +125,9 @@ fn a_request_that_is_sent_elsewhere_gets_no_earlier_response() {
 
 /// Starts a service whose responses have the header that the request has in `x-answer`.
 fn service() -> Backend {
-    Backend::with_handler(|stream| {
-        let mut reader = BufReader::new(stream);
-        while let Some(request) = read_head(&mut reader) {
-            let header = request.text.lines().find_map(|line| line.strip_prefix("x-answer: ")).unwrap_or("A: 1");
-            let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nCache-Control: max-age=600\r\nContent-Length: 2";
-            let _ = reader.get_mut().write_all(format!("{head}\r\n{header}\r\n\r\nok").as_bytes());
-        }
+    Backend::answering(|request| {
+        let header = request.head.lines().find_map(|line| line.strip_prefix("x-answer: ")).unwrap_or("A: 1");
+        response(200, &format!("Content-Type: text/plain\r\nCache-Control: max-age=600\r\n{header}\r\n"), "ok")
     })
 }
 

@@ -1,10 +1,8 @@
 //! With `proxy-cache` and `cache_control`, users read their own writes.
 
-use std::io::Write;
-use std::net::TcpStream;
-
 use serde_json::json;
 
+use crate::harness::requests;
 use crate::plugins::cached_service::{CachedService, FRESH, summary};
 
 /// Starts a node on which writes take the route with the cache, or else one without.
@@ -16,7 +14,7 @@ fn start(has_cache_for_writes: bool) -> CachedService {
             "/services/s/routes",
             &json!({"paths": ["/"], "methods": ["GET"], "name": "reads"}),
         );
-        let reads = service.node.admin_ok("GET", "/routes/reads", &json!(null));
+        let reads = service.node.read("/routes/reads");
         service.node.admin_ok("PATCH", "/plugins/cache", &json!({"route": {"id": reads["id"]}}));
     }
     service
@@ -43,8 +41,8 @@ fn a_write_outdates_the_urls_that_its_response_names_on_its_own_host() {
 
         service.fetch("POST /7/edit", &[], (422, "Location: /7\r\n", ""));
         service.fetch("POST /7/edit", &[], (303, "Location: http://b.test/7\r\n", ""));
-        let mut of_other_host = TcpStream::connect(service.node.proxy).unwrap();
-        write!(of_other_host, "POST /edit HTTP/1.1\r\nHost: b.test\r\nContent-Length: 0\r\n\r\n").unwrap();
+        let _of_other_host =
+            requests::begin(service.node.proxy, "POST /edit HTTP/1.1\r\nHost: b.test\r\nContent-Length: 0\r\n\r\n");
         service.next().answer(303, "Location: http://a.test/7\r\nContent-Location: /7\r\n", "");
         service.node.wait_for_log("POST /edit HTTP/1.1\" 303");
         assert_eq!(service.send("GET /7", &[]), "200 Hit new");
@@ -56,8 +54,8 @@ fn a_write_whose_client_leaves_outdates_its_url_also_if_it_commits_later() {
     for has_cache_for_writes in [true, false] {
         let service = start(has_cache_for_writes);
         store(&service, "GET /7", "old");
-        let mut client = TcpStream::connect(service.node.proxy).unwrap();
-        write!(client, "PUT /7 HTTP/1.1\r\nHost: a.test\r\nContent-Length: 0\r\n\r\n").unwrap();
+        let client =
+            requests::begin(service.node.proxy, "PUT /7 HTTP/1.1\r\nHost: a.test\r\nContent-Length: 0\r\n\r\n");
         let _running = service.next();
         drop(client);
         service.node.wait_for_log("PUT /7 HTTP/1.1\" 499");

@@ -6,13 +6,14 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::http2_frames::{
     END_HEADERS, END_STREAM, FrameClient, HEADERS, INITIAL_WINDOW_SIZE, frame, request,
 };
 use crate::harness::process::{Node, free_address};
+use crate::harness::requests;
 use crate::scenario::client::{Client, Response};
 
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
@@ -94,10 +95,7 @@ impl CachedService {
     }
 
     pub(super) fn open(&self, path: &str) -> TcpStream {
-        let mut stream = TcpStream::connect(self.node.proxy).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n").unwrap();
-        stream
+        requests::begin(self.node.proxy, format!("GET {path} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n"))
     }
 
     /// Sends a request by HTTP/2 that accepts no data until `read_http2`.
@@ -108,7 +106,7 @@ impl CachedService {
     }
 
     pub(super) fn wait_for_metric(&mut self, line: &str) {
-        let has_line = |node: &mut Node| node.get(node.status, "/metrics").unwrap().text().lines().any(|it| it == line);
+        let has_line = |node: &mut Node| node.metrics().lines().any(|it| it == line);
         self.node.wait_for(&format!("the metrics lack {line}"), LIMIT, has_line);
     }
 
@@ -122,7 +120,7 @@ impl CachedService {
     }
 
     pub(super) fn explain(&self, query: &str) -> String {
-        self.node.admin_ok("GET", &format!("/debug/match?{query}"), &Value::Null)["cache"].as_str().unwrap().to_owned()
+        self.node.read(&format!("/debug/match?{query}"))["cache"].as_str().unwrap().to_owned()
     }
 
     pub(super) fn assert_no_request(&self) {

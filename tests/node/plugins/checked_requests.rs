@@ -1,6 +1,6 @@
 //! A service reads the credentials, headers and subjects that plugins have judged, and nothing that they have removed.
 
-use std::io::{BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::Backend;
 use crate::harness::process::Node;
 use crate::scenario::client::{Client, Response};
 
@@ -35,19 +35,10 @@ struct TestRoute<'g> {
 
 impl Gateway {
     fn start() -> Self {
-        let service = Backend::with_handler(|stream| {
-            let (mut reader, mut stream) = (BufReader::new(stream.try_clone().unwrap()), stream);
-            while let Some(head) = read_head(&mut reader) {
-                let length = head.text.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
-                let mut text = head.text + "\r\n";
-                reader.by_ref().take(length.unwrap_or(0)).read_to_string(&mut text).unwrap();
-                let start = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked";
-                let response =
-                    format!("{start}\r\n\r\n{:x}\r\n{text}\r\n0\r\nX-Cost: 7\r\nX-Sum: 8\r\n\r\n", text.len());
-                if stream.write_all(response.as_bytes()).is_err() {
-                    return;
-                }
-            }
+        let service = Backend::answering(|request| {
+            let text = format!("{}\r\n{}", request.head, request.text());
+            let start = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked";
+            format!("{start}\r\n\r\n{:x}\r\n{text}\r\n0\r\nX-Cost: 7\r\nX-Sum: 8\r\n\r\n", text.len())
         });
         let node = Node::started([("database", "embedded")]);
         let post = |path: &str, body: Value| node.admin_ok("POST", path, &body);

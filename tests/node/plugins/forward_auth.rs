@@ -1,31 +1,23 @@
 //! `forward-auth` in a running node: many users behind one limit, other protocols, and a server that fails.
 
-use std::io::{self, BufReader, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, free_address};
-use crate::harness::streams::WAIT_MAX;
 use crate::lua::plugin_folder::add_route;
-use crate::scenario::client::{Client, Response};
+use crate::scenario::client::Client;
 use crate::scenario::upstream::Upstream;
 
 /// Starts a server that responds to the text of each request with the status, the headers and the body from `respond`.
 fn server(respond: impl Fn(&str) -> (u16, String, String) + Send + Sync + 'static) -> Backend {
-    Backend::with_handler(move |stream| {
-        let mut reader = BufReader::new(stream);
-        while let Some(head) = read_head(&mut reader) {
-            let mut request = head.text;
-            let _ = reader.by_ref().take(head.length).read_to_string(&mut request);
-            let (status, headers, body) = respond(&request);
-            let response = format!("HTTP/1.1 {status} -\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len());
-            let _ = reader.get_mut().write_all(response.as_bytes());
-        }
+    Backend::answering(move |request| {
+        let (status, headers, body) = respond(&format!("{}{}", request.head, request.text()));
+        response(status, &headers, &body)
     })
 }
 
@@ -53,11 +45,6 @@ fn value<'h>(head: &'h str, name: &str) -> Option<&'h str> {
     head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
 }
 
-fn send(client: &mut Client, method: &str, target: &str, headers: &[(&str, &str)], body: &str) -> Response {
-    let headers = Vec::from_iter(headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-    client.request(method, target, &headers, body.as_bytes(), WAIT_MAX).unwrap()
-}
-
 #[test]
 fn many_users_each_have_their_own_limit_responses_and_usage() {
     const USERS: usize = 40;
@@ -81,13 +68,13 @@ fn many_users_each_have_their_own_limit_responses_and_usage() {
             let mut client = Client::new(proxy, false);
             let headers = [("X-Login", &*user), ("X_User", "admin"), ("Connection", "X-User")];
             for number in 0..LIMIT {
-                let response = send(&mut client, "GET", &format!("/{name}/{}", number % 2), &headers, "");
+                let response = client.call("GET", &format!("/{name}/{}", number % 2), &headers, "");
                 let text = response.text();
                 assert_eq!((response.status, value(&text, "X-User")), (200, Some(&*user)), "{text}");
                 assert_eq!(response.header("x-cache-status") == Some("Hit"), number >= 2, "{:?}", response.headers);
                 assert!(!text.contains("admin") && !text.contains("X-Consumer"), "{text}");
             }
-            assert_eq!(send(&mut client, "GET", &format!("/{name}"), &headers, "").status, 429);
+            assert_eq!(client.call("GET", &format!("/{name}"), &headers, "").status, 429);
         };
         thread::scope(|scope| {
             for number in 0..USERS {
@@ -97,7 +84,7 @@ fn many_users_each_have_their_own_limit_responses_and_usage() {
         assert_eq!(calls.swap(0, SeqCst), USERS * calls_per_user, "{name}");
     }
 
-    let usage = node.admin_ok("GET", "/usage/report?from=0&by=consumer&size=1000", &Value::Null).to_string();
+    let usage = node.read("/usage/report?from=0&by=consumer&size=1000").to_string();
     assert!((0..USERS).all(|number| usage.contains(&format!("\"user-{number}\""))), "{usage}");
 }
 
@@ -112,19 +99,19 @@ fn clients_of_all_protocols_get_the_decision_about_the_routed_request() {
     add_route(&node, "app", &service.url(), &[("forward-auth", json!({"url": login.url(), "user_header": "X-User"}))]);
 
     for mut client in [Client::new(node.proxy, false), Client::http2(http2, node.proxy)] {
-        let refusal = send(&mut client, "POST", "/public/../app//%61?b=%2F", &[("X-Forwarded-Uri", "/public")], "c=1");
+        let refusal = client.call("POST", "/public/../app//%61?b=%2F", &[("X-Forwarded-Uri", "/public")], "c=1");
         let shown = (refusal.status, refusal.header("x-judged"), refusal.header("set-cookie"), refusal.text());
         assert_eq!(shown, (401, Some("/app/a?b=%2F"), Some("a=1, b=2"), "no".to_owned()));
 
-        let admitted = send(&mut client, "POST", "/app", &[("X-Login", "stale"), ("Content-Length", "8")], "the body");
+        let admitted = client.call("POST", "/app", &[("X-Login", "stale"), ("Content-Length", "8")], "the body");
         assert!(admitted.text().ends_with("\r\nthe body"), "{}", admitted.text());
         assert_eq!(admitted.header("set-cookie"), Some("fresh=1"));
     }
 
-    let call = send(&mut Client::http2(http2, node.proxy), "POST", "/app", &[("Content-Type", "application/grpc")], "");
+    let call = Client::http2(http2, node.proxy).call("POST", "/app", &[("Content-Type", "application/grpc")], "");
     assert_eq!((call.status, call.header("grpc-status")), (200, Some("16")));
     let odd_host = [("Host", "a.test#"), ("X-Login", "ann")];
-    assert_eq!(send(&mut Client::new(node.proxy, false), "GET", "/app", &odd_host, "").status, 400);
+    assert_eq!(Client::new(node.proxy, false).call("GET", "/app", &odd_host, "").status, 400);
 }
 
 #[test]
@@ -144,7 +131,7 @@ fn a_user_is_in_no_group_of_acl_and_a_consumer_keeps_its_groups() {
         add_route(&node, name, &service.url(), &[("key-auth", json!({"anonymous": "guest"})), asking, ("acl", acl)]);
         let status = |header| {
             let headers = [("X-Login", "ann"), header];
-            send(&mut Client::new(node.proxy, false), "GET", &format!("/{name}"), &headers, "").status
+            Client::new(node.proxy, false).call("GET", &format!("/{name}"), &headers, "").status
         };
         assert_eq!([("X-Authenticated-Groups", "staff"), ("apikey", "bob")].map(status), expected, "{name}");
     }
@@ -154,7 +141,7 @@ fn a_user_is_in_no_group_of_acl_and_a_consumer_keeps_its_groups() {
 fn a_server_that_fails_admits_nobody_and_the_failures_name_the_cause() {
     let node = Node::started([("database", "embedded")]);
     let service = Backend::responding_ok();
-    let silent = Backend::with_handler(|mut stream| drop(io::copy(&mut stream, &mut io::sink())));
+    let silent = Backend::silent();
     let unavailable = server(|_| (503, String::new(), String::new()));
     let talkative = server(|_| (200, String::new(), "a".repeat(1 << 20)));
     let untrusted = Upstream::start().unwrap();
@@ -168,10 +155,10 @@ fn a_server_that_fails_admits_nobody_and_the_failures_name_the_cause() {
         ("untrusted", json!({"url": format!("https://127.0.0.1:{tls_port}")}), "TLS handshake"),
     ] {
         add_route(&node, name, &service.url(), &[("forward-auth", config)]);
-        assert_eq!(node.get(node.proxy, &format!("/{name}")).unwrap().status, 500, "{name}");
+        assert_eq!(node.status_of(&format!("/{name}")), 500, "{name}");
         node.wait_for_log(cause);
     }
     assert_eq!(service.request_count(), 0);
-    let failures = node.admin_ok("GET", "/cluster/failures", &Value::Null).to_string();
+    let failures = node.read("/cluster/failures").to_string();
     assert!(failures.contains("authorization server: failed to connect"), "{failures}");
 }

@@ -1,6 +1,5 @@
 //! No client can pass for another user: neither by identity headers, nor by a response that `proxy-cache` has stored.
 
-use std::io::{BufReader, Write};
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::hmac;
@@ -8,7 +7,7 @@ use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::process::Node;
 use crate::scenario::client::{Client, Response};
 
@@ -32,15 +31,8 @@ struct Gateway(Node);
 
 impl Gateway {
     fn start() -> Self {
-        let backend = Backend::with_handler(|stream| {
-            let (mut reader, mut stream) = (BufReader::new(stream.try_clone().unwrap()), stream);
-            while let Some(head) = read_head(&mut reader) {
-                let start = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nCache-Control: max-age=600";
-                let response = format!("{start}\r\nContent-Length: {}\r\n\r\n{}", head.text.len(), head.text);
-                if stream.write_all(response.as_bytes()).is_err() {
-                    return;
-                }
-            }
+        let backend = Backend::answering(|request| {
+            response(200, "Content-Type: text/plain\r\nCache-Control: max-age=600\r\n", &request.head)
         });
         let node = Node::started([("database", "embedded")]);
         let post = |path: &str, body: Value| node.admin_ok("POST", path, &body);
@@ -68,8 +60,8 @@ impl Gateway {
     }
 
     fn send(&self, method: &str, target: &str, headers: &[(String, String)]) -> Response {
-        let response = Client::new(self.0.proxy, false).request(method, target, headers, b"", Duration::from_secs(30));
-        let response = response.unwrap();
+        let response =
+            Client::new(self.0.proxy, false).request(method, target, headers, b"", Duration::from_secs(30)).unwrap();
         assert_eq!(response.status, 200, "{method} {target}: {}", response.text());
         response
     }
@@ -211,6 +203,7 @@ fn a_session_keeps_the_groups_of_its_login() {
     let cookie = header("Cookie", first.header("set-cookie").unwrap().split(';').next().unwrap());
     let head = gateway.send("GET", "/allowing", &cookie).text().to_lowercase();
     assert!(head.contains("x-authenticated-groups: eu, staff") && head.contains("seen-by-lua: eu+staff"), "{head}");
-    let denied = Client::new(gateway.0.proxy, false).request("GET", "/denying", &cookie, b"", Duration::from_secs(30));
-    assert_eq!(denied.unwrap().status, 403);
+    let denied =
+        Client::new(gateway.0.proxy, false).request("GET", "/denying", &cookie, b"", Duration::from_secs(30)).unwrap();
+    assert_eq!(denied.status, 403);
 }

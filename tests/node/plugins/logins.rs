@@ -1,16 +1,16 @@
 //! Logouts through starts and failing disks, and the tenants of Entra ID, in running nodes.
 
 use std::fs;
-use std::io::{BufReader, Write};
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::fleet::Fleet;
 use crate::harness::process::Node;
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::lua::plugin_folder::add_route;
-use crate::scenario::client::{Client, Response};
+use crate::scenario::client::Response;
 
 const TENANT: &str = "72f988bf-86f1-41af-91ab-2d7cd011db47";
 pub const TOKEN: (&str, &str) = ("Authorization", "Bearer opaque");
@@ -21,16 +21,12 @@ fn provider() -> Backend {
 
 /// Returns a provider that serves all tenants, with its discovery document and the info of one user.
 pub fn provider_of(user: &'static str) -> Backend {
-    Backend::with_handler(move |mut stream| {
-        let url = format!("http://{}", stream.local_addr().unwrap());
+    Backend::answering(move |request| {
+        let url = format!("http://{}", request.server);
         let document = json!({ "issuer": format!("{url}/{{tenantid}}/v2.0"), "userinfo_endpoint": url });
         let info = json!({ "sub": user, "tid": TENANT });
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            let body = if head.text.contains(".well-known") { document.to_string() } else { info.to_string() };
-            let head = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
-            let _ = stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes());
-        }
+        let body = if request.head.contains(".well-known") { document } else { info };
+        response(200, "Content-Type: application/json\r\n", &body.to_string())
     })
 }
 
@@ -46,8 +42,7 @@ pub fn add_app(node: &Node, provider: &Backend) {
 }
 
 fn send(node: &Node, method: &str, path: &str, (name, value): (&str, &str)) -> Response {
-    let headers = [(name.to_owned(), value.to_owned())];
-    Client::new(node.proxy, false).request(method, path, &headers, b"", WAIT_MAX).unwrap()
+    requests::send(node.proxy, method, path, &[(name, value)], "")
 }
 
 pub fn log_in(node: &Node, credential: (&str, &str)) -> String {
@@ -65,8 +60,7 @@ pub fn status(node: &Node, cookie: &str) -> u16 {
 }
 
 fn start(node: &mut Node) {
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
 }
 
 #[test]

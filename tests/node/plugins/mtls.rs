@@ -282,7 +282,7 @@ fn chains_get_the_verdicts_of_openssl() {
 }
 
 #[test]
-#[ignore = "makes more than a hundred certificates"]
+#[ignore = "suite endurance: makes more than a hundred certificates"]
 fn rare_chains_get_the_verdicts_of_openssl() {
     compare_verdicts(RARE_CHAINS, &Backend::responding_ok());
 }

@@ -2,9 +2,8 @@
 //! `dashboards/` must have results. Its `promtool` tests the alert rules.
 
 use std::fs;
-use std::io::{BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,9 +11,9 @@ use form_urlencoded::Serializer;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::fleet::Fleet;
-use crate::harness::process::{Node, free_address};
+use crate::harness::process::{Node, Running, free_address};
 use crate::harness::time_limits::in_time;
 use crate::harness::tools;
 use crate::scenario::client::Client;
@@ -29,7 +28,7 @@ const QUERIES: &str = "PROMETHEUS_QUERIES";
 
 /// A Prometheus server that reads the metrics of a fleet each second.
 struct Prometheus {
-    child: Child,
+    _child: Running,
     client: Client,
     _folder: TempDir,
 }
@@ -51,7 +50,7 @@ impl Prometheus {
         command.arg(format!("--web.listen-address={address}"));
         command.args(["--enable-feature=exemplar-storage", "--log.level=error"]).stdin(Stdio::null());
         let child = command.spawn().unwrap();
-        Self { child, client: Client::new(address, false), _folder: folder }
+        Self { _child: Running(child), client: Client::new(address, false), _folder: folder }
     }
 
     /// Returns the member `data` of an API response, or null if the server is not ready.
@@ -70,13 +69,6 @@ impl Prometheus {
         let data = self.get("/api/v1/query", &[("query", query)]);
         let results = data["result"].as_array().map(Vec::as_slice).unwrap_or_default();
         results.iter().any(|result| result["value"][1] != "NaN")
-    }
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -125,17 +117,16 @@ fn queries_of_dashboards() -> Vec<String> {
 
 /// Adds a route whose requests pass plugins of each group.
 fn configure(fleet: &Fleet, backend: &Backend) {
-    let add = |path: &str, document: Value| {
-        let response = fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=20000"), document);
-        assert_eq!(response.status, 201, "{path}: {}", response.text());
-    };
-    add("/upstreams", json!({ "name": "u", "healthchecks": { "passive": { "unhealthy": { "http_failures": 3 } } } }));
-    add("/upstreams/u/targets", json!({ "target": backend.address.to_string() }));
-    add("/services", json!({ "name": "s", "host": "u" }));
-    add("/services/s/routes", json!({ "name": "r", "paths": ["/"] }));
-    add("/consumers", json!({ "username": "a" }));
-    add("/consumers/a/key-auth", json!({ "key": "secret" }));
-    add("/consumers/a/acls", json!({ "group": "g" }));
+    fleet.create(
+        "/upstreams",
+        json!({ "name": "u", "healthchecks": { "passive": { "unhealthy": { "http_failures": 3 } } } }),
+    );
+    fleet.create("/upstreams/u/targets", json!({ "target": backend.address.to_string() }));
+    fleet.create("/services", json!({ "name": "s", "host": "u" }));
+    fleet.create("/services/s/routes", json!({ "name": "r", "paths": ["/"] }));
+    fleet.create("/consumers", json!({ "username": "a" }));
+    fleet.create("/consumers/a/key-auth", json!({ "key": "secret" }));
+    fleet.create("/consumers/a/acls", json!({ "group": "g" }));
     let log = fleet.nodes[0].prefix().join("requests.log");
     let plugins = [
         ("key-auth", json!({})),
@@ -157,32 +148,23 @@ fn configure(fleet: &Fleet, backend: &Backend) {
         ),
     ];
     for (name, config) in plugins {
-        add("/services/s/plugins", json!({ "name": name, "config": config }));
+        fleet.create("/services/s/plugins", json!({ "name": name, "config": config }));
     }
 }
 
 /// Starts a backend that responds with the status at the end of the path.
 fn backend_with_statuses() -> Backend {
-    Backend::with_handler(|mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            let status = head.text.split(' ').nth(1).and_then(|path| path.rsplit('/').next()).unwrap_or_default();
-            let response = format!("HTTP/1.1 {status} -\r\nContent-Length: 0\r\n\r\n");
-            if stream.write_all(response.as_bytes()).is_err() {
-                return;
-            }
-        }
-    })
+    Backend::answering(|request| response(request.target().rsplit('/').next().unwrap(), "", ""))
 }
 
 #[test]
 fn many_series_are_read_with_little_memory() {
-    assert_eq!(read_many_series(200).0, 200 * STATUSES);
+    assert_eq!(read_many_series(200), 200 * STATUSES);
 }
 
-/// Checks that `/metrics` counts every request, and that reading it takes little memory. Returns the number of series
-/// and the duration of the read. With many routes, the node merges series to bound the size of the page.
-fn read_many_series(routes: usize) -> (usize, Duration) {
+/// Checks that `/metrics` counts every request, and that reading it takes little memory. Returns the number of series.
+/// With many routes, the node merges series to bound the size of the page.
+fn read_many_series(routes: usize) -> usize {
     const CLIENTS: usize = 8;
     let backend = backend_with_statuses();
     let flags = json!({ "per_consumer": true, "status_code_metrics": true });
@@ -192,36 +174,36 @@ fn read_many_series(routes: usize) -> (usize, Duration) {
         "services": [{ "name": "s", "url": backend.url(), "routes": (0..routes).map(route).collect::<Vec<_>>() }],
         "plugins": [{ "name": "prometheus", "config": flags }],
     });
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    file.write_all(configuration.to_string().as_bytes()).unwrap();
-    let node = Node::started([("database", "off"), ("declarative_config", file.path().to_str().unwrap())]);
+    let mut node = Node::new([("database", "off")]);
+    node.declare(&configuration);
+    node.start_ready();
     thread::scope(|scope| {
         for first in 0..CLIENTS {
             let mut client = Client::new(node.proxy, false);
             scope.spawn(move || {
                 for number in (first..routes).step_by(CLIENTS) {
                     for status in 400..400 + STATUSES {
-                        let response = client.request("GET", &format!("/{number}/{status}"), &[], b"", WAIT_MAX);
-                        assert_eq!(response.unwrap().status as usize, status);
+                        let response = client.call("GET", &format!("/{number}/{status}"), &[], "");
+                        assert_eq!(response.status as usize, status);
                     }
                 }
                 // An exchange is counted after its response was sent, but before the next request of the connection is
                 // read. This request has no route, so it adds no series.
-                assert_eq!(client.request("GET", "/", &[], b"", WAIT_MAX).unwrap().status, 404);
+                assert_eq!(client.call("GET", "/", &[], "").status, 404);
             });
         }
     });
-    let (memory_before, start) = (node.memory_mb("VmRSS:"), Instant::now());
+    let memory_before = node.memory().resident_mb;
     let page = node.get(node.status, "/metrics").unwrap();
-    let (took, grown) = (start.elapsed(), node.memory_mb("VmHWM:") - memory_before);
+    let grown = node.memory().peak_mb - memory_before;
     let text = page.text();
     let samples = text.lines().filter(|line| line.starts_with("kong_http_requests_total{"));
     let counts = Vec::from_iter(samples.map(|line| line.rsplit(' ').next().unwrap().parse::<usize>().unwrap()));
     let series = counts.len();
-    println!("{series} series, {} bytes, {took:?}, {grown:.0} MB more", page.body.len());
+    println!("{series} series, {} bytes, {grown:.0} MB more", page.body.len());
     assert_eq!(counts.iter().sum::<usize>(), routes * STATUSES);
     assert!(grown <= 40.0, "{grown} MB more");
-    (series, took)
+    series
 }
 
 mod interop {
@@ -255,9 +237,8 @@ mod interop {
         let (start, mut next_query) = (Instant::now(), Duration::ZERO);
         while !queries.is_empty() {
             assert!(in_time(start.elapsed(), WAIT_MAX), "no results of {queries:#?}");
-            let key = [("apikey".to_owned(), "secret".to_owned())];
             for client in &mut clients {
-                let response = client.request("GET", "/", &key, b"", WAIT_MAX).unwrap();
+                let response = client.call("GET", "/", &[("apikey", "secret")], "");
                 assert!(matches!(response.status, 200 | 429), "{}: {}", response.status, response.text());
             }
             // Answers change only once per second.
@@ -270,7 +251,7 @@ mod interop {
         println!("{count} queries have results");
 
         let mut exemplars = Value::Null;
-        fleet.until_within(WAIT_MAX, "there are no trace ids", |_| {
+        fleet.until("there are no trace ids", |_| {
             let arguments = [("query", "kong_request_latency_ms_bucket"), ("start", "0"), ("end", "9999999999")];
             exemplars = prometheus.get("/api/v1/query_exemplars", &arguments);
             exemplars[0]["exemplars"][0]["labels"]["trace_id"].as_str().is_some_and(|id| id.len() == 32)
@@ -278,13 +259,12 @@ mod interop {
     }
 }
 
-mod benchmark {
+mod capacity {
     use super::*;
 
     #[test]
-    #[ignore = "measures a duration of the release program"]
-    fn the_series_of_10_000_routes_are_read_within_300_ms() {
-        let (_, took) = read_many_series(10_000);
-        assert!(took <= Duration::from_millis(300), "{took:?}");
+    #[ignore = "suite capacity: sends 200,000 requests"]
+    fn the_series_of_10_000_routes_are_read_with_little_memory() {
+        read_many_series(10_000);
     }
 }

@@ -4,7 +4,6 @@
 //!
 //!     NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node -- response_cache --nocapture
 
-use std::io::{BufReader, Write};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -12,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::curl;
 use crate::harness::http2_frames::{END_HEADERS, END_STREAM, FrameClient, HEADERS, frame, request, status};
 use crate::harness::process::{Node, free_address, other_program};
@@ -34,8 +33,7 @@ fn caching_node(backend: &Backend) -> (Node, SocketAddr) {
         ("proxy_listen", format!("{plain}, {http2} http2")),
     ]);
     node.proxy = plain;
-    node.start();
-    node.wait_ready(Duration::from_secs(60));
+    node.start_ready();
     node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
     let config = json!({"strategy": "memory", "content_type": ["text/plain"]});
     node.admin_ok("POST", "/services/s/plugins", &json!({"name": "proxy-cache", "config": config}));
@@ -45,13 +43,11 @@ fn caching_node(backend: &Backend) -> (Node, SocketAddr) {
 
 #[test]
 fn a_stored_response_equals_that_of_the_service_behind_other_plugins() {
-    let backend = Backend::with_handler(|mut stream| {
-        let Some(request) = read_head(&mut BufReader::new(stream.try_clone().unwrap())) else { return };
+    let backend = Backend::answering(|request| {
         let seen: Vec<_> =
-            request.text.lines().filter(|it| it.starts_with("GET") || it.starts_with("x-moved")).collect();
+            request.head.lines().filter(|it| it.starts_with("GET") || it.starts_with("x-moved")).collect();
         let body = json!({"seen": seen, "list": [], "secret": 1}).to_string();
-        let head = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: application/json\r\nX-List: a";
-        let _ = write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        response(200, "Connection: close\r\nContent-Type: application/json\r\nX-List: a\r\n", &body)
     });
     let node = Node::started([("database", "embedded")]);
     node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
@@ -96,16 +92,10 @@ fn requests_at_once_for_a_missing_response_cause_one_upstream_request() {
     // The backend responds when all requests were sent.
     let (upstream_requests, all_sent) = (Arc::new(AtomicUsize::new(0)), Arc::new((Mutex::new(true), Condvar::new())));
     let (received, released) = (upstream_requests.clone(), all_sent.clone());
-    let backend = Backend::with_handler(move |stream| {
-        let (mut reader, mut stream) = (BufReader::new(stream.try_clone().unwrap()), stream);
-        while read_head(&mut reader).is_some() {
-            received.fetch_add(1, Ordering::SeqCst);
-            drop(released.1.wait_while(released.0.lock().unwrap(), |released| !*released).unwrap());
-            let response = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok";
-            if stream.write_all(response).is_err() {
-                return;
-            }
-        }
+    let backend = Backend::answering(move |_| {
+        received.fetch_add(1, Ordering::SeqCst);
+        drop(released.1.wait_while(released.0.lock().unwrap(), |released| !*released).unwrap());
+        response(200, "Content-Type: text/plain\r\n", "ok")
     });
     let (node, address) = caching_node(&backend);
     // Requests wait long for each other only after a similar response was stored.
@@ -141,12 +131,7 @@ fn stored_responses_stay_within_the_memory_of_the_cache() {
     const BODY_LEN: usize = 110_000;
     /// Twice as many as the cache can store.
     const RESPONSES: usize = 1_400;
-    let backend = Backend::with_handler(|stream| {
-        let (mut reader, mut stream) = (BufReader::new(stream.try_clone().unwrap()), stream);
-        let head = format!("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: {BODY_LEN}\r\n\r\n");
-        let response = [head.into_bytes(), vec![b'x'; BODY_LEN]].concat();
-        while read_head(&mut reader).is_some() && stream.write_all(&response).is_ok() {}
-    });
+    let backend = Backend::always(response(200, "Content-Type: text/plain\r\n", &"x".repeat(BODY_LEN)));
     let (mut node, _) = caching_node(&backend);
     let request = |number: usize| {
         let response = node.get(node.proxy, &format!("/{number}")).unwrap();
@@ -154,25 +139,23 @@ fn stored_responses_stay_within_the_memory_of_the_cache() {
         response.header("x-cache-status").map(str::to_owned)
     };
     assert_eq!([request(0), request(0)], ["Miss", "Hit"].map(|status| Some(status.to_owned())));
-    let before = node.memory_mb("RssAnon:");
+    let before = node.memory().data_mb;
     (1..RESPONSES).for_each(|number| drop(request(number)));
     // A worker cannot reuse the pages of bodies that another one has received, and the allocator returns them with a delay.
-    let fits = |node: &mut Node| node.memory_mb("RssAnon:") - before <= 1.1 * CACHE_MB;
+    let fits = |node: &mut Node| node.memory().data_mb - before <= 1.1 * CACHE_MB;
     node.wait_for("the memory stays above that of the cache", Duration::from_secs(30), fits);
-    let occupied = node.memory_mb("RssAnon:") - before;
+    let occupied = node.memory().data_mb - before;
     println!("{RESPONSES} responses of {BODY_LEN} bytes: {occupied:.1} MB occupied, {CACHE_MB} MB allowed");
     assert!((0.9 * CACHE_MB..=1.1 * CACHE_MB).contains(&occupied), "{occupied} MB");
 }
 
 #[test]
 fn a_response_that_a_transformer_cannot_edit_is_aborted_also_from_the_cache() {
-    let backend = Backend::with_handler(|mut stream| {
-        let body = r#"{"admin":true,"cut":"#;
-        let head = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
-        if read_head(&mut BufReader::new(stream.try_clone().unwrap())).is_some() {
-            let _ = stream.write_all(format!("{head}\r\nConnection: close\r\n\r\n{body}").as_bytes());
-        }
-    });
+    let backend = Backend::always(response(
+        200,
+        "Content-Type: application/json\r\nConnection: close\r\n",
+        r#"{"admin":true,"cut":"#,
+    ));
     let node = Node::started([("database", "embedded")]);
     node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
     node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));

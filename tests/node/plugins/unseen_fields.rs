@@ -58,7 +58,7 @@ fn expressions_see_a_query_argument_after_many_others() {
     let refusal = json!([{"name": "request-termination", "config": {"status_code": 403}}]);
     let guarded = json!({"expression": "http.queries.debug == \"1\"", "priority": 1, "plugins": refusal});
     let node = gateway(json!([{"paths": ["/"]}, guarded]));
-    let status = |last: &str| node.get(node.proxy, &format!("/?{}{last}", "a=1&".repeat(300))).unwrap().status;
+    let status = |last: &str| node.status_of(&format!("/?{}{last}", "a=1&".repeat(300)));
     assert_eq!((status("b=1"), status("debug=1")), (200, 403));
 }
 

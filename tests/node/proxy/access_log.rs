@@ -5,9 +5,10 @@ use std::net::{SocketAddr, TcpStream};
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, read_head, response};
 use crate::harness::curl;
-use crate::harness::process::{Node, START_LIMIT, free_address};
+use crate::harness::process::{Node, free_address};
+use crate::harness::requests;
 
 /// Length in bytes of the backend's body.
 const BODY_BYTES: usize = 5_000;
@@ -108,8 +109,7 @@ fn variables_of_the_request_and_its_connection() {
         ("trusted_ips", "127.0.0.1"),
     ]);
     node.proxy = plain;
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     node.admin_ok("POST", "/services", &json!({"name": "s", "url": Backend::responding_ok().url()}));
     node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
 
@@ -117,7 +117,7 @@ fn variables_of_the_request_and_its_connection() {
                  X-A: 2\r\nx_b: 3\r\nContent-Type: a/b\r\nX-Real-IP: 192.0.2.1\r\nX-Forwarded-For: 192.0.2.2\r\n\
                  Content-Length: 4\r\n\r\na\"\nb";
     send(plain, &format!("{first}{}", get("/?case=second", "")));
-    let hostname = node.admin_ok("GET", "/", &Value::Null)["hostname"].as_str().unwrap().to_lowercase();
+    let hostname = node.read("/")["hostname"].as_str().unwrap().to_lowercase();
     let expected = json!({
         "arg_a": "x%20y", "arg_none": "", "cookie_b": "2", "http_x_a": "1, 2", "http_x_b": "3", "content_type": "a/b",
         "is_args": "?", "server_name": "kong", "server_addr": "127.0.0.1", "hostname": hostname,
@@ -199,8 +199,7 @@ fn variables_of_forwarding_and_completion() {
         "nginx_version": tidegate::VERSION, "ssl_client_verify": "", "ssl_client_s_dn": "",
     });
     check(&node, "whole", &expected);
-    let mut cut = TcpStream::connect(node.proxy).unwrap();
-    cut.write_all(get("/api?case=cut", "").as_bytes()).unwrap();
+    let _cut = requests::begin(node.proxy, get("/api?case=cut", "").as_bytes());
     check(&node, "cut", &json!({"request_completion": ""}));
 
     for (case, method) in [("tls", "--get"), ("head", "--head")] {
@@ -231,10 +230,7 @@ fn failed_tries_have_no_times_for_what_they_did_not_reach() {
 #[test]
 #[cfg(feature = "lua")]
 fn status_444_of_a_plugin_is_logged_and_not_sent() {
-    let backend = Backend::with_handler(|mut stream| {
-        read_head(&mut BufReader::new(stream.try_clone().unwrap()));
-        let _ = stream.write_all(b"HTTP/1.1 444 X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
-    });
+    let backend = Backend::always(response(444, "Connection: close\r\n", ""));
     let node = node(&backend.url(), &[("proxy_access_log_format", &format_of("status bytes_sent"))]);
     assert!(send(node.proxy, &get("/api", "")).starts_with(b"HTTP/1.1 444"), "a service's status is forwarded");
     node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"access": ["ngx.exit(444)"]}}));

@@ -5,14 +5,13 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::harness::time_limits::in_time;
+use crate::harness::time_limits::{PAUSE_MAX, becomes_true, until};
 
 /// What the client must receive.
 #[derive(Clone, Copy, Debug)]
@@ -311,11 +310,7 @@ fn node_with_backend(backend: &Backend, settings: &[(&str, &str)]) -> Node {
         json!({"name": "s", "url": backend.url(), "retries": 1, "read_timeout": 300, "connect_timeout": 1000});
     node.admin_ok("POST", "/services", &service);
     node.admin_ok("POST", "/services/s/routes", &json!({"name": "r", "paths": ["/"]}));
-    let start = Instant::now();
-    while node.get(node.proxy, "/").is_ok_and(|response| response.status == 404) {
-        assert!(in_time(start.elapsed(), Duration::from_secs(10)), "the route is not active");
-        thread::sleep(Duration::from_millis(5));
-    }
+    until("the route is not active", || !node.get(node.proxy, "/").is_ok_and(|response| response.status == 404));
     node
 }
 
@@ -376,15 +371,6 @@ fn assert_serves_without_open_connections(node: &Node) {
 }
 
 fn wait_until_no_connections(node: &Node, limit: Duration) {
-    let start = Instant::now();
-    loop {
-        let document: Value =
-            node.get(node.status, "/status").ok().and_then(|response| response.json()).expect("a status");
-        let active = document["server"]["connections_active"].as_u64().expect("a count");
-        if active == 0 {
-            return;
-        }
-        assert!(in_time(start.elapsed(), limit), "{active} connections are still open after {limit:?}");
-        thread::sleep(Duration::from_millis(20));
-    }
+    let is_idle = || node.get(node.status, "/status").unwrap().json().unwrap()["server"]["connections_active"] == 0;
+    assert!(becomes_true(limit, PAUSE_MAX, is_idle), "connections are still open after {limit:?}");
 }

@@ -1,8 +1,6 @@
 //! Each way in which a request fails has its own cause, which operators can read afterwards.
 
 use std::io::{BufReader, Read, Write};
-use std::net::TcpStream;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -10,9 +8,9 @@ use crate::harness::backend::{Backend, read_head};
 use crate::harness::http2_frames::{END_HEADERS, END_STREAM, FrameClient, HEADERS, frame, request};
 use crate::harness::name_server::NameServer;
 use crate::harness::process::{Node, free_address};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::Client;
-
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Starts a service that reads the head of a request, sends these bytes, and closes the connection.
 fn sending(response: &'static str) -> Backend {
@@ -33,7 +31,7 @@ fn add(node: &Node, name: &str, service: Value) {
 fn kept(node: &mut Node, query: &str) -> Value {
     let mut failure = Value::Null;
     node.wait_for(&format!("no failure has {query}"), WAIT_MAX, |node| {
-        failure = node.admin_ok("GET", &format!("/cluster/failures?{query}"), &Value::Null)["data"][0].clone();
+        failure = node.read(&format!("/cluster/failures?{query}"))["data"][0].clone();
         !failure.is_null()
     });
     failure
@@ -61,7 +59,7 @@ fn failures_of_services_look_different_for_each_kind_of_client() {
     let mut node = node.into_ready();
     let (dropping, failing) =
         (sending(""), sending("HTTP/1.1 502 Bad Gateway\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"));
-    let silent = Backend::with_handler(|mut stream| drop(stream.read_to_end(&mut Vec::new())));
+    let silent = Backend::silent();
     let without_tls = Backend::with_handler(|mut stream| {
         let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
         let _ = stream.read_to_end(&mut Vec::new());
@@ -102,8 +100,7 @@ fn failures_of_services_look_different_for_each_kind_of_client() {
         let _ = stream.read_to_end(&mut Vec::new());
     });
     add(&node, "left", json!({ "url": holding.url() }));
-    let mut http1 = TcpStream::connect(node.proxy).unwrap();
-    http1.write_all(b"GET /left HTTP/1.1\r\nHost: a.test:81\r\n\r\n").unwrap();
+    let http1 = requests::begin(node.proxy, b"GET /left HTTP/1.1\r\nHost: a.test:81\r\n\r\n");
     received.recv_timeout(WAIT_MAX).unwrap();
     drop(http1);
     let left = kept(&mut node, "route=left");
@@ -153,16 +150,15 @@ fn a_plugin_that_answers_is_named_with_its_message_but_without_credentials() {
         ("/failing", (500, "pre-function", "out of luck"), &[]),
         ("/other", (404, "gateway", "no Route matched"), &[]),
     ];
-    let headers = [("Authorization".to_owned(), "Bearer first-secret".to_owned())];
     for (target, cause, tries) in table {
-        let response = Client::new(node.proxy, false).request("GET", target, &headers, b"", WAIT_MAX).unwrap();
+        let response = requests::get(node.proxy, target, &[("Authorization", "Bearer first-secret")]);
         let failure = kept(&mut node, &format!("request_id={}", response.header("x-kong-request-id").unwrap()));
         check(&failure, cause, tries);
         assert!(!["-secret", "key-of-ann"].iter().any(|secret| failure.to_string().contains(secret)), "{failure:#}");
     }
     assert_eq!(kept(&mut node, "route=keyed&status=4xx")["plugin_id"], key_auth);
 
-    let explain = |query: &str| node.admin_ok("GET", &format!("/debug/match?url=/keyed{query}"), &Value::Null);
+    let explain = |query: &str| node.read(&format!("/debug/match?url=/keyed{query}"));
     for query in ["&header=ApiKey:key-of-ann", "%3Fapikey=key-of-ann"] {
         let explained = explain(query);
         assert_eq!(explained["consumer"]["name"], "ann", "{explained:#}");

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
 use std::process::Stdio;
 use std::sync::{Mutex, mpsc};
 
@@ -12,6 +11,7 @@ use crate::harness::backend::{Backend, read_head};
 use crate::harness::curl;
 use crate::harness::nginx::{Directives, Nginx};
 use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::requests;
 use crate::scenario::client::Response;
 
 const GZIP: &str = "Accept-Encoding: gzip";
@@ -147,8 +147,7 @@ fn responses_stay_uncompressed_while_compressors_use_their_part_of_the_memory() 
     let settings = [("client_memory_max", "8m"), ("nginx_worker_processes", "1")];
     let mut node = node(&backend, &[("gzip", "on"), ("gzip_types", "*")], &settings);
     let open = |node: &Node| {
-        let mut stream = TcpStream::connect(node.proxy).unwrap();
-        write!(stream, "GET / HTTP/1.1\r\nHost: a\r\n{GZIP}\r\n\r\n").unwrap();
+        let stream = requests::begin(node.proxy, format!("GET / HTTP/1.1\r\nHost: a\r\n{GZIP}\r\n\r\n"));
         let head = read_head(&mut BufReader::new(stream.try_clone().unwrap())).expect("a response");
         (stream, head.text.contains("Content-Encoding: gzip"))
     };
@@ -189,8 +188,7 @@ fn filters_add_no_framing_to_responses_without_a_body() {
     let mut config = json!({"access": [method], "header_filter": [status]});
     let plugin = node.admin_ok("POST", "/plugins", &json!({"name": "post-function", "config": config}));
     let check = |method: &str, lines: &str, expected: &[&str]| {
-        let mut stream = TcpStream::connect(node.proxy).unwrap();
-        write!(stream, "{method} / HTTP/1.1\r\nHost: a\r\n{lines}\r\n\r\n").unwrap();
+        let mut stream = requests::begin(node.proxy, format!("{method} / HTTP/1.1\r\nHost: a\r\n{lines}\r\n\r\n"));
         let mut reader = BufReader::new(stream.try_clone().unwrap());
         let head = read_head(&mut reader).expect("a response").text.to_ascii_lowercase();
         if expected[0] != "101" {

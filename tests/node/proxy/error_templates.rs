@@ -5,8 +5,9 @@ use std::fs;
 use serde_json::json;
 
 use crate::commands::command::check;
-use crate::harness::process::{Node, START_LIMIT, free_address};
-use crate::scenario::client::{Client, Response};
+use crate::harness::process::{Node, free_address};
+use crate::harness::requests;
+use crate::scenario::client::Response;
 
 /// Returns a node that is not started, with a template for each of these formats.
 fn node_with(templates: &[(&str, &str)]) -> Node {
@@ -20,8 +21,7 @@ fn node_with(templates: &[(&str, &str)]) -> Node {
 }
 
 fn get(node: &Node, path: &str, accepted: &str) -> Response {
-    let headers = [("Accept".to_owned(), accepted.to_owned())];
-    Client::new(node.proxy, false).request("GET", path, &headers, b"", START_LIMIT).unwrap()
+    requests::get(node.proxy, path, &[("Accept", accepted)])
 }
 
 #[test]

@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::harness::fly_app::FlyApp;
 use crate::harness::process::Node;
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::Client;
 
 /// Returns the region that answers, or else the status.
@@ -20,7 +21,7 @@ fn region(node: &Node, path: &str) -> String {
 fn wait_for_address(node: &mut Node, app: &FlyApp, machine: usize, (upstreams, available): (usize, char)) {
     let address = app.address(machine).to_string();
     node.wait_for("the address has another state", WAIT_MAX, |node| {
-        let metrics = node.get(node.status, "/metrics").unwrap().text();
+        let metrics = node.metrics();
         let states = metrics.lines().filter(|line| line.starts_with("tidegate_upstream_address_available"));
         states.filter(|line| line.contains(&address) && line.ends_with(available)).count() == upstreams
     });
@@ -89,7 +90,7 @@ fn without_a_tag_requests_pass_over_a_stopped_machine() {
     // Longer than the test waits.
     node.admin_ok("PATCH", "/services/shop", &json!({"connect_timeout": 600_000}));
     for _ in 0..2 {
-        let response = Client::new(node.proxy, false).request("POST", "/shop", &[], b"row", WAIT_MAX).unwrap();
+        let response = requests::send(node.proxy, "POST", "/shop", &[], "row");
         assert_eq!(response.status, 200);
     }
     node.wait_for_log("connect timeout");
@@ -119,7 +120,7 @@ fn a_request_leaves_a_silent_machine_that_dns_drops_before_its_checks_fail() {
 
     app.machines[0].set_silent(true);
     app.publish(&["iad"]);
-    let response = Client::new(node.proxy, false).request("GET", "/shop", &[], b"", WAIT_MAX).unwrap();
+    let response = requests::get(node.proxy, "/shop", &[]);
     assert_eq!(response.json().unwrap()["region"], "iad");
 }
 
@@ -133,7 +134,7 @@ fn the_cause_tells_an_app_that_refuses_where_to_listen() {
     wait_for_address(&mut node, &app, 1, (1, '0'));
     assert_eq!(region(&node, "/shop"), "503");
 
-    let reason = |node: &Node| node.admin_ok("GET", "/cluster/failures", &Value::Null)["data"][0]["reason"].clone();
+    let reason = |node: &Node| node.read("/cluster/failures")["data"][0]["reason"].clone();
     node.wait_for("the failure is not kept", WAIT_MAX, |node| reason(node).is_string());
     assert!(reason(&node).to_string().contains("must listen on [::]"), "{}", reason(&node));
 }
@@ -169,13 +170,13 @@ fn an_app_is_used_in_the_nearest_region_that_runs_and_answers() {
     }
     let regions = |node: &Node| ["/service", "/target", "/strict"].map(|path| region(node, path));
     (0..6).for_each(|_| assert_eq!(regions(&node), ["fra"; 3]));
-    let health = node.admin_ok("GET", "/upstreams/shop/health", &Value::Null);
+    let health = node.read("/upstreams/shop/health");
     let shown = &health["data"][0]["data"]["addresses"][1]["tidegate"];
     assert_eq!([&shown["region"], &shown["machine"]], ["iad", "m-iad"]);
 
     app.machines[0].set_silent(true);
     for path in ["/service", "/target"] {
-        let response = Client::new(node.proxy, false).request("GET", path, &[], b"", WAIT_MAX).unwrap();
+        let response = requests::get(node.proxy, path, &[]);
         assert!(response.status == 200 && response.json().unwrap()["region"] != "fra", "{}", response.text());
     }
     app.machines[0].set_silent(false);
@@ -233,8 +234,9 @@ fn clients_cannot_steer_the_proxy_of_a_flycast_service() {
         [("a", "shop.flycast", &removed), ("b", "group", &removed), ("c", "shop.internal", &kept)]
     {
         app.add_service(&node, name, host, &[]);
-        let response = Client::new(node.proxy, false).request("GET", &format!("/{name}"), &headers, b"", WAIT_MAX);
-        let received = response.unwrap().json().unwrap();
+        let response =
+            Client::new(node.proxy, false).request("GET", &format!("/{name}"), &headers, b"", WAIT_MAX).unwrap();
+        let received = response.json().unwrap();
         assert_eq!(json!(names.map(|name| &received[name])), *expected, "{host}");
     }
 }

@@ -1,15 +1,13 @@
 //! Responses with which a service leaves a request to a proxy in front of it.
 
-use std::io::{BufReader, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 
 use serde_json::json;
 
-use crate::harness::backend::{Backend, read_head};
-use crate::harness::process::{Node, START_LIMIT, free_address};
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::backend::{Backend, response};
+use crate::harness::process::{Node, free_address};
 use crate::scenario::client::Client;
 
 #[test]
@@ -17,8 +15,7 @@ fn a_response_that_passes_the_request_on_is_an_error_that_is_neither_repeated_no
     let mut node = Node::new([("database", "embedded")]);
     let http2 = free_address();
     node.change_setting("proxy_listen", &format!("{}, {http2} http2", node.proxy));
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     let cache = json!({"strategy": "memory", "content_type": ["text/plain", "application/vnd.fly.replay+json"]});
     node.admin_ok("POST", "/plugins", &json!({"name": "proxy-cache", "config": cache}));
     for (name, headers, logged) in [
@@ -28,20 +25,16 @@ fn a_response_that_passes_the_request_on_is_an_error_that_is_neither_repeated_no
     ] {
         let requests = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&requests);
-        let backend = Backend::with_handler(move |stream| {
-            let mut reader = BufReader::new(stream);
-            while read_head(&mut reader).is_some() {
-                counted.fetch_add(1, SeqCst);
-                let response = format!("HTTP/1.1 200 OK\r\n{headers}\r\nContent-Length: 2\r\n\r\n{{}}");
-                let _ = reader.get_mut().write_all(response.as_bytes());
-            }
+        let backend = Backend::answering(move |_| {
+            counted.fetch_add(1, SeqCst);
+            response(200, &format!("{headers}\r\n"), "{}")
         });
         let path = format!("/{name}");
         node.admin_ok("POST", "/services", &json!({"name": name, "url": backend.url()}));
         node.admin_ok("POST", &format!("/services/{name}/routes"), &json!({"paths": [path]}));
         for mut client in [Client::new(node.proxy, false), Client::http2(http2, node.proxy)] {
             for method in ["GET", "GET", "POST"] {
-                let response = client.request(method, &path, &[], b"", WAIT_MAX).unwrap();
+                let response = client.call(method, &path, &[], "");
                 assert_eq!((response.status, response.header("fly-replay")), (502, None), "{name} {method}");
             }
         }

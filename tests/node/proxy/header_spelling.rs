@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, read_head, response};
 use crate::harness::process::{Node, START_LIMIT};
 
 const SERVICE_HEADERS: &str = "Content-Type: text/plain\r\nX-oldID: 1\r\nx-KEPT: 1\r\nx-list: 1\r\nETag: \"a\"\r\n";
@@ -21,12 +21,8 @@ struct Heads {
 
 impl Gateway {
     fn start(settings: &[(&str, &str)]) -> Self {
-        let service = Backend::with_handler(|mut stream| {
-            let mut reader = BufReader::new(stream.try_clone().unwrap());
-            let Some(head) = read_head(&mut reader) else { return };
-            reader.take(head.length).read_to_end(&mut Vec::new()).unwrap();
-            let framing = format!("Connection: close\r\nContent-Length: {}", head.text.len());
-            let _ = write!(stream, "HTTP/1.1 200 OK\r\n{SERVICE_HEADERS}{framing}\r\n\r\n{}", head.text);
+        let service = Backend::answering(|request| {
+            response(200, &format!("{SERVICE_HEADERS}Connection: close\r\n"), &request.head)
         });
         let node = Node::started(settings.iter().copied().chain([("database", "embedded")]));
         node.admin_ok("POST", "/services", &json!({"name": "s", "url": service.url()}));
@@ -190,12 +186,9 @@ fn a_name_in_lua_code_is_written_as_typed_unless_the_header_exists() {
 #[test]
 fn calls_to_other_servers_have_the_typed_names() {
     let (heads, received) = std::sync::mpsc::channel();
-    let server = Backend::with_handler(move |mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        let Some(head) = read_head(&mut reader) else { return };
-        reader.take(head.length).read_to_end(&mut Vec::new()).unwrap();
-        let _ = heads.send(head.text);
-        let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nx-userid: ann\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+    let server = Backend::answering(move |request| {
+        let _ = heads.send(request.head);
+        response(200, "x-userid: ann\r\nConnection: close\r\n", "")
     });
     let gateway = Gateway::start(&[]);
     let plugins = json!({

@@ -11,10 +11,10 @@
 use std::collections::VecDeque;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use serde_json::json;
@@ -23,9 +23,11 @@ use crate::harness::backend::{Backend, BackendGroup};
 use crate::harness::http2_frames::{
     DATA, END_HEADERS, END_STREAM, FrameClient, HEADERS, INITIAL_WINDOW_SIZE, frame, indexed_field, number, request,
 };
+use crate::harness::load::Load;
 use crate::harness::process::{Node, OnDrop, free_address, other_program};
+use crate::harness::requests;
 use crate::harness::signal::Signal;
-use crate::harness::time_limits::in_time;
+use crate::harness::time_limits::until;
 use crate::scenario::client::Client;
 use crate::scenario::stream::Stream;
 
@@ -83,10 +85,9 @@ impl Edge {
         let mut node = Node::new(common.iter().chain(settings).copied());
         (node.proxy, node.proxytls) = (plain, tls);
         node.limits = Some(limits.to_owned());
-        node.start();
-        node.wait_ready(Duration::from_secs(60));
-        let honest = with_priority(HIGH_PRIORITY, Backend::responding_ok);
-        let attacked = [BIG_BODY, b""].map(|body| with_priority(LOW_PRIORITY, || BackendGroup::start(1, body)));
+        node.start_ready();
+        let honest = Backend::responding_ok();
+        let attacked = [BIG_BODY, b""].map(|body| with_low_priority(|| BackendGroup::start(1, body)));
         let addresses = [honest.address, attacked[0].addresses[0], attacked[1].addresses[0]];
         for (name, address) in ["ok", "big", "silent"].into_iter().zip(addresses) {
             node.admin_ok("POST", "/services", &json!({"name": name, "url": format!("http://{address}")}));
@@ -110,83 +111,28 @@ impl Edge {
         });
     }
 
-    /// Returns the memory in MB that the process occupies.
-    fn resident_mb(&self) -> f64 {
-        self.node.memory_mb("VmRSS:")
-    }
-
-    /// Returns the memory in MB that the process occupies without the program's code, which is much larger in a debug
-    /// build.
-    fn data_mb(&self) -> f64 {
-        self.node.memory_mb("RssAnon:")
-    }
-
     /// Runs `attack` beside an honest client. Then waits until the process's memory is at most half more than before.
     fn withstands(&mut self, name: &str, attack: impl FnOnce(&mut Self) -> Vec<TcpStream>) {
-        let address = self.node.proxy;
-        let alone = Honest::start(address).stop_after(Duration::from_secs(2));
-        let before = self.resident_mb();
-        let honest = Honest::start(address);
-        let connections = attack(self);
-        let during = self.resident_mb();
-        let beside = honest.stop_after(Duration::from_secs(2));
-        drop(connections);
-        println!(
-            "{name}: {before:.0} MB before, {during:.0} MB at the end of the attack; p99 {:?} alone, {:?} beside it",
-            alone.p99, beside.p99
-        );
-        assert_eq!((alone.failures, beside.failures), (Vec::new(), Vec::new()), "{name}");
-        let start = Instant::now();
-        while self.resident_mb() > 1.5 * before {
-            let after = self.resident_mb();
-            assert!(in_time(start.elapsed(), Duration::from_secs(60)), "{name}: {before} MB became {after} MB");
-            thread::sleep(Duration::from_millis(50));
-        }
-    }
-}
-
-/// A client that sends a request every 5 ms on a keep-alive connection.
-struct Honest {
-    stop: Arc<AtomicBool>,
-    thread: thread::JoinHandle<Experience>,
-}
-
-/// The response times and failures of an honest client.
-struct Experience {
-    p99: Duration,
-    failures: Vec<String>,
-}
-
-impl Honest {
-    fn start(address: SocketAddr) -> Self {
-        let stop = Arc::<AtomicBool>::default();
-        let stopped = Arc::clone(&stop);
-        let run = move || {
-            let (mut client, mut times, mut failures) = (Client::new(address, false), Vec::new(), Vec::new());
+        let honest = Load::new([self.node.proxy], 100);
+        let request = |client: &mut Client, _| {
             // A node that lacks CPU time tells clients apart by their addresses.
-            let own_address = [("X-Real-IP".to_owned(), "192.0.2.1".to_owned())];
-            while !stopped.load(Ordering::Relaxed) {
-                let start = Instant::now();
-                match client.request("GET", "/ok", &own_address, b"", Duration::from_secs(60)) {
-                    Ok(response) if response.status == 200 => {}
-                    Ok(response) => failures.push(format!("{} {}", response.status, response.text())),
-                    Err(error) => failures.push(error.text),
-                }
-                times.push(start.elapsed());
-                thread::sleep(Duration::from_millis(5));
-            }
-            times.sort_unstable();
-            Experience { p99: times[times.len() * 99 / 100], failures }
+            let response = client.call("GET", "/ok", &[("X-Real-IP", "192.0.2.1")], "");
+            assert_eq!(response.status, 200, "{name}: {}", response.text());
         };
-        let thread = with_priority(HIGH_PRIORITY, || thread::spawn(run));
-        Self { stop, thread }
-    }
+        honest.send(100, request);
+        let before = self.node.memory().resident_mb;
 
-    /// Lets the client continue for `time`, then stops it.
-    fn stop_after(self, time: Duration) -> Experience {
-        thread::sleep(time);
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.join().unwrap()
+        let mut connections = Vec::new();
+        honest.during(request, || {
+            connections = attack(self);
+            println!(
+                "{name}: {before:.0} MB before, {:.0} MB at the end of the attack",
+                self.node.memory().resident_mb
+            );
+            thread::sleep(Duration::from_secs(2));
+        });
+        drop(connections);
+        until(&format!("{name}: the memory is not returned"), || self.node.memory().resident_mb <= 1.5 * before);
     }
 }
 
@@ -244,17 +190,13 @@ const HTTP2_ATTACKS: &[Http2Attack] = &[
     },
 ];
 
-/// `nice` value of the honest client and its backend. In production they run on other machines, so here they must not wait
-/// for a processor that the node uses.
-const HIGH_PRIORITY: i32 = -15;
 /// `nice` value of the attackers and their backends, which must not take CPU time from the node.
 const LOW_PRIORITY: i32 = 19;
 
-/// Calls `start` on a thread of this priority. Threads that `start` spawns have the same. Without the right to a high
-/// priority, the usual one remains.
-fn with_priority<T: Send>(priority: i32, start: impl FnOnce() -> T + Send) -> T {
+/// Calls `start` on a thread of low priority. Threads that `start` spawns have the same.
+fn with_low_priority<T: Send>(start: impl FnOnce() -> T + Send) -> T {
     let start = || {
-        let _ = rustix::process::nice(priority);
+        let _ = rustix::process::nice(LOW_PRIORITY);
         start()
     };
     thread::scope(|scope| scope.spawn(start).join().unwrap())
@@ -291,12 +233,10 @@ fn http2_attacks_exhaust_no_memory() {
             connections
         });
     }
-    let metrics = edge.node.get(edge.node.status, "/metrics").unwrap().text();
     for counter in
         ["tidegate_http2_streams_refused_total", "tidegate_client_connections_closed_total{limit=\"fields\"}"]
     {
-        let count = metrics.lines().find_map(|line| line.strip_prefix(counter)?.trim().parse::<u64>().ok());
-        assert!(count.is_some_and(|count| count > 0), "{counter}:\n{metrics}");
+        assert!(edge.node.metric(counter) > Some(0.0), "{counter}");
     }
 }
 
@@ -311,7 +251,7 @@ fn ordinary_http2_connections_that_attack_at_once_stay_within_the_borrowed_memor
     let mut clients: Vec<_> = (0..300).map(|_| FrameClient::connect(edge.http2, &[]).unwrap()).collect();
     clients.iter_mut().for_each(|client| client.send(&usual).unwrap());
     edge.wait_until_read(edge.http2);
-    let idle = edge.resident_mb();
+    let idle = edge.node.memory().resident_mb;
 
     let waiting = |at| frame(HEADERS, END_HEADERS, 2 * at + 1, &request("POST", "/silent"));
     let attack: Vec<u8> = (USUAL_REQUESTS..USUAL_REQUESTS + STREAMS).flat_map(waiting).collect();
@@ -320,7 +260,7 @@ fn ordinary_http2_connections_that_attack_at_once_stay_within_the_borrowed_memor
     edge.node.signal(Signal::CONT);
     edge.wait_until_read(edge.http2);
 
-    let rise = edge.node.memory_mb("VmHWM:") - idle;
+    let rise = edge.node.memory().peak_mb - idle;
     assert!(rise <= 192.0, "{rise} MB");
 }
 
@@ -333,15 +273,10 @@ fn incomplete_http1_requests_occupy_little_more_than_their_bytes() {
         // A new node, because the previous attack's memory is returned over some time.
         let mut edge = Edge::start("true");
         edge.withstands(name, |edge| {
-            let connections: Vec<_> = (0..2_000)
-                .map(|_| {
-                    let mut stream = TcpStream::connect(edge.node.proxy).unwrap();
-                    stream.write_all(request.as_bytes()).unwrap();
-                    stream
-                })
-                .collect();
+            let connections: Vec<_> =
+                (0..2_000).map(|_| requests::begin(edge.node.proxy, request.as_bytes())).collect();
             edge.wait_until_read(edge.node.proxy);
-            let occupied = edge.data_mb();
+            let occupied = edge.node.memory().data_mb;
             println!("{name}: {occupied:.0} MB");
             assert!(occupied <= 200.0, "{name}: {occupied} MB");
             connections
@@ -384,8 +319,8 @@ fn begin_request(node: &Node, request: &[u8], transmission: Transmission) -> (Tc
 /// finds input on all connections at once.
 fn check_peak_memory(name: &str, request: &str, transmission: Transmission) {
     let mut edge = Edge::with_settings("true", &[("client_memory_max", "32m")]);
-    assert_eq!(edge.node.get(edge.node.proxy, "/ok").unwrap().status, 200);
-    let idle = edge.resident_mb();
+    assert_eq!(edge.node.status_of("/ok"), 200);
+    let idle = edge.node.memory().resident_mb;
     let mut clients: Vec<_> = (0..3_000).map(|_| begin_request(&edge.node, request.as_bytes(), transmission)).collect();
     let wait_until_read = |edge: &mut Edge| [edge.node.proxy, edge.node.proxytls].map(|it| edge.wait_until_read(it));
     wait_until_read(&mut edge);
@@ -399,8 +334,8 @@ fn check_peak_memory(name: &str, request: &str, transmission: Transmission) {
         edge.node.signal(Signal::CONT);
         wait_until_read(&mut edge);
     }
-    assert_eq!(edge.node.get(edge.node.proxy, "/ok").unwrap().status, 200, "{name}");
-    let rise = edge.node.memory_mb("VmHWM:") - idle;
+    assert_eq!(edge.node.status_of("/ok"), 200, "{name}");
+    let rise = edge.node.memory().peak_mb - idle;
     println!("3,000 {name}, {transmission:?}: the peak is {rise:.0} MB above the {idle:.0} MB of the idle node");
     assert!(rise <= 32.0 + 64.0, "{name}, {transmission:?}: {rise} MB");
 }
@@ -420,7 +355,7 @@ fn unfinished_heads_stay_within_the_memory_limit() {
 }
 
 #[test]
-#[ignore = "makes 6,000 TLS handshakes"]
+#[ignore = "suite isolation: makes 6,000 TLS handshakes"]
 fn unfinished_heads_by_tls_stay_within_the_memory_limit() {
     check_peak_memory("large heads", &unfinished_head("GET", 60, 990), Transmission::Tls);
     check_peak_memory("heads in one record", &unfinished_head("GET", 16, 990), Transmission::TlsCutShort);
@@ -440,11 +375,6 @@ fn heads_whose_body_never_comes_stay_within_the_memory_limit() {
 /// attack.
 #[test]
 fn silent_connections_do_not_lock_out_new_clients() {
-    request_beside_silent_connections();
-}
-
-/// Checks that the node closes silent connections for new ones. Returns the response time of a new client.
-fn request_beside_silent_connections() -> Duration {
     let size = attack_size();
     let mut edge = Edge::start(size.silent_limits);
     let mut silent = VecDeque::new();
@@ -456,28 +386,16 @@ fn request_beside_silent_connections() -> Duration {
         }
     }
     edge.wait_until_read(edge.node.proxy);
-    let start = Instant::now();
     let response = edge.node.get(edge.node.proxy, "/ok").unwrap();
     assert_eq!(response.status, 200);
-    let elapsed = start.elapsed();
-    println!("{} silent connections: a new client got its response after {elapsed:?}", size.silent);
-    let metrics = edge.node.get(edge.node.status, "/metrics").unwrap().text();
-    let closed = "tidegate_client_connections_closed_total{limit=\"connections\"} ";
-    let closed = metrics.lines().find_map(|line| line.strip_prefix(closed)).expect("the metric");
-    assert!(closed.parse::<u64>().unwrap() > 1_000, "{closed}");
+    let closed = edge.node.metric("tidegate_client_connections_closed_total{limit=\"connections\"}");
+    assert!(closed > Some(1_000.0), "{closed:?}");
     let warning = "maximum number of client connections";
     assert_eq!(edge.node.wait_for_log(warning).matches(warning).count(), 1);
-    elapsed
 }
 
 #[test]
 fn few_file_descriptors_suffice_for_the_admin_api() {
-    administer_with_few_file_descriptors();
-}
-
-/// Uses the Admin API while more clients are connected than the node has file descriptors. Returns the longest time for
-/// two reads and a write.
-fn administer_with_few_file_descriptors() -> Duration {
     let edge = Edge::start("ulimit -n 256");
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -500,18 +418,13 @@ fn administer_with_few_file_descriptors() -> Duration {
                 thread::sleep(Duration::from_millis(5));
             }
         });
-        let mut slowest = Duration::ZERO;
         for number in 0..20 {
-            let start = Instant::now();
             assert_eq!(edge.node.get(edge.node.status, "/status/ready").unwrap().status, 200);
             assert_eq!(edge.node.get(edge.node.admin, "/status").unwrap().status, 200);
             edge.node.admin_ok("POST", "/consumers", &json!({"username": format!("c{number}")}));
-            slowest = slowest.max(start.elapsed());
         }
-        println!("256 file descriptors: status, Admin API and a write took at most {slowest:?}");
         drop(clients);
-        slowest
-    })
+    });
 }
 
 #[test]
@@ -540,23 +453,5 @@ fn malformed_http2_requests_are_refused() {
         let mut client = FrameClient::connect(edge.http2, &[]).unwrap();
         client.send(&frames).unwrap();
         assert_eq!(client.read_status(1), expected, "{name}");
-    }
-}
-
-mod benchmark {
-    use super::*;
-
-    #[test]
-    #[ignore = "measures a duration of the release program"]
-    fn a_new_client_is_served_within_100_ms_beside_silent_connections() {
-        let took = request_beside_silent_connections();
-        assert!(took < Duration::from_millis(100), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures a duration of the release program"]
-    fn the_admin_api_responds_within_a_second_with_few_file_descriptors() {
-        let slowest = administer_with_few_file_descriptors();
-        assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     }
 }

@@ -16,7 +16,7 @@ use crate::harness::http2_frames::{
     frame, request,
 };
 use crate::harness::process::Node;
-use crate::scenario::client::Client;
+use crate::harness::requests;
 
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const PING: u8 = 6;
@@ -246,13 +246,12 @@ fn a_call_that_breaks_off_ends_with_a_status() {
     });
     check(&node, "broken", "grpc-status: 1\r\n");
     // Not `UNAVAILABLE`, because the server may have processed the call.
-    let web = [("Content-Type".to_owned(), "application/grpc-web".to_owned())];
-    let response = Client::new(node.proxy, false).request("POST", "/broken", &web, b"hello", WAIT_MAX).unwrap();
+    let response = requests::send(node.proxy, "POST", "/broken", &[("Content-Type", "application/grpc-web")], "hello");
     assert_eq!((response.status, response.header("grpc-status")), (200, Some("13")));
     check(&node, "broken", "first\r\n0\r\ngrpc-status: 13\r\n");
     check(&node, "broken", "first\r\n0\r\ngrpc-status: 14\r\n");
     node.wait_for("the cause is not kept", WAIT_MAX, |node| {
-        let failures = node.admin_ok("GET", "/cluster/failures?status=503", &json!(null));
+        let failures = node.read("/cluster/failures?status=503");
         failures["data"][0]["reason"].as_str().is_some_and(|reason| reason.starts_with("response body is incomplete"))
     });
 }
@@ -322,21 +321,21 @@ fn upstreams_that_stall_reset_or_flood_cost_bounded_memory() {
     let (node, honest) = (one_worker(), Backend::responding_ok());
     node.admin_ok("PUT", "/services/honest", &json!({"url": honest.url()}));
     node.admin_ok("POST", "/services/honest/routes", &json!({"paths": ["/honest"]}));
-    let before_mb = node.memory_mb("VmRSS:");
+    let before_mb = node.memory().resident_mb;
     for (name, script) in scripts {
         add_upstream(&node, (name, "http", TIMEOUT_MS), 100, move |peer| {
             let (stream, _) = peer.next(HEADERS)?;
             if peer.number == 0 { script(peer, stream) } else { Ok(()) }
         });
         let clients = [(); CLIENTS].map(|()| begin(&node, name, &[0; 30_000]));
-        assert_eq!(node.get(node.proxy, "/honest").unwrap().status, 200, "{name}");
+        assert_eq!(node.status_of("/honest"), 200, "{name}");
         for response in clients.map(finish) {
             let is_refused = response.starts_with("HTTP/1.1 502") || response.starts_with("HTTP/1.1 504");
             assert!(is_refused || !response.ends_with("0\r\n\r\n"), "{name}: {response}");
         }
-        assert_eq!(node.get(node.proxy, "/honest").unwrap().status, 200, "{name}");
+        assert_eq!(node.status_of("/honest"), 200, "{name}");
     }
-    let grown_mb = node.memory_mb("VmHWM:") - before_mb;
+    let grown_mb = node.memory().peak_mb - before_mb;
     println!("the node grew by {grown_mb:.1} MB at most");
     assert!(grown_mb < 48.0, "the node grew by {grown_mb:.1} MB");
 }

@@ -1,26 +1,18 @@
 //! Responses 102 and 103 on their way to curl, by HTTP/1.1 and HTTP/2 on both sides.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::Backend;
 use crate::harness::curl;
 use crate::harness::process::Node;
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::requests;
 
 const INTERIM: &str = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 102 Processing\r\nLink: hidden\r\n\r\n\
     HTTP/1.1 103 hidden\r\nLink: </a>\r\nLink: </b>\r\nSet-Cookie: hidden\r\nFly-Replay: hidden\r\n\
     Connection: Referrer-Policy\r\nReferrer-Policy: hidden\r\n\r\n";
 const FINAL: &str = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
-
-fn answering(response: String) -> Backend {
-    Backend::with_handler(move |stream| {
-        let mut reader = BufReader::new(stream);
-        while read_head(&mut reader).is_some() && reader.get_mut().write_all(response.as_bytes()).is_ok() {}
-    })
-}
 
 fn add_service(node: &Node, name: &str, url: &str, tags: Value) {
     node.admin_ok("PUT", &format!("/services/{name}"), &json!({"url": url, "tags": tags, "read_timeout": 600_000}));
@@ -31,13 +23,13 @@ fn add_service(node: &Node, name: &str, url: &str, tags: Value) {
 fn interim_responses_reach_the_clients_that_bear_them() {
     let node = Node::started([("database", "embedded")]);
     let gateway = format!("https://{}", node.proxytls);
-    let url = answering(format!("{INTERIM}{FINAL}")).url();
+    let url = Backend::always(format!("{INTERIM}{FINAL}")).url();
     let long_hint = format!("HTTP/1.1 103 Early Hints\r\nLink: {}\r\n\r\n", "x".repeat(3_000));
     add_service(&node, "default", &url, json!([]));
     add_service(&node, "on", &url, json!(["interim-responses:on"]));
     add_service(&node, "off", &url, json!(["interim-responses:off"]));
     add_service(&node, "h2", &format!("{gateway}/default"), json!(["http-version:2", "interim-responses:on"]));
-    add_service(&node, "many", &answering(long_hint.repeat(60) + FINAL).url(), json!([]));
+    add_service(&node, "many", &Backend::always(long_hint.repeat(60) + FINAL).url(), json!([]));
     add_service(&node, "edited", &url, json!([]));
     let plugin = json!({"name": "response-transformer", "config": {"remove": {"headers": ["link"]}}});
     node.admin_ok("POST", "/services/edited/plugins", &plugin);
@@ -69,12 +61,10 @@ fn interim_responses_reach_the_clients_that_bear_them() {
 #[test]
 fn an_interim_response_does_not_wait_for_the_final_one() {
     let node = Node::started([("database", "embedded")]);
-    add_service(&node, "inner", &answering(INTERIM.to_owned()).url(), json!([]));
+    add_service(&node, "inner", &Backend::always(INTERIM).url(), json!([]));
     let tags = json!(["http-version:2", "interim-responses:on"]);
     add_service(&node, "outer", &format!("https://{}/inner", node.proxytls), tags);
 
-    let mut client = TcpStream::connect(node.proxy).unwrap();
-    client.set_read_timeout(Some(WAIT_MAX)).unwrap();
-    client.write_all(b"GET /outer HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+    let client = requests::begin(node.proxy, b"GET /outer HTTP/1.1\r\nHost: a\r\n\r\n");
     assert_eq!(BufReader::new(client).lines().next().unwrap().unwrap(), "HTTP/1.1 102 Processing");
 }

@@ -1,12 +1,10 @@
 //! Routes with look-around, which the router flavor `traditional` accepts and every node runs.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use crate::harness::fleet::Fleet;
 use crate::harness::process::Node;
-use crate::scenario::client::Client;
+use crate::harness::requests;
 
 /// Returns a route that responds with this status.
 fn route(status: u16, mut fields: Value) -> Value {
@@ -15,7 +13,7 @@ fn route(status: u16, mut fields: Value) -> Value {
 }
 
 fn statuses<const N: usize>(node: &Node, paths: [&str; N]) -> [u16; N] {
-    paths.map(|path| node.get(node.proxy, path).unwrap().status)
+    paths.map(|path| node.status_of(path))
 }
 
 #[test]
@@ -33,9 +31,8 @@ fn a_configuration_with_look_around_loads_in_the_flavor_traditional() {
     node.admin_ok("POST", "/config", &json!({"_format_version": "3.0", "routes": routes}));
     assert_eq!(statuses(&node, ["/api/orders", "/api/public/a", "/api/%FF", "/b/%FF"]), [401, 200, 404, 200]);
     for (value, expected) in [("New", 402), ("Old", 200)] {
-        let headers = [("X-Client".to_owned(), value.to_owned())];
-        let response = Client::new(node.proxy, false).request("GET", "/client", &headers, b"", Duration::from_secs(60));
-        assert_eq!(response.unwrap().status, expected, "{value}");
+        let response = requests::get(node.proxy, "/client", &[("X-Client", value)]);
+        assert_eq!(response.status, expected, "{value}");
     }
 }
 

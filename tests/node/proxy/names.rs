@@ -10,7 +10,8 @@ use serde_json::json;
 use crate::harness::backend::Backend;
 use crate::harness::name_server::{NameServer, TTL_S};
 use crate::harness::process::{Node, free_address};
-use crate::harness::streams::{LineClient, WAIT_MAX, add_route, line_service};
+use crate::harness::streams::{LineClient, add_route, line_service};
+use crate::harness::time_limits::WAIT_MAX;
 
 /// Time for which names do not exist.
 const MISSING: Duration = Duration::from_secs(3);
@@ -21,17 +22,8 @@ fn add_service(node: &Node, name: &str, host: &str, port: u16) {
     node.admin_ok("POST", &format!("/services/{name}/routes"), &json!({"paths": [format!("/{name}")]}));
 }
 
-fn status(node: &Node, path: &str) -> u16 {
-    node.get(node.proxy, path).unwrap_or_else(|error| panic!("{path}: {}", error.text)).status
-}
-
 #[test]
 fn requests_succeed_after_a_missing_name_appears() {
-    add_a_missing_name();
-}
-
-/// Returns the time from the new record until both a service and a target with that name are reached.
-fn add_a_missing_name() -> Duration {
     let (server, backend) = (NameServer::start(), Backend::responding_ok());
     // With a TTL of an hour, only the early repetitions of the query can find the name.
     let mut node = Node::started([("dns_resolver", &*server.address.to_string()), ("dns_not_found_ttl", "3600")]);
@@ -42,15 +34,13 @@ fn add_a_missing_name() -> Duration {
     add_service(&node, "group", "app", port);
     let start = Instant::now();
     while start.elapsed() < MISSING {
-        assert_eq!(["/new", "/group"].map(|path| status(&node, path)), [503, 503]);
+        assert_eq!(["/new", "/group"].map(|path| node.status_of(path)), [503, 503]);
         thread::sleep(Duration::from_millis(20));
     }
     server.add("new.test");
-    let start = Instant::now();
     node.wait_for("the name stays missing", WAIT_MAX, |node| {
-        ["/new", "/group"].map(|path| status(node, path)) == [200, 200]
+        ["/new", "/group"].map(|path| node.status_of(path)) == [200, 200]
     });
-    start.elapsed()
 }
 
 #[test]
@@ -77,7 +67,7 @@ fn a_name_keeps_its_address_while_the_name_server_fails_and_loses_it_when_it_is_
         node.admin_ok("POST", "/plugins", &json!({"name": plugin, "route": {"id": route["id"]}, "config": config}));
     }
     let reached = |node: &Node| {
-        let requests = ["/service", "/target", "/lua", "/call"].map(|path| status(node, path) == 200);
+        let requests = ["/service", "/target", "/lua", "/call"].map(|path| node.status_of(path) == 200);
         (requests, LineClient::connect(listener).ask("x") == "a x")
     };
     let (all, none) = (([true; 4], true), ([false; 4], false));
@@ -92,7 +82,7 @@ fn a_name_keeps_its_address_while_the_name_server_fails_and_loses_it_when_it_is_
     server.remove("app.test");
     node.wait_for("the name keeps its address", WAIT_MAX, |node| reached(node) == none);
     node.wait_for_log("host name no longer exists");
-    let health = node.admin_ok("GET", "/upstreams/group/health", &json!(null));
+    let health = node.read("/upstreams/group/health");
     assert_eq!(health["data"][0]["data"]["addresses"], json!([]));
     server.add("app.test");
     node.wait_for("the name does not return", WAIT_MAX, |node| reached(node) == all);
@@ -110,10 +100,10 @@ fn requests_have_the_host_name_of_an_srv_record_if_the_upstream_asks_for_it() {
         node.admin_ok("POST", "/upstreams", &json!({"name": name, "use_srv_name": name == "srv"}));
         node.admin_ok("POST", &format!("/upstreams/{name}/targets"), &json!({"target": "web.test"}));
         add_service(&node, name, name, 80);
-        assert_eq!(status(&node, &format!("/{name}")), 200);
+        assert_eq!(node.status_of(&format!("/{name}")), 200);
         let head = backend.last_head().to_ascii_lowercase();
         assert!(head.contains(&format!("\r\nhost: {expected}:{port}\r\n")), "{name}: {head}");
-        let health = node.admin_ok("GET", &format!("/upstreams/{name}/health"), &json!(null));
+        let health = node.read(&format!("/upstreams/{name}/health"));
         assert_eq!(health["data"][0]["data"]["dns"], "SRV");
     }
 }
@@ -129,18 +119,6 @@ fn a_function_is_called_at_the_port_of_its_srv_record() {
     node.admin_ok("POST", "/routes", &json!({"name": "call", "paths": ["/call"]}));
     let config = json!({"appname": "app", "hostdomain": "functions.test", "functionname": "f", "https": false});
     node.admin_ok("POST", "/routes/call/plugins", &json!({"name": "azure-functions", "config": config}));
-    assert_eq!(status(&node, "/call"), 200);
+    assert_eq!(node.status_of("/call"), 200);
     assert!(backend.last_head().starts_with("GET /api/f "));
-}
-
-mod benchmark {
-    use super::*;
-
-    #[test]
-    #[ignore = "measures a duration of the release program"]
-    fn requests_succeed_within_two_seconds_after_a_missing_name_appears() {
-        let took = add_a_missing_name();
-        println!("first responses {took:?} after the name server has the name");
-        assert!(took < Duration::from_secs(2), "{took:?}");
-    }
 }

@@ -1,6 +1,6 @@
 //! Plugins that open more sockets than the node has files.
 
-use std::io::{self, Write};
+use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, BackendGroup};
-use crate::harness::process::{Node, START_LIMIT};
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::process::Node;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 
 const FILES: usize = 1_024;
 const REQUESTS: usize = 400;
@@ -22,9 +23,7 @@ fn add_plugin(node: &Node, name: &str, config: Value) {
 }
 
 fn begin(node: &Node, path: &str) -> TcpStream {
-    let mut client = TcpStream::connect(node.proxy).unwrap();
-    write!(client, "GET {path} HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
-    client
+    requests::begin(node.proxy, format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n"))
 }
 
 #[test]
@@ -32,8 +31,7 @@ fn sockets_of_plugins_leave_files_for_routes_and_the_admin_api() {
     let (silent, backend) = (BackendGroup::start(1, b""), Backend::responding_ok());
     let mut node = Node::new([("nginx_worker_processes", "1")]);
     node.limits = Some(format!("ulimit -n {FILES}"));
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     node.admin_ok("PUT", "/services/ok", &json!({"url": backend.url()}));
     node.admin_ok("POST", "/services/ok/routes", &json!({"paths": ["/ok"]}));
     let port = silent.addresses[0].port();

@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Instant;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::harness::streams::WAIT_MAX;
-use crate::scenario::client::{Client, Response};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::scenario::client::Response;
 
 /// Number of requests to `/costly` that take a worker 1.5 s.
 const CONNECTIONS: usize = 150;
@@ -32,15 +33,11 @@ fn start(backend: &Backend) -> Node {
 
 /// Sends a request of the client with this IP address, on a new connection.
 fn get(proxy: SocketAddr, client: &str, path: &str) -> Response {
-    let headers = [("X-Real-IP".to_owned(), client.to_owned())];
-    let response = Client::new(proxy, false).request("GET", path, &headers, b"", WAIT_MAX);
-    response.unwrap_or_else(|error| panic!("{}", error.text))
+    requests::get(proxy, path, &[("X-Real-IP", client)])
 }
 
 fn is_full(node: &Node) -> bool {
-    node.admin_ok("GET", "/cluster", &Value::Null)["problems"]
-        .to_string()
-        .contains("the node is full: it lacks CPU time")
+    node.read("/cluster")["problems"].to_string().contains("the node is full: it lacks CPU time")
 }
 
 #[test]
@@ -69,9 +66,7 @@ fn the_heaviest_client_is_refused_and_a_bystander_is_served() {
     });
 
     assert!(is_full(&node), "{}", node.log());
-    let metrics = node.get(node.status, "/metrics").unwrap().text();
-    let shed = metrics.lines().find_map(|line| line.strip_prefix("tidegate_requests_shed_total{limit=\"cpu\"} "));
-    assert!(shed.is_some_and(|count| count != "0"), "{shed:?}");
+    assert!(node.metric("tidegate_requests_shed_total{limit=\"cpu\"}") > Some(0.0));
     assert_eq!(get(proxy, "192.0.2.1", "/costly").status, 200);
 }
 

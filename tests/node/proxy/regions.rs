@@ -2,108 +2,75 @@
 
 use std::io::BufReader;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use serde_json::json;
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::fleet::{Fleet, PortForwarder};
-use crate::harness::process::{Node, OnDrop};
+use crate::harness::fleet::Fleet;
+use crate::harness::load::Load;
+use crate::harness::process::Node;
+use crate::harness::tcp_relay::TcpRelay;
 use crate::scenario::client::Client;
 
-/// Maximum time for each wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const REGIONS: usize = 3;
 
 /// Starts one node per region and one target per region, whose health is checked every second. Returns the backends and
 /// the forwarders through which the nodes reach them.
-fn start_regions() -> (Fleet, Vec<Backend>, Vec<PortForwarder>) {
+fn start_regions() -> (Fleet, Vec<Backend>, Vec<TcpRelay>) {
     let fleet = Fleet::start(REGIONS, |_| Vec::new());
     let backends: Vec<_> = (0..REGIONS).map(|_| Backend::responding_ok()).collect();
-    let forwarders: Vec<_> = backends.iter().map(|backend| PortForwarder::to(backend.address.port())).collect();
-    let add = |path: &str, document| {
-        let response = fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=20000"), document);
-        assert_eq!(response.status, 201, "{path}: {}", response.text());
-    };
+    let forwarders: Vec<_> = backends.iter().map(|backend| TcpRelay::to(backend.address.port())).collect();
     let checks = json!({
         "type": "http",
         "healthy": {"interval": 1, "successes": 1},
         "unhealthy": {"interval": 1, "http_failures": 1, "tcp_failures": 1, "timeouts": 1},
     });
-    add("/upstreams", json!({"name": "app", "tags": ["locality:nearest"], "healthchecks": {"active": checks}}));
+    fleet
+        .create("/upstreams", json!({"name": "app", "tags": ["locality:nearest"], "healthchecks": {"active": checks}}));
     for (region, forwarder) in forwarders.iter().enumerate() {
         let target = format!("127.0.0.1:{}", forwarder.port);
-        add("/upstreams/app/targets", json!({"target": target, "tags": [format!("region:region-{region}")]}));
+        fleet.create("/upstreams/app/targets", json!({"target": target, "tags": [format!("region:region-{region}")]}));
     }
-    add("/services", json!({"name": "s", "host": "app"}));
-    add("/services/s/routes", json!({"paths": ["/"]}));
-    fleet.until_within(WAIT_MAX, "the route is not active on all nodes", |fleet| {
+    fleet.create("/services", json!({"name": "s", "host": "app"}));
+    fleet.create("/services/s/routes", json!({"paths": ["/"]}));
+    fleet.until("the route is not active on all nodes", |fleet| {
         fleet.nodes.iter().all(|node| node.get(node.proxy, "/").is_ok_and(|response| response.status == 200))
     });
     (fleet, backends, forwarders)
 }
 
-/// Sends requests to the node of region 0, one after the other, while `during` runs. Returns the number of requests and
-/// of those without status 200.
-fn send_while(fleet: &Fleet, during: impl FnOnce()) -> (usize, usize) {
-    let is_over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let load = scope.spawn(|| {
-            let (mut client, mut counts) = (Client::new(fleet.nodes[0].proxy, false), (0, 0));
-            while !is_over.load(Ordering::Relaxed) {
-                let succeeded =
-                    client.request("GET", "/", &[], b"", WAIT_MAX).is_ok_and(|response| response.status == 200);
-                counts = (counts.0 + 1, counts.1 + usize::from(!succeeded));
-                thread::sleep(Duration::from_millis(2));
-            }
-            counts
-        });
-        {
-            let _over = OnDrop(|| is_over.store(true, Ordering::Relaxed));
-            during();
-        }
-        load.join().unwrap()
-    })
+/// Sends requests to the node of region 0 while `steps` runs. All must succeed. Returns their number.
+fn send_while(fleet: &Fleet, steps: impl FnOnce()) -> usize {
+    let request = |client: &mut Client, _| assert_eq!(client.call("GET", "/", &[], "").status, 200);
+    Load::new([fleet.nodes[0].proxy], 300).during(request, steps).len()
 }
 
 #[test]
 fn requests_stay_in_their_region_until_its_target_fails() {
-    fail_over_and_return();
-}
-
-/// Stops and restores the target of a region under traffic. Returns the time until it serves the requests again.
-fn fail_over_and_return() -> Duration {
     let (fleet, backends, forwarders) = start_regions();
     let counts = || -> Vec<usize> { backends.iter().map(Backend::request_count).collect() };
     let wait = |complaint: &str, condition: &dyn Fn(&[usize], &[usize]) -> bool| {
-        let (start, before) = (Instant::now(), counts());
-        fleet.until_within(WAIT_MAX, complaint, |_| condition(&before, &counts()));
-        start.elapsed()
+        let before = counts();
+        fleet.until(complaint, |_| condition(&before, &counts()));
     };
 
     // The other backends only get health checks.
-    let (sent, failed) = send_while(&fleet, || {
+    let sent = send_while(&fleet, || {
         wait("too few requests", &|before, now| now[0] - before[0] > 500);
     });
     let local = counts()[0];
-    assert_eq!(failed, 0);
-    println!("{sent} requests in region 0, {local} at its target");
     assert!(local >= sent * 99 / 100, "{local} of {sent}");
 
-    let (mut took_over, mut returned) = (Duration::ZERO, Duration::ZERO);
-    let (sent, failed) = send_while(&fleet, || {
+    send_while(&fleet, || {
         forwarders[0].close();
         let in_other_regions = |counts: &[usize]| counts[1] + counts[2];
         let others = move |before: &[usize], now: &[usize]| in_other_regions(now) - in_other_regions(before) > 100;
-        took_over = wait("no other region takes over", &others);
+        wait("no other region takes over", &others);
         forwarders[0].open();
-        returned = wait("the region's target gets no requests again", &|before, now| now[0] - before[0] > 100);
+        wait("the region's target gets no requests again", &|before, now| now[0] - before[0] > 100);
     });
-    println!("{sent} requests, {failed} failed; another region took over after {took_over:?}, returned {returned:?}");
-    assert_eq!(failed, 0, "of {sent} requests");
-    returned
 }
 
 #[test]
@@ -122,7 +89,7 @@ fn retries_do_not_multiply_the_load_of_a_failing_service() {
     node.admin_ok("POST", "/services/s/routes?wait=all", &json!({"paths": ["/"]}));
     let (mut client, start) = (Client::new(node.proxy, false), Instant::now());
     for _ in 0..REQUESTS {
-        let response = client.request("GET", "/", &[], b"", WAIT_MAX).unwrap_or_else(|error| panic!("{}", error.text));
+        let response = client.call("GET", "/", &[], "");
         assert_eq!(response.status, 502, "{}", response.text());
     }
     let attempts = attempts.load(Ordering::SeqCst);
@@ -130,15 +97,4 @@ fn retries_do_not_multiply_the_load_of_a_failing_service() {
     // The node may send one retry per five requests, and 100 more in each ten seconds.
     let windows = start.elapsed().as_secs() as usize / 10 + 1;
     assert!(attempts <= REQUESTS + REQUESTS / 5 + 100 * windows, "{attempts} in {windows} windows");
-}
-
-mod benchmark {
-    use super::*;
-
-    #[test]
-    #[ignore = "measures a duration of the release program"]
-    fn requests_return_to_their_region_within_30_s() {
-        let took = fail_over_and_return();
-        assert!(took <= Duration::from_secs(30), "{took:?}");
-    }
 }

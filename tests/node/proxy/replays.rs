@@ -8,15 +8,9 @@ use serde_json::json;
 
 use crate::harness::fly_app::FlyApp;
 use crate::harness::process::{Node, free_address};
-use crate::harness::streams::WAIT_MAX;
-use crate::scenario::client::{Client, Response};
+use crate::scenario::client::Client;
 
 const MIB: usize = 1024 * 1024;
-
-fn send(client: &mut Client, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
-    let headers: Vec<_> = headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    client.request(method, path, &headers, body, WAIT_MAX).unwrap_or_else(|error| panic!("{headers:?}: {}", error.text))
-}
 
 /// Starts a node with the service `/shop`, which follows replays. Returns it with a client for each HTTP version.
 fn following(app: &FlyApp) -> (Node, [Client; 2]) {
@@ -31,7 +25,7 @@ fn following(app: &FlyApp) -> (Node, [Client; 2]) {
 
 /// Sends a write, and returns the region that has stored it, or else the status.
 fn write(node: &Node, path: &str, headers: &[(&str, &str)], body: &[u8]) -> String {
-    let response = send(&mut Client::new(node.proxy, false), "POST", path, headers, body);
+    let response = Client::new(node.proxy, false).call("POST", path, headers, body);
     let region = response.json().and_then(|body| Some(body["region"].as_str()?.to_owned()));
     region.unwrap_or_else(|| response.status.to_string())
 }
@@ -119,7 +113,7 @@ fn a_client_steers_a_large_upload_to_the_primary() {
     let (node, mut clients) = following(&app);
     let large = vec![b'x'; 2 * MIB];
     for (client, header) in clients.iter_mut().zip([("fly-prefer-region", "iad"), ("fly-force-instance-id", "m-iad")]) {
-        let response = send(client, "POST", "/shop", &[("x-fra", "region=iad"), header], &large);
+        let response = client.call("POST", "/shop", &[("x-fra", "region=iad"), header], &large);
         assert_eq!(response.status, 200, "{}", response.text());
         assert!(app.machines[1].bodies.lock().unwrap().pop().unwrap() == large);
     }
@@ -137,7 +131,7 @@ fn a_client_steers_a_large_upload_to_the_primary() {
     ] {
         assert_eq!(write(&node, "/shop", headers, b""), expected, "{headers:?}");
     }
-    let received = send(&mut clients[0], "GET", "/shop", &[("fly-prefer-instance-id", "gone")], b"").json().unwrap();
+    let received = clients[0].call("GET", "/shop", &[("fly-prefer-instance-id", "gone")], b"").json().unwrap();
     assert_eq!(received["fly-preferred-instance-unavailable"], "gone");
 
     app.add_service(&node, "plain", "shop.internal", &["locality:nearest"]);
@@ -163,7 +157,7 @@ fn a_replayed_write_is_stored_once_and_passes_the_plugins_once() {
             sent.push((0..length).map(|at| (at % 251) as u8).collect::<Vec<_>>());
             let forged = [("fly-replay-src", "forged"), ("fly_replay_src", "forged"), ("fly-replay-failed", "forged")];
             let response =
-                send(client, "POST", "/shop", &[&forged[..], &[("x-fra", replay)]].concat(), &sent[sent.len() - 1]);
+                client.call("POST", "/shop", &[&forged[..], &[("x-fra", replay)]].concat(), &sent[sent.len() - 1]);
             let (received, text) = (response.json().unwrap(), response.text());
             assert_eq!([&received["region"], &received["x-seen"]], ["iad", "once"], "{text}");
             let source = received["fly-replay-src"].as_str().unwrap();
@@ -174,7 +168,7 @@ fn a_replayed_write_is_stored_once_and_passes_the_plugins_once() {
     }
     assert!(*app.machines[1].bodies.lock().unwrap() == sent && app.machines[0].bodies.lock().unwrap().is_empty());
     assert_eq!(app.machines[0].connections.load(SeqCst), 1, "the connection to the replica is kept");
-    let direct = send(&mut clients[0], "GET", "/shop", &[("fly-replay-src", "forged")], b"").text();
+    let direct = clients[0].call("GET", "/shop", &[("fly-replay-src", "forged")], b"").text();
     assert!(direct.contains("\"fra\"") && !direct.contains("forged"), "{direct}");
 }
 
@@ -193,16 +187,16 @@ fn a_replay_that_cannot_be_followed_is_a_502_with_the_cause() {
         (&[("x-fra", "region=iad")], &large, "over 1 MiB"),
     ] {
         for client in &mut clients {
-            let response = send(client, "POST", "/shop", headers, body);
+            let response = client.call("POST", "/shop", headers, body);
             assert!(response.status == 502 && response.text().contains(cause), "{headers:?}: {}", response.text());
             assert_eq!((response.header("fly-replay"), response.header("fly-replay-cache")), (None, None));
         }
         node.wait_for_log(cause);
     }
     assert!(app.machines.iter().all(|machine| machine.bodies.lock().unwrap().is_empty()));
-    assert_eq!(send(&mut clients[0], "POST", "/shop", &[], &large).status, 200);
+    assert_eq!(clients[0].call("POST", "/shop", &[], &large).status, 200);
     app.add_service(&node, "single", &app.machines[0].ip.to_string(), &["fly-replay:follow"]);
-    let response = send(&mut clients[0], "GET", "/single", &[("x-fra", "region=iad")], b"");
+    let response = clients[0].call("GET", "/single", &[("x-fra", "region=iad")], b"");
     assert!(response.status == 502 && response.text().contains("neither an upstream"), "{}", response.text());
 }
 
@@ -230,11 +224,11 @@ fn replays_use_the_tags_of_targets_and_pass_over_those_that_refuse() {
         ),
         ("region=gru;fallback=prefer_self".to_owned(), "fra", "fly-replay-failed", "reason=no_candidate"),
     ] {
-        let received = send(&mut client, "POST", "/db", &[("x-fra", &replay)], b"row").json().unwrap();
+        let received = client.call("POST", "/db", &[("x-fra", &replay)], b"row").json().unwrap();
         let has_header = received[header].as_str().is_some_and(|text| text.contains(value));
         assert!(received["region"] == region && has_header, "{replay}: {received}");
     }
-    assert_eq!(send(&mut client, "POST", "/db", &[("x-fra", "region=down")], b"row").status, 502);
+    assert_eq!(client.call("POST", "/db", &[("x-fra", "region=down")], b"row").status, 502);
 }
 
 #[test]
@@ -250,8 +244,8 @@ fn passing_a_replay_on_and_its_caching_are_allowed_separately() {
     // Whether the replay reaches the client, and whether its caching does.
     let passed = |node: &Node, name: &str| {
         let (mut client, path) = (Client::new(node.proxy, false), format!("/{name}"));
-        let header = send(&mut client, "GET", &path, &[("x-fra", "app=other")], b"");
-        let body = send(&mut client, "GET", &path, &[("x-fra", r#"{"app": "other", "cache": {"ttl": 60}}"#)], b"");
+        let header = client.call("GET", &path, &[("x-fra", "app=other")], b"");
+        let body = client.call("GET", &path, &[("x-fra", r#"{"app": "other", "cache": {"ttl": 60}}"#)], b"");
         let of_header = (header.header("fly-replay") == Some("app=other"), header.header("fly-replay-cache").is_some());
         assert_eq!(of_header, (body.text().contains("other"), body.text().contains("ttl")), "{name}");
         assert_eq!([header.status, body.status], [if of_header.0 { 200 } else { 502 }; 2], "{name}");
@@ -261,6 +255,6 @@ fn passing_a_replay_on_and_its_caching_are_allowed_separately() {
     assert_eq!(names.map(|name| passed(&node, name)), [(false, false), (true, false), (true, true), (false, false)]);
     node.restart_with("allow_fly_replay", "on");
     assert_eq!(names.map(|name| passed(&node, name)), [(true, false), (true, false), (true, true), (true, true)]);
-    let replayed = send(&mut Client::new(node.proxy, false), "GET", "/replay", &[("fly-replay-src", "t=1")], b"");
+    let replayed = Client::new(node.proxy, false).call("GET", "/replay", &[("fly-replay-src", "t=1")], b"");
     assert_eq!(replayed.json().unwrap()["fly-replay-src"], "t=1", "no replay was cached");
 }

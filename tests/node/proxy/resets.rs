@@ -10,7 +10,8 @@ use socket2::SockRef;
 
 use crate::harness::process::{Node, free_address};
 use crate::harness::signal::Signal;
-use crate::harness::streams::{WAIT_MAX, add_route};
+use crate::harness::streams::add_route;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::stream::Stream;
 use crate::scenario::upstream::tls::server_config;
 

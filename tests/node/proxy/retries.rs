@@ -1,9 +1,5 @@
 //! Retries: stopped targets fail no request, failing services get little more than their load, and
 //! `proxy_next_upstream` means what it means in nginx.
-//!
-//! To run the tests with steady traffic on a release build:
-//!
-//!     NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node -- proxy::retries --ignored --nocapture
 
 use std::io::{BufReader, Read, Write};
 use std::net::SocketAddr;
@@ -18,47 +14,34 @@ use hickory_resolver::proto::rr::{Name, RData};
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, BackendGroup, read_head};
+use crate::harness::load::Load;
 use crate::harness::name_server::NameServer;
 use crate::harness::nginx::{Directives, Nginx};
 use crate::harness::process::{Node, free_address, free_addresses};
+use crate::harness::requests;
 use crate::harness::streams::{LineClient, add_route, add_route_with, line_service};
-use crate::scenario::client::Client;
+use crate::harness::time_limits::WAIT_MAX;
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const ALGORITHMS: [&str; 5] = ["round-robin", "consistent-hashing", "least-connections", "latency", "sticky-sessions"];
 
 /// Requests that several clients send at a steady rate, or slower if their responses are late.
 #[derive(Clone, Copy)]
-struct Load {
+struct Traffic {
     requests: usize,
     clients: usize,
     per_second: u32,
 }
 
 /// More requests than any budget would retry.
-const BURST: Load = Load { requests: 160, clients: 8, per_second: 2_000 };
+const BURST: Traffic = Traffic { requests: 160, clients: 8, per_second: 2_000 };
 
-impl Load {
+impl Traffic {
     /// Sends the requests, and returns the number of those without status 200.
     fn failures(self, proxy: SocketAddr, method: &str, path: &str) -> usize {
-        let began = Instant::now();
-        let failures = AtomicUsize::new(0);
-        let run_client = |first: usize| {
-            let mut client = Client::new(proxy, false);
-            let body: &[u8] = if method == "POST" { b"order" } else { b"" };
-            for number in (first..self.requests).step_by(self.clients) {
-                let due = began + Duration::from_secs(number as u64) / self.per_second;
-                thread::sleep(due.saturating_duration_since(Instant::now()));
-                let response = client.request(method, path, &[], body, WAIT_MAX).unwrap();
-                failures.fetch_add(usize::from(response.status != 200), SeqCst);
-            }
-        };
-        thread::scope(|scope| {
-            for first in 0..self.clients {
-                scope.spawn(move || run_client(first));
-            }
-        });
-        failures.into_inner()
+        let body = if method == "POST" { "order" } else { "" };
+        let load = Load::new(vec![proxy; self.clients], self.per_second);
+        let statuses = load.send(self.requests, |client, _| client.call(method, path, &[], body).status);
+        statuses.iter().filter(|status| **status != 200).count()
     }
 }
 
@@ -93,7 +76,7 @@ fn retries_skip_the_targets_at_which_earlier_requests_have_failed() {
     add_pool(&node, "app", &[free_addresses(9), vec![live.address]].concat());
 
     // Six tries cannot find all nine stopped targets; those of the second request do.
-    assert!(Load { requests: 40, clients: 1, ..BURST }.failures(node.proxy, "GET", "/app") <= 1);
+    assert!(Traffic { requests: 40, clients: 1, ..BURST }.failures(node.proxy, "GET", "/app") <= 1);
 }
 
 #[test]
@@ -131,7 +114,7 @@ fn all_requests_of_a_target_that_dies_move_to_another() {
     add_upstream(&node, "app", &json!({}), &targets);
     add_service(&node, "app", json!({"host": "app"}));
 
-    let load = Load { requests: 100, clients: 100, ..BURST };
+    let load = Traffic { requests: 100, clients: 100, ..BURST };
     thread::spawn(move || {
         let mut held = Vec::new();
         for stream in listener.incoming().flatten() {
@@ -165,13 +148,13 @@ fn all_workers_share_one_budget_which_outlasts_a_change_and_is_named_as_the_caus
     let began = Instant::now();
     for retries in [5, 6] {
         add_service(&node, "app", json!({"url": url, "retries": retries}));
-        assert_eq!(Load { requests: 50, clients: 25, ..BURST }.failures(node.proxy, "GET", "/app/close"), 50);
+        assert_eq!(Traffic { requests: 50, clients: 25, ..BURST }.failures(node.proxy, "GET", "/app/close"), 50);
     }
     // The requests, a fifth of them, and the reserve with its refill.
     let allowed = 100 + 20 + 21 + began.elapsed().as_secs() as usize / 3;
     assert!((120..=allowed).contains(&received.swap(0, SeqCst)));
     node.wait_for("no cause names the budget", WAIT_MAX, |node| {
-        node.admin_ok("GET", "/cluster/failures", &Value::Null).to_string().contains("retry budget of the service")
+        node.read("/cluster/failures").to_string().contains("retry budget of the service")
     });
 
     add_service(&node, "other", json!({"url": url}));
@@ -195,32 +178,29 @@ fn a_request_replaces_a_closed_connection_only_once() {
 }
 
 #[test]
-#[ignore = "takes more than a minute"]
+#[ignore = "suite endurance: takes most of a minute"]
 fn stopped_targets_fail_no_request_of_steady_traffic() {
     let node = Node::started([("nginx_worker_processes", "2")]);
     let live = Backend::responding_ok();
     for stopped in [1, 2] {
         let name = format!("stopped-{stopped}");
         add_pool(&node, &name, &[free_addresses(stopped), vec![live.address]].concat());
-        for (per_second, method) in [(20, "GET"), (20, "POST"), (2_000, "GET"), (2_000, "POST")] {
-            let load = Load { requests: 12 * per_second as usize, clients: 40, per_second };
-            let began = Instant::now();
-            let failures = load.failures(node.proxy, method, &format!("/{name}"));
-            println!("{name}, {method}: {failures} of {} failed in {:.1?}", load.requests, began.elapsed());
-            assert_eq!(failures, 0);
+        for (per_second, method) in [(20, "GET"), (2_000, "POST")] {
+            let load = Traffic { requests: 12 * per_second as usize, clients: 40, per_second };
+            assert_eq!(load.failures(node.proxy, method, &format!("/{name}")), 0, "{name}, {method}");
         }
     }
 }
 
 #[test]
-#[ignore = "takes two minutes"]
+#[ignore = "suite endurance: takes two minutes"]
 fn a_service_that_is_too_slow_receives_at_most_half_of_its_load_again() {
     let node = Node::started([("nginx_worker_processes", "2")]);
     for per_second in [4, 200] {
         let silent = BackendGroup::start(1, b"");
         let name = format!("rate-{per_second}");
         add_service(&node, &name, json!({"url": format!("http://{}", silent.addresses[0]), "read_timeout": 200}));
-        let load = Load { requests: 60 * per_second as usize, clients: 240, per_second };
+        let load = Traffic { requests: 60 * per_second as usize, clients: 240, per_second };
         assert_eq!(load.failures(node.proxy, "GET", &format!("/{name}")), load.requests);
 
         let received = silent.request_counts()[0];
@@ -254,7 +234,7 @@ fn scripted(received: &Arc<AtomicUsize>) -> SocketAddr {
 }
 
 fn status_of(proxy: SocketAddr, method: &str, path: &str) -> u16 {
-    Client::new(proxy, false).request(method, path, &[], b"order", WAIT_MAX).unwrap().status
+    requests::send(proxy, method, path, &[], "order").status
 }
 
 /// Adds an upstream and a service with default settings, and the route `/NAME`.

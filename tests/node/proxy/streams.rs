@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
-use crate::harness::process::{Node, START_LIMIT, free_address};
+use crate::harness::process::{Node, free_address};
 use crate::harness::signal::Signal;
-use crate::harness::streams::{LineClient, WAIT_MAX, add_route, add_route_with, datagram_service, line_service};
+use crate::harness::streams::{LineClient, add_route, add_route_with, datagram_service, line_service};
+use crate::harness::time_limits::WAIT_MAX;
 
 /// Starts a node that listens for TCP and UDP on the returned address.
 fn started(limits: Option<&str>, settings: &[(&str, &str)]) -> (Node, SocketAddr) {
@@ -18,8 +19,7 @@ fn started(limits: Option<&str>, settings: &[(&str, &str)]) -> (Node, SocketAddr
     let listen = format!("{address} so_keepalive=30m::3, {address} udp");
     let mut node = Node::new([("stream_listen", listen.as_str())].into_iter().chain(settings.iter().copied()));
     node.limits = limits.map(str::to_owned);
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     (node, address)
 }
 
@@ -41,16 +41,12 @@ fn assert_echo(client: &UdpSocket, datagram: &[u8]) {
     assert!(reply[..length] == *datagram, "{length} of {} bytes", datagram.len());
 }
 
-fn metrics(node: &Node) -> String {
-    node.get(node.status, "/metrics").unwrap().text()
-}
-
 fn wait_for_metric(node: &mut Node, line: &str) {
-    node.wait_for(&format!("the metrics lack {line}"), WAIT_MAX, |node| metrics(node).lines().any(|it| it == line));
+    node.wait_for(&format!("the metrics lack {line}"), WAIT_MAX, |node| node.metrics().lines().any(|it| it == line));
 }
 
 fn metric(node: &Node, sample: &str) -> u64 {
-    metrics(node).lines().find_map(|line| line.strip_prefix(sample)?.trim().parse().ok()).unwrap()
+    node.metrics().lines().find_map(|line| line.strip_prefix(sample)?.trim().parse().ok()).unwrap()
 }
 
 #[test]
@@ -68,10 +64,10 @@ fn a_half_closed_stream_is_answered_and_operators_see_it() {
     let mut client = LineClient::connect(address);
     assert_eq!(client.ask("one"), "a one");
     wait_for_metric(&mut node, r#"tidegate_stream_bytes_total{protocol="tcp",direction="egress"} 6"#);
-    let status = node.admin_ok("GET", "/status", &Value::Null);
+    let status = node.read("/status");
     assert_eq!(status["streams"]["tcp"], json!({"open": 1, "total": 2, "received_bytes": 4, "sent_bytes": 6}));
     node.wait_for("the traffic lacks the open stream", WAIT_MAX, |node| {
-        node.admin_ok("GET", "/cluster/traffic?route=lines", &Value::Null)["data"][0]["requests"] == 1
+        node.read("/cluster/traffic?route=lines")["data"][0]["requests"] == 1
     });
     // An open stream keeps its route.
     node.admin_ok("DELETE", "/routes/lines", &Value::Null);
@@ -88,8 +84,8 @@ fn a_half_closed_stream_is_answered_and_operators_see_it() {
     ] {
         wait_for_metric(&mut node, &line);
     }
-    assert!(!metrics(&node).contains("kong_http_requests_total"));
-    let listeners = &node.admin_ok("GET", "/", &Value::Null)["configuration"]["stream_listeners"];
+    assert!(!node.metrics().contains("kong_http_requests_total"));
+    let listeners = &node.read("/")["configuration"]["stream_listeners"];
     assert_eq!((&listeners[0]["port"], &listeners[1]["udp"]), (&json!(address.port()), &json!(true)));
 }
 
@@ -159,7 +155,7 @@ fn streams_are_balanced_over_the_healthy_targets() {
     };
     let wait_for_dead = |node: &mut Node, health: &str| {
         node.wait_for(&format!("the dead target is not {health}"), WAIT_MAX, |node| {
-            let targets = node.admin_ok("GET", "/upstreams/pool/health", &Value::Null)["data"].take();
+            let targets = node.read("/upstreams/pool/health")["data"].take();
             targets.as_array().unwrap().iter().any(|it| it["target"] == dead.to_string() && it["health"] == health)
         });
     };
@@ -232,7 +228,7 @@ fn open_streams_cannot_lock_out_requests_and_unread_bytes_count_as_memory() {
         assert_eq!(client.ask("x"), "a x");
         client
     }));
-    assert_eq!(node.get(node.proxy, "/").unwrap().status, 200);
+    assert_eq!(node.status_of("/"), 200);
     assert_eq!(first.ask("y"), "a y", "a stream that was in use before is not closed for new ones");
     assert!(metric(&node, r#"tidegate_client_connections_closed_total{limit="connections"}"#) >= 150 - 64);
     drop(crowd);
@@ -303,7 +299,7 @@ fn a_cluster_shares_the_limits_on_open_and_new_connections() {
     limit(json!({"day": 3, "limit_by": "route"}));
     (0..3).for_each(|_| assert!(connect(0).is_some()));
     fleet.until("the count has not reached the second node", |fleet| {
-        let counters = fleet.nodes[1].admin_ok("GET", "/cluster/limits", &Value::Null);
+        let counters = fleet.nodes[1].read("/cluster/limits");
         counters["data"].as_array().unwrap().iter().any(|counter| counter["remote"] == 3)
     });
     assert!(connect(1).is_none() && connect(0).is_none());

@@ -1,7 +1,6 @@
 //! A node that was suspended, and resumes.
 
-use std::io::{BufReader, Write};
-use std::net::TcpStream;
+use std::io::BufReader;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,14 +13,11 @@ use crate::harness::fleet::Fleet;
 use crate::harness::fly_app::FlyApp;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
+use crate::harness::requests;
 use crate::harness::signal::Signal;
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::time_limits::WAIT_MAX;
 
 const CAUGHT_UP: &str = "the node has caught up";
-
-fn status(node: &Node, path: &str) -> u16 {
-    node.get(node.proxy, path).unwrap().status
-}
 
 /// Stops the second node for a time, in which a key is revoked and a quota is spent. Returns the statuses of the requests
 /// that wait for it in its socket.
@@ -33,18 +29,17 @@ fn suspend(fleet: &Fleet, customer: &str, length: Duration) -> [u16; 2] {
         assert_eq!(fleet.admin(0, "POST", &path, json!({"key": name})).status, 201);
     }
     let sleeper = &fleet.nodes[1];
-    assert_eq!(status(sleeper, &format!("/?apikey={revoked}")), 200);
+    assert_eq!(sleeper.status_of(&format!("/?apikey={revoked}")), 200);
 
     let end = Instant::now() + length;
     fleet.relay.cut(0, 1);
     sleeper.signal(Signal::STOP);
     assert_eq!(fleet.admin(0, "DELETE", &format!("/consumers/{revoked}"), Value::Null).status, 204);
-    fleet.until("the quota is not spent", |fleet| status(&fleet.nodes[0], &format!("/?apikey={spent}")) == 429);
+    fleet.until("the quota is not spent", |fleet| fleet.nodes[0].status_of(&format!("/?apikey={spent}")) == 429);
     thread::sleep(end.saturating_duration_since(Instant::now()));
 
     let clients = [revoked, spent].map(|key| {
-        let mut client = TcpStream::connect(sleeper.proxy).unwrap();
-        write!(client, "GET /?apikey={key} HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+        let client = requests::begin(sleeper.proxy, format!("GET /?apikey={key} HTTP/1.1\r\nHost: a\r\n\r\n"));
         BufReader::new(client)
     });
     fleet.relay.heal();
@@ -91,7 +86,7 @@ fn a_node_that_resumes_alone_serves_after_a_bounded_wait() {
     fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
     fleet.nodes[0].kill();
     fleet.clock.set_offset(HOUR);
-    assert_eq!(status(&fleet.nodes[1], "/"), 401);
+    assert_eq!(fleet.nodes[1].status_of("/"), 401);
     fleet.nodes[1].wait_for_log("the node has not caught up");
 }
 
@@ -109,12 +104,12 @@ fn after_a_jump_of_the_clock_nothing_from_before_is_trusted() {
     let mut node = node.into_ready();
     app.add_service(&node, "moved", "fra.shop.internal", &[]);
     app.add_service(&node, "stays", "iad.shop.internal", &[]);
-    assert_eq!([status(&node, "/moved"), status(&node, "/stays")], [200, 200]);
+    assert_eq!([node.status_of("/moved"), node.status_of("/stays")], [200, 200]);
     app.publish(&["iad"]);
     writer.admin_ok("POST", "/routes", &json!({"paths": ["/new"]}));
     node.clock.set_offset(HOUR);
     node.wait_for_log(CAUGHT_UP);
-    assert_eq!([status(&node, "/moved"), status(&node, "/stays")], [503, 200]);
+    assert_eq!([node.status_of("/moved"), node.status_of("/stays")], [503, 200]);
     assert_eq!(app.machines[1].connections.load(SeqCst), 2);
-    node.wait_for("the route is missing", WAIT_MAX, |node| status(node, "/new") == 503);
+    node.wait_for("the route is missing", WAIT_MAX, |node| node.status_of("/new") == 503);
 }

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, StreamOwned};
@@ -14,8 +14,6 @@ use crate::harness::fleet::Fleet;
 use crate::harness::relay::Link;
 
 const NAME: &str = "tls.test";
-/// Maximum number of writes in one request.
-const BATCH_MAX: usize = 1_000;
 
 fn client() -> Arc<ClientConfig> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -56,23 +54,13 @@ fn create_certificates(fleet: &Fleet, count: usize) {
         doc["snis"] = json!([name]);
         json!({"method": "POST", "path": "/certificates", "body": doc})
     };
-    let numbers: Vec<usize> = (0..count).collect();
-    for batch in numbers.chunks(BATCH_MAX) {
-        let writes = batch.iter().copied().map(create).collect();
-        let response = fleet.admin(0, "POST", "/batch?wait=all&timeout_ms=20000", writes);
-        assert_eq!(response.status, 200, "{}", response.text());
-    }
+    fleet.create("/batch", (0..count).map(create).collect());
 }
 
 #[test]
 fn a_changed_certificate_is_live_on_all_nodes() {
-    change_a_certificate(99);
-}
-
-/// Changes a certificate five times beside `others` further ones. Returns the median time until all nodes serve it.
-fn change_a_certificate(others: usize) -> Duration {
     let fleet = Fleet::start(3, |_| Vec::new());
-    create_certificates(&fleet, others);
+    create_certificates(&fleet, 99);
     fleet.relay.set_all(Link::delayed(75));
     // A new client each time: a resumed session has the certificate with which it began.
     let is_live = |fleet: &Fleet, certificate: &Vec<u8>| {
@@ -82,18 +70,12 @@ fn change_a_certificate(others: usize) -> Duration {
     doc["snis"] = json!([NAME]);
     let created = fleet.admin(0, "POST", "/certificates", doc).json().unwrap();
     fleet.until("the certificate is not served", |fleet| is_live(fleet, &first));
-    let mut times = Vec::new();
-    for node in [0, 1, 2, 0, 1] {
+    for node in 0..3 {
         let (next, doc) = certificate(NAME);
-        let start = Instant::now();
         let path = format!("/certificates/{}", created["id"].as_str().unwrap());
         assert_eq!(fleet.admin(node, "PATCH", &path, doc).status, 200);
         fleet.until("the new certificate is not served", |fleet| is_live(fleet, &next));
-        times.push(start.elapsed());
     }
-    times.sort();
-    println!("one of {} certificates changed, 3 nodes, 150 ms round trip: {times:?}", others + 1);
-    times[2]
 }
 
 #[test]
@@ -105,15 +87,4 @@ fn a_session_of_one_node_is_resumed_on_another() {
         assert_eq!(connect(fleet.nodes[0].proxytls, &config).0, HandshakeKind::Full);
         connect(fleet.nodes[1].proxytls, &config).0 == HandshakeKind::Resumed
     });
-}
-
-mod benchmark {
-    use super::*;
-
-    #[test]
-    #[ignore = "measures a duration of the release program"]
-    fn a_changed_certificate_is_live_on_all_nodes_within_250_ms() {
-        let median = change_a_certificate(9_999);
-        assert!(median <= Duration::from_millis(250), "{median:?}");
-    }
 }

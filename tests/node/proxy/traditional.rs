@@ -35,9 +35,9 @@ fn only_the_flavor_traditional_selects_the_older_route_and_obeys_v1() {
     for (flavor, status, path) in [("traditional", 401, "/appitems"), ("traditional_compatible", 200, "/app/items")] {
         let node =
             Node::started([("database", "off"), ("router_flavor", flavor), ("declarative_config_string", &config)]);
-        assert_eq!(node.get(node.proxy, "/v1/admin").unwrap().status, status, "{flavor}");
+        assert_eq!(node.status_of("/v1/admin"), status, "{flavor}");
         assert_eq!(node.get(node.proxy, "/v1/items").unwrap().text(), path, "{flavor}");
-        let explained = node.admin_ok("GET", "/debug/match?url=http://a.test/v1/items", &Value::Null);
+        let explained = node.read("/debug/match?url=http://a.test/v1/items");
         assert_eq!(explained["upstream"]["uri"], path, "{flavor}");
 
         let warnings = check(&node);

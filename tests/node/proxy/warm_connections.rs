@@ -18,7 +18,7 @@ use crate::harness::backend::{Backend, read_head};
 use crate::harness::http2_frames::{END_HEADERS, END_STREAM, GOAWAY, HEADERS, SETTINGS, field, frame};
 use crate::harness::name_server::{NameServer, TTL_S};
 use crate::harness::process::Node;
-use crate::harness::streams::WAIT_MAX;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::rollouts::{fill, start};
 
 type TlsStream = BufReader<StreamOwned<ServerConnection, TcpStream>>;
@@ -154,7 +154,7 @@ fn add_service(node: &Node, name: &str, service: &Value) {
 }
 
 fn get(node: &Node, path: &str) {
-    assert_eq!(node.get(node.proxy, path).unwrap().status, 200, "{path}");
+    assert_eq!(node.status_of(path), 200, "{path}");
 }
 
 fn get_together(node: &Node, name: &str, count: usize) {
@@ -167,8 +167,7 @@ fn use_two_connections(node: &Node, name: &str) {
 }
 
 fn metric(node: &Node, sample: &str) -> u64 {
-    let page = node.get(node.status, "/metrics").unwrap().text();
-    page.lines().find_map(|line| line.strip_prefix(sample)?.trim().parse().ok()).unwrap()
+    node.metric(sample).unwrap() as u64
 }
 
 #[test]
@@ -333,7 +332,7 @@ fn all_workers_share_one_spare_until_the_server_refuses() {
     for _ in 0..8 {
         get(&node, "/far");
     }
-    assert_eq!(node.get(node.proxy, "/far/refused").unwrap().status, 503);
+    assert_eq!(node.status_of("/far/refused"), 503);
     node.wait_for("spares outlast a refusal", WAIT_MAX, |_| open_spares() == 0);
 }
 
@@ -374,7 +373,7 @@ fn spares_end_when_dns_drops_their_address() {
     // No request follows, so the node must renew the name by itself.
     thread::sleep(Duration::from_secs(TTL_S.into()));
     node.wait_for("the target keeps its address", WAIT_MAX, |node| {
-        node.admin_ok("GET", "/upstreams/balanced-d/health", &Value::Null).to_string().contains("127.0.0.2")
+        node.read("/upstreams/balanced-d/health").to_string().contains("127.0.0.2")
     });
     drop(until_dropped);
     node.wait_for("spares go to the old address", WAIT_MAX, |_| http1.iter().all(|(_, server)| !has_spare(server)));

@@ -1,29 +1,21 @@
 //! `rate-limiting-advanced` and `service-protection` on real nodes.
 
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
-use crate::scenario::client::{Client, Response};
+use crate::harness::requests;
+use crate::scenario::client::Response;
 
 const NODES: usize = 2;
-/// Maximum time for each wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 /// A window size that no calendar has. No count of a test fades noticeably in it.
 const LONG_S: u64 = 500_000;
 
-fn post(fleet: &Fleet, path: &str, body: Value) -> Value {
-    let response = fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=30000"), body);
-    assert_eq!(response.status, 201, "{path}: {}", response.text());
-    response.json().unwrap()
-}
-
 fn get(fleet: &Fleet, node: usize, path: &str, key: &str) -> Response {
-    let headers = [("apikey".to_owned(), key.to_owned())];
-    Client::new(fleet.nodes[node].proxy, false).request("GET", path, &headers, b"", WAIT_MAX).unwrap()
+    requests::get(fleet.nodes[node].proxy, path, &[("apikey", key)])
 }
 
 fn statuses<const N: usize>(fleet: &Fleet, path: &str, keys: [&str; N]) -> [u16; N] {
@@ -32,13 +24,13 @@ fn statuses<const N: usize>(fleet: &Fleet, path: &str, keys: [&str; N]) -> [u16;
 
 /// Adds a service with the route `/NAME` and these plugins, and waits until all nodes have it.
 fn add_service(fleet: &Fleet, backend: &Backend, name: &str, plugins: &[Value]) {
-    post(fleet, "/services", json!({"name": name, "url": backend.url()}));
+    fleet.create("/services", json!({"name": name, "url": backend.url()}));
     for plugin in [json!({"name": "key-auth"})].iter().chain(plugins) {
-        post(fleet, &format!("/services/{name}/plugins"), plugin.clone());
+        fleet.create(&format!("/services/{name}/plugins"), plugin.clone());
     }
-    post(fleet, &format!("/services/{name}/routes"), json!({"paths": [format!("/{name}")]}));
+    fleet.create(&format!("/services/{name}/routes"), json!({"paths": [format!("/{name}")]}));
     let is_active = |fleet: &Fleet| (0..NODES).all(|node| get(fleet, node, &format!("/{name}"), "none").status == 401);
-    fleet.until_within(WAIT_MAX, "the route is not active", is_active);
+    fleet.until("the route is not active", is_active);
 }
 
 /// Returns a plugin with a limit in a long sliding window for the cluster, and these further members in its config.
@@ -52,8 +44,8 @@ fn advanced(limit: u64, members: Value) -> Value {
 fn advanced_limits_work_in_a_cluster() {
     let (fleet, backend) = (Fleet::start(NODES, |_| Vec::new()), Backend::responding_ok());
     for name in ["ann", "bob", "eve"] {
-        post(&fleet, "/consumers", json!({"username": name}));
-        post(&fleet, &format!("/consumers/{name}/key-auth"), json!({"key": name}));
+        fleet.create("/consumers", json!({"username": name}));
+        fleet.create(&format!("/consumers/{name}/key-auth"), json!({"key": name}));
     }
     a_sliding_window_counts_the_requests_of_all_nodes(&fleet, &backend);
     a_group_shares_its_tier_and_refusals_spare_the_limit_of_the_service(&fleet, &backend);
@@ -69,7 +61,7 @@ fn a_sliding_window_counts_the_requests_of_all_nodes(fleet: &Fleet, backend: &Ba
     assert_eq!(first.header("ratelimit-policy"), Some(r#""500000s";q=3;w=500000"#));
     get(fleet, 0, "/shared", "ann");
     assert_eq!(statuses(fleet, "/shared", ["ann", "ann", "bob"])[1..], [429, 200]);
-    fleet.until_within(WAIT_MAX, "the other node lacks the count", |fleet| {
+    fleet.until("the other node lacks the count", |fleet| {
         let list = fleet.admin(1, "GET", "/cluster/limits", Value::Null).json().unwrap();
         list["data"].as_array().unwrap().iter().any(|row| row["period"] == "500000s sliding" && row["remaining"] == 0)
     });
@@ -79,9 +71,9 @@ fn a_sliding_window_counts_the_requests_of_all_nodes(fleet: &Fleet, backend: &Ba
 }
 
 fn a_group_shares_its_tier_and_refusals_spare_the_limit_of_the_service(fleet: &Fleet, backend: &Backend) {
-    let group = post(fleet, "/consumer_groups", json!({"name": "free"}));
+    let group = fleet.create("/consumer_groups", json!({"name": "free"}));
     for name in ["ann", "bob"] {
-        post(fleet, "/consumer_groups/free/consumers", json!({"consumer": name}));
+        fleet.create("/consumer_groups/free/consumers", json!({"consumer": name}));
     }
     let mut tier = advanced(2, json!({"identifier": "consumer-group", "strategy": "local"}));
     tier["consumer_group"] = json!({"id": group["id"]});
@@ -96,7 +88,7 @@ fn shadow_mode_shows_the_refusals_of_all_nodes(fleet: &Fleet, backend: &Backend)
     for (node, key) in [(0, "ann"), (0, "ann"), (1, "ann"), (1, "ann"), (1, "ann"), (1, "bob")] {
         assert_eq!(get(fleet, node, "/trial", key).status, 200);
     }
-    fleet.until_within(WAIT_MAX, "the refusals of a node are missing", |fleet| {
+    fleet.until("the refusals of a node are missing", |fleet| {
         let list = fleet.admin(0, "GET", "/cluster/limits/shadow", Value::Null).json().unwrap();
         let rows = list["data"].as_array().unwrap().iter().map(|row| json!([row["identifier"], row["requests"]]));
         rows.collect::<Vec<_>>() == [json!(["ann", 3])]
@@ -110,10 +102,7 @@ fn a_throttled_request_passes_in_a_later_window(fleet: &Fleet, backend: &Backend
     add_service(fleet, backend, "patient", &[advanced(1, members)]);
     let window = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 2;
     let (first, proxy) = (window(), fleet.nodes[0].proxy);
-    let send = move || {
-        let headers = [("apikey".to_owned(), "ann".to_owned())];
-        Client::new(proxy, false).request("GET", "/patient", &headers, b"", WAIT_MAX).unwrap().status
-    };
+    let send = move || requests::get(proxy, "/patient", &[("apikey", "ann")]).status;
     assert_eq!([(); 3].map(|()| thread::spawn(send)).map(|client| client.join().unwrap()), [200; 3]);
     assert!(window() >= first + 2, "each window admits one request");
 }
@@ -121,10 +110,10 @@ fn a_throttled_request_passes_in_a_later_window(fleet: &Fleet, backend: &Backend
 fn a_strict_limit_of_any_length_takes_the_rights_of_a_peer(fleet: &Fleet, backend: &Backend) {
     let members = json!({"window_type": "fixed", "guarantee": "strict", "strict_wait_ms": 10_000});
     add_service(fleet, backend, "exact", &[advanced(4, members)]);
-    fleet.until_within(WAIT_MAX, "strict limits do not begin", |fleet| {
+    fleet.until("strict limits do not begin", |fleet| {
         fleet.admin(0, "POST", "/cluster/strict", Value::Null).status < 300
     });
-    fleet.until_within(WAIT_MAX, "the weights do not settle", |fleet| {
+    fleet.until("the weights do not settle", |fleet| {
         (0..NODES).all(|node| fleet.metric(node, r#"tidegate_limits_strict_standing{standing="settled"}"#) == 1.0)
     });
     assert_eq!(statuses(fleet, "/exact", ["ann"; 5]), [200, 200, 200, 200, 429]);

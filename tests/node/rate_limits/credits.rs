@@ -6,16 +6,16 @@ use crate::harness::backend::Backend;
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, settings_of};
-use crate::rate_limits::lasting::{replace, start_all, stop_all};
-use crate::rate_limits::usage::{WAIT_MAX, admitted, configuration, lines, two_limits, usage, without_store};
-use crate::scenario::client::Client;
+use crate::harness::process::{Node, settings_of, start_all};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::lasting::{replace, stop_all};
+use crate::rate_limits::usage::{admitted, configuration, lines, two_limits, usage, without_store};
 
 /// Sends a form with an `Idempotency-Key`, and returns the status and the body.
 pub fn keyed(node: &Node, path: &str, key: &str, form: &str) -> (u16, Value) {
     let headers = [("Idempotency-Key", key), ("Content-Type", "application/x-www-form-urlencoded")];
-    let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let response = Client::new(node.admin, false).request("POST", path, &headers, form.as_bytes(), WAIT_MAX).unwrap();
+    let response = requests::send(node.admin, "POST", path, &headers, form);
     (response.status, response.json().unwrap())
 }
 
@@ -25,28 +25,14 @@ fn credit(node: &Node, consumer: &str, amount: u64) -> String {
 }
 
 fn listed(node: &Node, path: &str) -> Vec<String> {
-    lines(&node.admin_ok("GET", path, &Value::Null), &["identifier", "amount", "state"])
-}
-
-pub fn run(node: &Node, words: &str) -> String {
-    let output = node.command(words).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
-
-pub fn import(node: &Node, text: &str) {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), text).unwrap();
-    run(node, &format!("config db_import {}", file.path().display()));
+    lines(&node.read(path), &["identifier", "amount", "state"])
 }
 
 /// Starts two nodes with a store that has `configuration`.
 pub fn fleet_with(configuration: &Value, settings: &[(String, String)]) -> Fleet {
     let mut fleet = Fleet::new(2, |_| settings.to_vec());
-    import(&fleet.nodes[0], &configuration.to_string());
-    fleet.nodes.iter_mut().for_each(Node::start);
-    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
-    fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+    fleet.nodes[0].import(&configuration.to_string());
+    fleet = fleet.started();
     fleet
 }
 
@@ -83,8 +69,7 @@ fn a_key_credits_once_and_a_revocation_lasts(mut fleet: Fleet) -> Fleet {
         );
     }
     fleet.nodes[1].stop(WAIT_MAX);
-    fleet.nodes[1].start();
-    fleet.nodes[1].wait_ready(WAIT_MAX);
+    fleet.nodes[1].start_ready();
     assert_eq!(give(&fleet, 1, "consumer=ann&service=a&amount=500"), first);
     until_ann_has(&fleet, 20);
     let all = ["ann 20 active", "ann 500 revoked", "bob 3 revoked"];
@@ -94,7 +79,7 @@ fn a_key_credits_once_and_a_revocation_lasts(mut fleet: Fleet) -> Fleet {
 }
 
 #[test]
-#[ignore = "restarts a cluster several times with each store"]
+#[ignore = "suite endurance: restarts a cluster several times with each store"]
 fn ended_credits_are_listed_with_both_stores() {
     let backend = Backend::responding_ok();
     for settings in [embedded(), settings_of(&Server::shared().create_database())] {
@@ -157,21 +142,20 @@ fn an_export_carries_credits_and_revocations_to_another_store() {
     assert_eq!(admitted(&node, "/a", "ann", 5), 4);
     let first = keyed(&node, "/usage/credit", "order-1", "consumer=ann&service=a&amount=3");
     let revoked = credit(&node, "ann", 500);
-    let older = run(&node, "config db_export --running -");
-    run(&node, &format!("limits revoke {revoked}"));
-    let mut export = run(&node, "config db_export --running -");
+    let older = node.run("config db_export --running -");
+    node.run(&format!("limits revoke {revoked}"));
+    let mut export = node.run("config db_export --running -");
     let expected = ["ann 3 active", "ann 500 revoked"];
     for settings in [embedded(), settings_of(&database)] {
         assert_eq!(node.stop(WAIT_MAX), Some(0));
         node.change_setting("declarative_config_string", "");
         settings.iter().for_each(|(name, value)| node.change_setting(name, value));
-        [&export, &older].iter().for_each(|text| import(&node, text));
-        node.start();
-        node.wait_ready(WAIT_MAX);
+        [&export, &older].iter().for_each(|text| node.import(text));
+        node.start_ready();
         assert_eq!(usage(&node, "consumer=ann&service=a", &["counted", "remaining"]), ["4 3"]);
         assert_eq!(listed(&node, "/usage/credits"), expected);
         assert_eq!(keyed(&node, "/usage/credit", "order-1", "consumer=ann&service=a&amount=3"), first);
-        export = run(&node, "config db_export -");
+        export = node.run("config db_export -");
     }
     assert_eq!(admitted(&node, "/a", "ann", 5), 3);
 
@@ -188,9 +172,8 @@ fn a_key_outlasts_its_window_and_credits_have_pages() {
         {"name": "rate-limiting-advanced", "service": "b", "config": ten_years},
     ]);
     let mut node = Node::new(embedded());
-    import(&node, &configuration(&backend, plugins).to_string());
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.import(&configuration(&backend, plugins).to_string());
+    node.start_ready();
     let hour = std::time::Duration::from_secs(3_600);
     node.clock.next_window(hour);
     let reset = || keyed(&node, "/consumers/bob/usage/reset", "reset-1", "service=a");
@@ -199,19 +182,19 @@ fn a_key_outlasts_its_window_and_credits_have_pages() {
     assert_eq!((reset(), admitted(&node, "/a", "bob", 1)), (first, 0));
 
     let command = "limits credit 5 --consumer ann --service a --idempotency-key order-1";
-    let printed = run(&node, command);
+    let printed = node.run(command);
     (0..2).for_each(|_| _ = node.clock.next_window(hour));
-    assert_eq!(run(&node, command), printed);
+    assert_eq!(node.run(command), printed);
     assert_eq!(admitted(&node, "/a", "ann", 5), 4);
-    run(&node, "limits credit 6 --consumer ann --service b");
+    node.run("limits credit 6 --consumer ann --service b");
 
-    let page = node.admin_ok("GET", "/usage/credits?consumer=ann&size=1", &Value::Null);
+    let page = node.read("/usage/credits?consumer=ann&size=1");
     assert_eq!(lines(&page, &["amount", "state"]), ["6 active"]);
-    let page = node.admin_ok("GET", page["next"].as_str().unwrap(), &Value::Null);
+    let page = node.read(page["next"].as_str().unwrap());
     assert_eq!((lines(&page, &["amount", "state"]), &page["next"]), (vec!["5 ended".to_owned()], &Value::Null));
     let id = page["data"][0]["id"].as_str().unwrap();
-    assert!(printed.contains(id) && run(&node, "limits credits").contains(id), "{printed}");
-    assert_eq!(run(&node, "limits credits --consumer bob").lines().count(), 1);
+    assert!(printed.contains(id) && node.run("limits credits").contains(id), "{printed}");
+    assert_eq!(node.run("limits credits --consumer bob").lines().count(), 1);
 
     assert_eq!(keyed(&node, "/usage/credit", &"k".repeat(256), "consumer=ann&service=a&amount=1").0, 400);
     for (method, path, status) in [
@@ -230,14 +213,13 @@ fn the_audit_log_has_the_client_of_a_correction_and_a_credit_outlasts_its_limit(
     let by_ip = json!({"name": "rate-limiting", "service": "b", "config": {"year": 4, "limit_by": "ip"}});
     let plan = json!({"name": "rate-limiting", "instance_name": "plan", "service": "a", "config": {"year": 4}});
     let node = Node::new(embedded());
-    import(&node, &configuration(&backend, json!([plan, by_ip])).to_string());
+    node.import(&configuration(&backend, json!([plan, by_ip])).to_string());
     let node = node.into_ready();
 
     node.admin_ok("POST", "/usage/reset", &json!({"consumer": "ann"}));
     node.admin_ok("POST", "/usage/reset", &json!({"ip": "192.0.2.1"}));
-    run(&node, &format!("limits revoke {}", credit(&node, "bob", 5)));
-    let id =
-        |name| node.admin_ok("GET", &format!("/consumers/{name}"), &Value::Null)["id"].as_str().unwrap().to_owned();
+    node.run(&format!("limits revoke {}", credit(&node, "bob", 5)));
+    let id = |name| node.read(&format!("/consumers/{name}"))["id"].as_str().unwrap().to_owned();
     let [ann, bob] = ["ann", "bob"].map(id);
     let mut expected = [
         format!("consumers {bob}"),
@@ -246,7 +228,7 @@ fn the_audit_log_has_the_client_of_a_correction_and_a_credit_outlasts_its_limit(
         format!("consumers {bob}"),
     ];
     expected.sort();
-    assert_eq!(lines(&node.admin_ok("GET", "/audit", &Value::Null), &["kind", "id"]), expected);
+    assert_eq!(lines(&node.read("/audit"), &["kind", "id"]), expected);
 
     node.admin_ok("DELETE", "/plugins/plan", &Value::Null);
     assert_eq!(listed(&node, "/consumers/bob/usage/credits?period=year"), ["bob 5 revoked"]);
@@ -254,16 +236,16 @@ fn the_audit_log_has_the_client_of_a_correction_and_a_credit_outlasts_its_limit(
 }
 
 #[test]
-#[ignore = "waits for the strict weights of five nodes"]
+#[ignore = "suite endurance: waits for the strict weights of five nodes"]
 fn a_credit_on_a_hard_plan_is_whole_after_a_move_to_a_strict_one_on_five_nodes() {
     let backend = Backend::responding_ok();
     let database = Server::shared().create_database();
     let mut fleet = Fleet::new(5, |_| settings_of(&database));
     fleet.clock.reserve(HOUR / 10, HOUR);
     let plan = |mode| json!({"limits": [{"period": "month", "limit": 100, "mode": mode}], "strict_wait_ms": 10_000});
-    import(&fleet.nodes[0], &configuration(&backend, json!([{"name": "quota", "config": plan("hard")}])).to_string());
+    fleet.nodes[0].import(&configuration(&backend, json!([{"name": "quota", "config": plan("hard")}])).to_string());
     fleet = fleet.started();
-    let write = |path: &str, body| fleet.nodes[0].admin_ok("POST", &format!("{path}?wait=all&timeout_ms=30000"), &body);
+    let write = |path: &str, body| fleet.nodes[0].write_everywhere("POST", path, body);
     write("/consumer_groups", json!({"name": "strict"}));
     write("/consumer_groups/strict/plugins", json!({"name": "quota", "config": plan("strict")}));
 

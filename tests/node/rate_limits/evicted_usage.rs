@@ -6,7 +6,7 @@ use std::io::Cursor;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
@@ -20,21 +20,22 @@ use tidegate_limits::usage::part::{PartHead, PartReader, PartWriter};
 use tidegate_limits::usage::segments::HOURLY_DAYS;
 use uuid::Uuid;
 
-use crate::harness::fleet::PortForwarder;
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, START_LIMIT, settings_of};
+use crate::harness::process::{Node, START_LIMIT, settings_of, start_all};
+use crate::harness::tcp_relay::TcpRelay;
 use crate::harness::tools;
-use crate::rate_limits::lasting::{fleet, start_all};
+use crate::rate_limits::lasting::fleet;
 
 const REGIONS: usize = 3;
-const ROUTES: u128 = 10;
-const FEW: Traffic = Traffic { customers: 300, daily_requests: 3_000 };
+const FEW: Traffic = Traffic { customers: 300, daily_requests: 3_000, regions: REGIONS, routes: 10 };
 
 /// Every day has the same requests, spread over the customers by Zipf's law.
 #[derive(Clone, Copy)]
 struct Traffic {
     customers: usize,
     daily_requests: u64,
+    regions: usize,
+    routes: u128,
 }
 
 /// The requests of one day.
@@ -84,17 +85,17 @@ fn generate(prefix: &Path, traffic: Traffic, day: u32) -> DaySums {
         let name = route.map(|number| format!("route-{number}"));
         Some(Arc::new(UsageContext::new(route.map(Uuid::from_u128), name, vec![terms.clone()])))
     };
-    let routes = Vec::from_iter((1..=ROUTES).map(Some).map(context));
+    let routes = Vec::from_iter((1..=traffic.routes).map(Some).map(context));
     let harmonic: f64 = (1..=traffic.customers).map(|rank| 1.0 / rank as f64).sum();
     let mut customers = Vec::from_iter(0..traffic.customers);
-    customers.sort_by_key(|number| customer_id(*number));
+    customers.sort_by_cached_key(|number| customer_id(*number));
 
     let hours = if day + HOURLY_DAYS < today() { 1 } else { 24 };
     let mut random = Random(7);
     let mut sums = DaySums::default();
-    let mut writers: [PartWriter; REGIONS] = Default::default();
+    let mut writers = Vec::from_iter((0..traffic.regions).map(|_| PartWriter::default()));
     for number in customers {
-        let writer = &mut writers[number % REGIONS];
+        let writer = &mut writers[number % traffic.regions];
         let consumer = customer_id(number);
         let [username, custom_id] = ["customer", "cus"].map(|word| Some(format!("{word}-{number}")));
         let names = UsageNames { username, custom_id, service: Some("api".into()) };
@@ -104,7 +105,7 @@ fn generate(prefix: &Path, traffic: Traffic, day: u32) -> DaySums {
         }
 
         let key = UsageKey { consumer, credential: customer_id(traffic.customers + number), service: Uuid::max() };
-        let mean = traffic.daily_requests as f64 / harmonic / (number + 1) as f64 / ROUTES as f64;
+        let mean = traffic.daily_requests as f64 / harmonic / (number + 1) as f64 / traffic.routes as f64;
         for route in &routes {
             let requests = (mean + random.between(0, 999) as f64 / 1_000.0) as u64;
             let drawn = random.between(0, DAY_S * 999);
@@ -160,7 +161,6 @@ fn fill(database: &Database, traffic: Traffic, days: u32) -> DaySums {
     let sums = generate(node.prefix(), traffic, hourly);
     node.start();
     node.wait_for("the parts are not stored", 5 * START_LIMIT, |_| {
-        std::thread::sleep(Duration::from_millis(100));
         database.sql("SELECT count(*) FROM usage_parts WHERE region <> 'local'") == (2 * REGIONS).to_string()
     });
     node.kill();
@@ -197,34 +197,29 @@ fn sum(csv: &str, column: &str) -> u64 {
 }
 
 fn problems(node: &Node) -> String {
-    node.admin_ok("GET", "/cluster", &Value::Null)["problems"].to_string()
+    node.read("/cluster")["problems"].to_string()
 }
 
 /// Starts a node on an empty disk, which must end with at most `room` bytes of usage, and never have more than `peak_max`.
-fn check_new_node(traffic: Traffic, days: u32, setting: Option<&str>, room: u64, peak_max: u64) {
-    let began = Instant::now();
+fn check_new_node(traffic: Traffic, days: u32, room: u64, peak_max: u64) {
     let database = Server::shared().create_database();
     let daily = fill(&database, traffic, days);
-    println!("{:.0?}: the database has {days} days of {} requests", began.elapsed(), daily.all);
 
     let mut node = Node::new(settings_of(&database));
-    if let Some(size) = setting {
-        node.change_setting("usage_max_size", size);
-    }
+    node.change_setting("usage_max_size", &format!("{}k", room >> 10));
     let mut node = node.into_ready();
     node.admin_ok("POST", "/plugins", &json!({ "name": "metering" }));
     let mut peak = 0;
     // The node also has a part of its own, whose name begins with this date.
     let date = database.sql(&format!("SELECT DATE '1970-01-01' + {}", today()));
     node.wait_for("the node lacks days, or they do not fit", 10 * START_LIMIT, |node| {
-        std::thread::sleep(Duration::from_millis(100));
         let files = files(node);
         let len = files.values().sum();
         peak = peak.max(len);
         files.range(..date.clone()).count() == REGIONS * days as usize && len <= room
     });
     let kept_days = days as usize - stubs(&node).len() / REGIONS;
-    println!("{:.0?}: the node keeps {kept_days} days, and had at most {peak} bytes", began.elapsed());
+    println!("the node keeps {kept_days} days, and had at most {peak} bytes");
     assert!(peak <= peak_max && files(&node).values().sum::<u64>() > room / 2);
 
     let first = customer_id(0);
@@ -240,16 +235,11 @@ fn check_new_node(traffic: Traffic, days: u32, setting: Option<&str>, room: u64,
     let statements = csv(&node, &format!("statements?at={}&consumer={first}", month.start_s));
     assert_eq!(sum(&statements, "used"), (month.end_s - month.start_s) / DAY_S * daily.of_first_customer);
     assert!(statements.ends_with(",true,\r\n"), "{statements}");
-    println!(
-        "{:.0?}: the reports are whole, with a peak of {:.0} MB of memory",
-        began.elapsed(),
-        node.memory_mb("VmHWM:")
-    );
 }
 
 #[test]
 fn a_new_node_keeps_the_days_that_fit_and_reports_all() {
-    check_new_node(FEW, 64, Some("400k"), 400 << 10, 2 * PIECES_LEN as u64);
+    check_new_node(FEW, 64, 400 << 10, 2 * PIECES_LEN as u64);
 }
 
 #[test]
@@ -257,7 +247,7 @@ fn evicted_days_have_the_same_reports_and_outlast_outages_erasures_and_restores(
     let database = Server::shared().create_database();
     let mut settings = settings_of(&database);
     let port = &mut settings.iter_mut().find(|(name, _)| name == "pg_port").unwrap().1;
-    let forwarder = PortForwarder::to(port.parse().unwrap());
+    let forwarder = TcpRelay::to(port.parse().unwrap());
     *port = forwarder.port.to_string();
 
     let mut fleet = fleet(2, &settings);
@@ -292,7 +282,7 @@ fn evicted_days_have_the_same_reports_and_outlast_outages_erasures_and_restores(
     }
     let mut next = json!(format!("/usage/{all}&size=70"));
     while let Some(path) = next.as_str() {
-        let [page, expected] = [node, &without_database].map(|node| node.admin_ok("GET", path, &Value::Null));
+        let [page, expected] = [node, &without_database].map(|node| node.read(path));
         assert_eq!(page["data"], expected["data"]);
         next = page["next"].clone();
     }
@@ -301,7 +291,7 @@ fn evicted_days_have_the_same_reports_and_outlast_outages_erasures_and_restores(
     forwarder.close();
     let refused = node.admin("GET", &format!("/usage/{all}"), &Value::Null).unwrap();
     assert!(refused.status == 503 && refused.text().contains("left to the database"), "{}", refused.text());
-    node.admin_ok("GET", &format!("/usage/report?from={}", start_s(oldest + 3)), &Value::Null);
+    node.read(&format!("/usage/report?from={}", start_s(oldest + 3)));
     forwarder.open();
     let report = |node: &Node| node.admin("GET", &format!("/usage/{all}&by="), &Value::Null).unwrap().json().unwrap();
     fleet.until("the days are not final", |fleet| report(&fleet.nodes[0])["final"] == true);
@@ -329,16 +319,40 @@ fn evicted_days_have_the_same_reports_and_outlast_outages_erasures_and_restores(
     fleet.until("the problem stays", |fleet| !problems(&fleet.nodes[0]).contains("usage_damaged"));
 }
 
-mod benchmark {
+mod capacity {
     use super::*;
 
-    /// The local snapshot of 100,000 customers while it is rewritten, and their counts.
-    const OTHER_FILES_LEN: u64 = 240_000_000;
+    /// With `CUSTOMERS=100000`, the node has the default of `usage_max_size`, and the database takes 7 GB.
+    #[test]
+    #[ignore = "suite capacity: fills a database with 400 days"]
+    fn the_400_days_of_many_customers_fit_into_the_room_for_usage() {
+        let customers = std::env::var("CUSTOMERS").map_or(4_000, |count| count.parse().unwrap());
+        let scaled = |of_100_000: u64| of_100_000 * customers as u64 / 100_000;
+        let traffic = Traffic { customers, daily_requests: scaled(30 * DAY_S), ..FEW };
+        let room = scaled(300 << 20);
+        check_new_node(traffic, 400, room, scaled(360_000_000).max(room + 2 * PIECES_LEN as u64));
+    }
 
     #[test]
-    #[ignore = "fills a database with 7 GB"]
-    fn the_400_days_of_100_000_customers_fit_into_600_mb() {
-        let traffic = Traffic { customers: 100_000, daily_requests: 30 * DAY_S };
-        check_new_node(traffic, 400, None, 300 << 20, 600_000_000 - OTHER_FILES_LEN);
+    #[ignore = "suite capacity: generates a month of 100,000 customers in 35 regions"]
+    fn reports_and_statements_of_a_month_stream_in_little_memory() {
+        let traffic = Traffic { customers: 100_000, daily_requests: 200_000, regions: 35, routes: 1 };
+        let day_of = |unix_s: u64| (unix_s / DAY_S) as u32;
+        let LimitPeriod { start_s: from, end_s: to, .. } = month_of(day_of(month_of(today()).start_s) - 1);
+        let node = Node::new([("database", "embedded")]);
+        let daily = Vec::from_iter((day_of(from)..day_of(to)).map(|day| generate(node.prefix(), traffic, day).all));
+        let node = node.into_ready();
+
+        let before_mb = node.memory().peak_mb;
+        for (target, column, days) in [
+            (format!("report?from={from}&to={to}&by=consumer"), "requests", &daily[..]),
+            (format!("report?from={from}&to={}&by=consumer,day", from + 7 * DAY_S), "requests", &daily[..7]),
+            (format!("statements?at={from}"), "used", &daily[..]),
+        ] {
+            assert_eq!(sum(&csv(&node, &target), column), days.iter().sum::<u64>(), "{target}");
+        }
+        let growth_mb = node.memory().peak_mb - before_mb;
+        println!("the peak has grown by {growth_mb:.0} MB");
+        assert!(growth_mb <= 64.0);
     }
 }

@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::rate_limits::credits::{embedded, fleet_with, import, run};
-use crate::rate_limits::usage::{WAIT_MAX, admitted, configuration, lines, usage};
-use crate::scenario::client::Client;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::credits::{embedded, fleet_with};
+use crate::rate_limits::usage::{admitted, configuration, lines, usage};
 
 fn fullest(node: &Node, size: usize, members: &[&str]) -> Vec<String> {
-    lines(&node.admin_ok("GET", &format!("/cluster/limits/fullest?size={size}"), &Value::Null), members)
+    lines(&node.read(&format!("/cluster/limits/fullest?size={size}")), members)
 }
 
 fn limit(name: &str, service: &str, config: Value) -> Value {
@@ -23,22 +24,19 @@ fn by_tenant(year: u64) -> Value {
 
 fn started(configuration: &Value) -> Node {
     let mut node = Node::new(embedded());
-    import(&node, &configuration.to_string());
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.import(&configuration.to_string());
+    node.start_ready();
     node
 }
 
 fn restart(node: &mut Node) {
     assert_eq!(node.stop(WAIT_MAX), Some(0));
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
 }
 
 /// Sends a request of the tenant `green`, and returns the status.
 fn of_green(node: &Node) -> u16 {
-    let headers = [("X-Tenant".to_owned(), "green".to_owned())];
-    Client::new(node.proxy, false).request("GET", "/b?apikey=bob", &headers, b"", WAIT_MAX).unwrap().status
+    requests::get(node.proxy, "/b?apikey=bob", &[("X-Tenant", "green")]).status
 }
 
 fn page(node: &Node, query: &str) -> String {
@@ -52,7 +50,7 @@ fn submit(node: &Node, page: &str, action: &str, more: &[(&str, &str)]) -> Strin
     let input = Regex::new(r#"<input type="hidden" name="([^"]*)" value="([^"]*)""#).unwrap();
     let fields = input.captures_iter(&form[2]).map(|it| (it[1].to_owned(), it[2].replace("&amp;", "&")));
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).extend_pairs(more).finish();
-    let response = Client::new(node.admin, false).request("POST", &form[1], &[], body.as_bytes(), WAIT_MAX).unwrap();
+    let response = requests::send(node.admin, "POST", &form[1], &[], body);
     assert!(response.status < 400, "{}", response.text());
     response.text()
 }
@@ -64,7 +62,7 @@ fn counters_have_their_current_limit_and_their_name_also_after_a_restart() {
     let mut node = started(&configuration(&backend, json!([quota, by_tenant(3)])));
     let check = |node: &Node, expected: &[&str]| {
         assert_eq!(fullest(node, 9, &["identifier", "used", "limit"]), expected);
-        let of_node = node.admin_ok("GET", "/cluster/limits", &Value::Null);
+        let of_node = node.read("/cluster/limits");
         let of_node = of_node["data"].as_array().unwrap().iter().map(|row| {
             let used = row["limit"].as_u64().unwrap() - row["remaining"].as_u64().unwrap();
             json!({"identifier": row["identifier"], "used": used, "limit": row["limit"]})
@@ -79,7 +77,7 @@ fn counters_have_their_current_limit_and_their_name_also_after_a_restart() {
     check(&node, &["ann 2 2", "bob 2 2", "null 3 3"]);
     let shown = page(&node, "");
     assert!(shown.contains(">Unknown<") && !shown.contains("All routes"), "{shown}");
-    assert!(run(&node, "limits").contains("\nunknown "));
+    assert!(node.run("limits").contains("\nunknown "));
     assert_eq!(of_green(&node), 429);
     check(&node, &["ann 2 2", "bob 2 2", "g\u{2026} 3 3"]);
 
@@ -110,7 +108,7 @@ fn limits_per_node_and_in_shadow_mode_are_marked_on_every_node() {
     let shown = ["identifier", "policy", "shadow", "used", "limit"];
     assert_eq!(fullest(first, 9, &shown), ["ann local false 5 5", "bob local true 1 1"]);
     assert_eq!(usage(first, "consumer=bob&service=b", &["shadow"]), ["true"]);
-    let table = run(first, "limits");
+    let table = first.run("limits");
     assert!(table.contains(" local (per node)  ") && table.contains(" local (per node), shadow "), "{table}");
     let shown = page(first, "");
     assert!(shown.contains("per year, per node") && shown.contains("Not enforced"), "{shown}");
@@ -130,7 +128,7 @@ fn the_console_finds_a_client_by_its_header_and_gives_and_revokes_a_credit() {
     let backend = Backend::responding_ok();
     let node = started(&configuration(&backend, json!([by_tenant(1), limit("quota", "a", json!({"year": 9}))])));
     assert_eq!([(); 2].map(|()| of_green(&node)), [200, 429]);
-    let key = node.admin_ok("GET", "/key-auths/ann", &Value::Null)["id"].as_str().unwrap().to_owned();
+    let key = node.read("/key-auths/ann")["id"].as_str().unwrap().to_owned();
     for (query, used) in [
         ("q=green", "<strong>1</strong> of 1<"),
         ("q=X-Tenant:green", "<strong>1</strong> of 1<"),

@@ -1,19 +1,19 @@
 //! A limit that two routes share, while requests of one of them wait in the queue of a later plugin.
 
-use std::io::{BufReader, Write};
+use std::io::BufReader;
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, RwLock, mpsc};
 use std::thread;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, read_head, response};
 use crate::harness::clock::HOUR;
 use crate::harness::process::Node;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::Client;
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const QUEUE_SIZE: usize = 6;
 
 /// Returns the config of a plugin for a limit per day.
@@ -47,7 +47,7 @@ fn check(node: &Node, name: &str, plugin: &str, config: LimitConfig) {
     let gate = Arc::new(RwLock::new(()));
     let closed = gate.write().unwrap();
     let backend = gated_backend(Arc::clone(&gate));
-    let write = |method, path: &str, body| node.admin_ok(method, &format!("{path}?wait=all&timeout_ms=30000"), &body);
+    let write = |method, path: &str, body| node.write_everywhere(method, path, body);
     write("POST", "/services", json!({"name": name, "url": backend.url()}));
     let limit = write("POST", &format!("/services/{name}/plugins"), json!({"name": plugin, "config": config(10)}));
     for route in ["queued", "direct"] {
@@ -60,7 +60,7 @@ fn check(node: &Node, name: &str, plugin: &str, config: LimitConfig) {
 
     let mut client = Client::new(node.proxy, false);
     let mut direct = || {
-        let response = client.request("GET", &format!("/{name}/direct"), &[], b"", WAIT_MAX).unwrap();
+        let response = client.call("GET", &format!("/{name}/direct"), &[], "");
         format!("{} with {} left", response.status, response.header("ratelimit-remaining").unwrap())
     };
     assert_eq!(direct(), "200 with 9 left", "{name}");
@@ -90,21 +90,17 @@ fn check(node: &Node, name: &str, plugin: &str, config: LimitConfig) {
 
 /// Returns a service that does not answer the route with the queue while `gate` is locked.
 fn gated_backend(gate: Arc<RwLock<()>>) -> Backend {
-    Backend::with_handler(move |stream| {
-        let mut reader = BufReader::new(stream);
-        while let Some(head) = read_head(&mut reader) {
-            if head.text.contains("/queued") {
-                drop(gate.read());
-            }
-            let _ = reader.get_mut().write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+    Backend::answering(move |request| {
+        if request.head.contains("/queued") {
+            drop(gate.read());
         }
+        response(200, "", "")
     })
 }
 
 /// Sends a request to the route with the queue. `statuses` receives `number` and the status of the response.
 fn send_queued(node: &Node, name: &str, number: usize, statuses: mpsc::Sender<(usize, String)>) -> TcpStream {
-    let mut connection = TcpStream::connect(node.proxy).unwrap();
-    write!(connection, "GET /{name}/queued HTTP/1.1\r\nHost: shop\r\n\r\n").unwrap();
+    let connection = requests::begin(node.proxy, format!("GET /{name}/queued HTTP/1.1\r\nHost: shop\r\n\r\n"));
 
     let mut reader = BufReader::new(connection.try_clone().unwrap());
     thread::spawn(move || {

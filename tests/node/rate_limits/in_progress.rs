@@ -8,14 +8,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, read_head, response};
 use crate::harness::fleet::Fleet;
 use crate::harness::http2_frames::{self, END_HEADERS, END_STREAM, FrameClient, HEADERS, RST_STREAM};
+use crate::harness::load::Load;
 use crate::harness::process::{Node, free_address};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::scenario::client::Client;
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const UPGRADE: &str = "Connection: upgrade\r\nUpgrade: websocket\r\n";
 
 /// Starts a backend that responds to `/ok`. It leaves all other exchanges unfinished until the connection closes.
@@ -37,10 +39,7 @@ fn holding_backend() -> Backend {
 
 /// Sends a request and returns its connection.
 fn begin(proxy: SocketAddr, path: &str, headers: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(proxy).unwrap();
-    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\n{headers}\r\n").as_bytes()).unwrap();
-    stream
+    requests::begin(proxy, format!("GET {path} HTTP/1.1\r\nHost: a\r\n{headers}\r\n"))
 }
 
 fn status_of(stream: &TcpStream) -> u16 {
@@ -49,15 +48,11 @@ fn status_of(stream: &TcpStream) -> u16 {
     line[9..].parse().unwrap()
 }
 
-fn status(node: &Node, path: &str) -> u16 {
-    node.get(node.proxy, path).unwrap().status
-}
-
 /// Waits until the metrics show these numbers of requests in progress and of waiting ones.
 fn expect(node: &mut Node, held: u64, waiting: u64) {
     let lines = [format!("tidegate_limits_in_progress {held}"), format!("tidegate_limits_queued {waiting}")];
     node.wait_for(&format!("the metrics lack {lines:?}"), WAIT_MAX, |node| {
-        let page = node.get(node.status, "/metrics").unwrap().text();
+        let page = node.metrics();
         lines.iter().all(|line| page.lines().any(|other| other == line))
     });
 }
@@ -76,15 +71,14 @@ fn every_end_of_an_exchange_frees_its_slot() {
     let mut node =
         Node::new([("database", "embedded".to_owned()), ("proxy_listen", format!("{http1}, {http2} http2"))]);
     node.proxy = http1;
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     add_limit(&node, &backend.url(), json!({"limit": 1}));
 
     for (path, headers, first) in [("/head", "", None), ("/body", "", Some(200)), ("/upgrade", UPGRADE, Some(101))] {
         let client = begin(http1, path, headers);
         assert_eq!(first.map(|_| status_of(&client)), first);
         expect(&mut node, 1, 0);
-        assert_eq!(status(&node, "/ok"), 429, "{path}");
+        assert_eq!(node.status_of("/ok"), 429, "{path}");
         drop(client);
         expect(&mut node, 0, 0);
     }
@@ -105,18 +99,18 @@ fn every_end_of_an_exchange_frees_its_slot() {
     node.admin_ok("PATCH", "/plugins/limit", &queue);
     let (impatient, patient) = (begin(http1, "/ok", ""), begin(http1, "/ok", ""));
     expect(&mut node, 1, 2);
-    assert_eq!(status(&node, "/ok"), 429);
+    assert_eq!(node.status_of("/ok"), 429);
     drop(impatient);
     expect(&mut node, 1, 1);
     drop(first);
     assert_eq!(status_of(&patient), 200);
     expect(&mut node, 0, 0);
 
-    assert_eq!(status(&node, "/close"), 502);
+    assert_eq!(node.status_of("/close"), 502);
     node.admin_ok("PATCH", "/services/s", &json!({"read_timeout": 50}));
-    assert_eq!(status(&node, "/head"), 504);
+    assert_eq!(node.status_of("/head"), 504);
     node.admin_ok("POST", "/plugins", &json!({"name": "request-termination"}));
-    assert_eq!(status(&node, "/ok"), 503);
+    assert_eq!(node.status_of("/ok"), 503);
     expect(&mut node, 0, 0);
 }
 
@@ -141,73 +135,47 @@ fn the_slots_of_a_cluster_are_shared_and_return_when_a_node_is_killed() {
     drop(second);
 }
 
-/// Sends `per_s` requests per second, on as many connections as that takes.
-async fn offer(proxy: SocketAddr, per_s: u32, offered: Arc<AtomicU64>) {
-    let (idle, mut connections) = tokio::sync::mpsc::unbounded_channel();
-    let mut ticks = tokio::time::interval(Duration::from_secs(1) / per_s);
-    loop {
-        ticks.tick().await;
-        let (connection, idle, offered) = (connections.try_recv().ok(), idle.clone(), offered.clone());
-        tokio::spawn(async move {
-            let mut connection = match connection {
-                Some(connection) => connection,
-                None => tokio::io::BufReader::new(tokio::net::TcpStream::connect(proxy).await.ok()?),
-            };
-            connection.write_all(b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\n").await.ok()?;
-            offered.fetch_add(1, Ordering::Relaxed);
-            let mut head = String::new();
-            while !head.ends_with("\r\n\r\n") {
-                connection.read_line(&mut head).await.ok().filter(|length| *length > 0)?;
-            }
-            idle.send(connection).ok()
-        });
-    }
-}
-
-mod benchmark {
+mod accuracy {
     use super::*;
 
     #[test]
-    #[ignore = "measures times, and accuracy at 1,000 requests per second"]
+    #[ignore = "suite accuracy: sends 1,000 requests per second"]
     fn five_nodes_with_ten_times_the_load_keep_100_requests_in_progress() {
         const PHASE: Duration = Duration::from_secs(6);
         let running = Arc::new(AtomicU64::new(0));
         let counted = running.clone();
-        let backend = Backend::with_handler(move |mut stream| {
-            let mut reader = BufReader::new(stream.try_clone().unwrap());
-            while read_head(&mut reader).is_some() {
-                counted.fetch_add(1, Ordering::SeqCst);
-                // From 0.5 to 1.5 s.
-                thread::sleep(Duration::from_millis(500 + (uuid::Uuid::new_v4().as_u128() % 1_000) as u64));
-                counted.fetch_sub(1, Ordering::SeqCst);
-                let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
-            }
+        let backend = Backend::answering(move |_| {
+            counted.fetch_add(1, Ordering::SeqCst);
+            // From 0.5 to 1.5 s.
+            thread::sleep(Duration::from_millis(500 + (uuid::Uuid::new_v4().as_u128() % 1_000) as u64));
+            counted.fetch_sub(1, Ordering::SeqCst);
+            response(200, "", "")
         });
         let mut fleet = Fleet::start_delayed(5, 75);
         add_limit(&fleet.nodes[0], &backend.url(), json!({"limit": 100, "limit_by": "service", "policy": "cluster"}));
-        let (runtime, offered) = (tokio::runtime::Runtime::new().unwrap(), Arc::new(AtomicU64::new(0)));
-        fleet.nodes.iter().for_each(|node| drop(runtime.spawn(offer(node.proxy, 200, offered.clone()))));
-        // Returns the mean and the maximum of the requests at the backend.
-        let measure = |duration: Duration| {
-            let (start, mut samples) = (Instant::now(), Vec::new());
+        let mean_in_progress = |duration: Duration| {
+            let start = Instant::now();
+            let mut samples = Vec::new();
             while start.elapsed() < duration {
                 samples.push(running.load(Ordering::SeqCst));
                 thread::sleep(Duration::from_millis(5));
             }
-            (samples.iter().sum::<u64>() as f64 / samples.len() as f64, samples.into_iter().max().unwrap())
+            samples.iter().sum::<u64>() as f64 / samples.len() as f64
         };
-        let (_, first_max) = measure(Duration::from_secs(3));
-        let before = offered.load(Ordering::Relaxed);
-        let (mean, max) = measure(PHASE);
-        let per_s = (offered.load(Ordering::Relaxed) - before) / PHASE.as_secs();
-        println!("limit 100, {per_s} offered: mean {mean:.1}, maximum {max}; maximum in the first 3 s {first_max}");
-        fleet.nodes[4].kill();
-        let killed = Instant::now();
-        measure(Duration::from_millis(1_500));
-        while measure(Duration::from_millis(250)).0 < 95.0 && killed.elapsed().as_secs() <= 15 {}
-        let (returned, (mean_after, _)) = (killed.elapsed(), measure(PHASE / 2));
-        println!("a node is killed: its slots are back after {returned:.1?}; then mean {mean_after:.1}");
-        assert!([mean, mean_after].iter().all(|mean| (95.0..=105.0).contains(mean)));
-        assert!(returned <= Duration::from_secs(15));
+
+        // A client's next turn comes after the slowest response.
+        let load = Load::new(fleet.nodes.iter().map(|node| node.proxy).cycle().take(1_600), 1_000);
+        let request = |client: &mut Client, _| drop(client.request("HEAD", "/", &[], b"", WAIT_MAX));
+        load.during(request, || {
+            thread::sleep(PHASE / 2);
+            let before = mean_in_progress(PHASE);
+            fleet.nodes[4].kill();
+            // The backend still counts the requests of that node.
+            thread::sleep(Duration::from_millis(1_500));
+            fleet.until("the slots do not return", |_| mean_in_progress(Duration::from_millis(250)) >= 95.0);
+            let after = mean_in_progress(PHASE / 2);
+            println!("limit 100: {before:.1} in progress, and {after:.1} after the kill of a node");
+            assert!([before, after].iter().all(|mean| (95.0..=105.0).contains(mean)));
+        });
     }
 }

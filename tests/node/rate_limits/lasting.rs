@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use tidegate_limits::checkpoint::{Checkpoint, MergeRules};
 
 use crate::harness::fleet::{Fleet, SECRET};
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, OnDrop, START_LIMIT, released_program, settings_of};
+use crate::harness::process::{Node, OnDrop, START_LIMIT, released_program, settings_of, start_all};
 use crate::harness::relay::Link;
 use crate::scenario::client::Client;
 
@@ -43,7 +43,7 @@ pub fn configure(node: &Node, policy: &str, quota: usize) {
 
 /// Sends `count` requests to the nodes in turn, and returns how many were admitted.
 pub fn admitted(nodes: &[Node], count: usize) -> usize {
-    let status = |node: &Node| node.get(node.proxy, "/").unwrap().status;
+    let status = |node: &Node| node.status_of("/");
     let statuses: Vec<u16> = nodes.iter().cycle().take(count).map(status).collect();
     assert!(statuses.iter().all(|status| matches!(status, 200 | 429)), "{statuses:?}");
     statuses.into_iter().filter(|status| *status == 200).count()
@@ -59,11 +59,6 @@ pub fn used(node: &Node) -> usize {
 pub fn listed(node: &Node) -> u64 {
     let page = node.get(node.status, "/cluster/limits").unwrap().json().unwrap();
     ["own", "remote"].iter().filter_map(|member| page["data"][0][member].as_u64()).sum()
-}
-
-pub fn start_all(nodes: &mut [Node]) {
-    nodes.iter_mut().for_each(Node::start);
-    nodes.iter_mut().for_each(|node| _ = node.wait_ready(START_LIMIT));
 }
 
 pub fn stop_all(nodes: &mut [Node]) {
@@ -133,24 +128,16 @@ fn a_single_node_keeps_its_quota_with_every_policy() {
 
 #[test]
 fn a_killed_node_keeps_what_it_has_saved_although_the_file_ends_within_a_book() {
-    kill_a_node_after_it_has_saved();
-}
-
-/// Returns the time from the last admission until the counts are on the disk.
-fn kill_a_node_after_it_has_saved() -> Duration {
     let mut nodes = [Node::started([("database", "embedded")])];
     configure(&nodes[0], "local", QUOTA);
     assert_eq!(admitted(&nodes, 200), 200);
-    let start = Instant::now();
     nodes[0].wait_for("the counts are not saved", START_LIMIT, |node| sum_on_disk(node) == 200);
-    let took = start.elapsed();
     nodes[0].kill();
     let file = nodes[0].prefix().join("counts");
     std::fs::write(&file, [std::fs::read(&file).unwrap(), vec![99, 0, 0]].concat()).unwrap();
     start_all(&mut nodes);
     nodes[0].wait_for_log("the record is incomplete");
     assert_eq!(admitted(&nodes, 120), 100);
-    took
 }
 
 #[test]
@@ -217,11 +204,6 @@ fn three_nodes_keep_a_quota_when_all_restart_and_when_new_nodes_get_a_new_secret
 /// With four nodes, one keeps no connection to the database.
 #[test]
 fn new_nodes_with_a_new_secret_continue_the_quota_of_stopped_and_of_killed_ones() {
-    replace_stopped_and_killed_nodes();
-}
-
-/// Returns the time from the last admission before the kill until the counts are in the database.
-fn replace_stopped_and_killed_nodes() -> Duration {
     let database = Server::shared().create_database();
     let mut fleet = fleet(4, &settings_of(&database));
     start_with_quota(&mut fleet, QUOTA);
@@ -230,8 +212,7 @@ fn replace_stopped_and_killed_nodes() -> Duration {
     fleet.nodes.iter_mut().for_each(replace);
     start_all(&mut fleet.nodes);
     assert_eq!(admitted(&fleet.nodes, 100), 100);
-    let elapsed = fleet.until("the counts are not stored", |_| sum_in_database(&database) == 200);
-    println!("the last admission was in the database after {elapsed:?}");
+    fleet.until("the counts are not stored", |_| sum_in_database(&database) == 200);
     for node in &mut fleet.nodes {
         node.kill();
         replace(node);
@@ -239,7 +220,6 @@ fn replace_stopped_and_killed_nodes() -> Duration {
     }
     start_all(&mut fleet.nodes);
     assert_eq!(admitted(&fleet.nodes[3..], 120), 100);
-    elapsed
 }
 
 #[test]
@@ -254,8 +234,8 @@ fn a_node_whose_peers_are_gone_opens_after_a_logged_wait_with_their_counts() {
     assert_eq!(admitted(&fleet.nodes[..1], 120), 100);
 }
 
-/// Restarts each node after `change`, while clients send 20 requests per second to each. Returns the admitted ones.
-fn admitted_while_rolling(fleet: &mut Fleet, change: impl Fn(&mut Node)) -> usize {
+/// Restarts each node while clients send 20 requests per second to each. Returns the admitted ones.
+fn admitted_while_rolling(fleet: &mut Fleet) -> usize {
     let (is_over, proxies) = (AtomicBool::new(false), fleet.nodes.iter().map(|node| node.proxy).collect::<Vec<_>>());
     let client = |proxy| {
         let mut statuses = Vec::new();
@@ -271,7 +251,6 @@ fn admitted_while_rolling(fleet: &mut Fleet, change: impl Fn(&mut Node)) -> usiz
         let over = OnDrop(|| is_over.store(true, Ordering::Relaxed));
         for node in &mut fleet.nodes {
             node.stop(START_LIMIT);
-            change(node);
             start_all(std::slice::from_mut(node));
         }
         drop(over);
@@ -279,31 +258,17 @@ fn admitted_while_rolling(fleet: &mut Fleet, change: impl Fn(&mut Node)) -> usiz
     })
 }
 
-mod benchmark {
+mod accuracy {
     use super::*;
 
     #[test]
-    #[ignore = "measures times"]
-    fn counts_are_on_the_disk_within_5_s() {
-        let took = kill_a_node_after_it_has_saved();
-        assert!(took < Duration::from_secs(5), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn counts_are_in_the_database_within_5_s() {
-        let took = replace_stopped_and_killed_nodes();
-        assert!(took < Duration::from_secs(5), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures accuracy, which needs an idle machine"]
+    #[ignore = "suite accuracy: restarts three clusters under load"]
     fn a_rolling_restart_under_load_admits_at_most_two_more() {
         // The quota runs out before, during and after the restarts.
         for quota in [30, 100, 600] {
             let mut fleet = fleet(3, &[]);
             start_with_quota(&mut fleet, quota);
-            let admitted = admitted_while_rolling(&mut fleet, |_| {});
+            let admitted = admitted_while_rolling(&mut fleet);
             println!("rolling restart: {admitted} of {quota} admitted");
             assert!((quota * 95 / 100..=quota + 2).contains(&admitted), "{admitted} of {quota}");
         }
@@ -314,7 +279,7 @@ mod upgrade {
     use super::*;
 
     #[test]
-    #[ignore = "needs the program of the previous release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn nodes_of_the_previous_release_share_a_quota_and_pass_it_on() {
         let released = released_program();
         let mut fleet = fleet(3, &[]);

@@ -31,7 +31,7 @@ fn a_limit_of_1000_admits_exactly_1000_requests_of_64_clients() {
             scope.spawn(|| {
                 let mut client = Client::new(node.proxy, false);
                 for _ in 0..40 {
-                    let response = client.request("GET", "/", &[], b"", Duration::from_secs(60)).expect("a response");
+                    let response = client.call("GET", "/", &[], "");
                     match response.status {
                         200 => admitted.fetch_add(1, Ordering::SeqCst),
                         429 => refused.fetch_add(1, Ordering::SeqCst),

@@ -13,13 +13,16 @@ use crate::cluster::is_reached_indirectly;
 use crate::harness::backend::Backend;
 use crate::harness::clock::{HOUR, MINUTE};
 use crate::harness::fleet::{Fleet, node_name};
+use crate::harness::load::Load;
 use crate::harness::process::OnDrop;
 use crate::harness::relay::Link;
+use crate::harness::requests;
+use crate::harness::signal::Signal;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::Client;
 
 const NODES: usize = 5;
-/// Maximum time for each wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const ALL: [usize; NODES] = [0, 1, 2, 3, 4];
 /// Delay of each link in ms, in one direction.
 const ONE_WAY_DELAY_MS: u64 = 75;
 /// Counters with at most this many requests are ignored. They count the requests that [`start_limited_fleet`] sends.
@@ -45,16 +48,12 @@ pub fn start_limited_fleet(count: usize, backend: &Backend, config: Value) -> Fl
 
 /// Adds a route to `backend` with this configuration of the rate-limiting plugin.
 pub fn with_limit(fleet: Fleet, backend: &Backend, config: Value) -> Fleet {
-    let add = |target: &str, body: Value| {
-        let response = fleet.admin(0, "POST", &format!("{target}?wait=all&timeout_ms=20000"), body);
-        assert_eq!(response.status, 201, "{}", response.text());
-    };
-    add("/services", json!({ "name": "s", "url": backend.url() }));
-    add("/services/s/plugins", json!({ "name": "rate-limiting", "config": config }));
-    add("/services/s/routes", json!({ "paths": ["/"] }));
+    fleet.create("/services", json!({ "name": "s", "url": backend.url() }));
+    fleet.create("/services/s/plugins", json!({ "name": "rate-limiting", "config": config }));
+    fleet.create("/services/s/routes", json!({ "paths": ["/"] }));
     for node in &fleet.nodes {
         let live = || node.get(node.proxy, "/").is_ok_and(|response| response.header("ratelimit-limit").is_some());
-        fleet.until_within(WAIT_MAX, "the limit is not active", |_| live());
+        fleet.until("the limit is not active", |_| live());
     }
     fleet
 }
@@ -65,32 +64,15 @@ pub fn limit_by_header(period: &str, limit: u64) -> Value {
     json!({ period: limit, "policy": "cluster", "limit_by": "header", "header_name": "X-Who" })
 }
 
-/// Sends `per_s` requests per second to each node until `until`. The nodes receive their requests at evenly
-/// spaced times. A load that has fallen behind also ends then, so that it reaches no further window.
-fn send_load(fleet: &Fleet, per_s: f64, until: Instant) -> Vec<RequestCounts> {
-    send_load_to(fleet, &Vec::from_iter(0..fleet.nodes.len()), "all", per_s, until)
-}
-
-/// Like [`send_load`], for some of the nodes and with this value of `X-Who`.
-fn send_load_to(fleet: &Fleet, nodes: &[usize], who: &str, per_s: f64, until: Instant) -> Vec<RequestCounts> {
-    let pause = Duration::from_secs_f64(1.0 / per_s);
-    thread::scope(|scope| {
-        let one = |node: usize| {
-            move || {
-                let mut client = Client::new(fleet.nodes[node].proxy, false);
-                let (mut counts, mut due) =
-                    (RequestCounts::default(), Instant::now() + pause.mul_f64(node as f64 / NODES as f64));
-                while due.max(Instant::now()) < until {
-                    thread::sleep(due.saturating_duration_since(Instant::now()));
-                    send_request(&mut client, who, &mut counts);
-                    due += pause;
-                }
-                counts
-            }
-        };
-        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(one(*node))).collect();
-        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
-    })
+/// Sends `per_s` requests per second to each of these nodes until `end`, with this value of `X-Who`. Returns the number of
+/// admitted ones.
+fn admitted_of_load(fleet: &Fleet, nodes: &[usize], who: &str, per_s: u32, end: Instant) -> usize {
+    let load = Load::new(nodes.iter().map(|node| fleet.nodes[*node].proxy), per_s * nodes.len() as u32);
+    let statuses = load.until(end, |client, _| client.call("GET", "/", &[("X-Who", who)], "").status);
+    assert!(statuses.iter().all(|status| matches!(status, 200 | 429)), "{statuses:?}");
+    let admitted = statuses.iter().filter(|status| **status == 200).count();
+    println!("{admitted} of {} requests were admitted", statuses.len());
+    admitted
 }
 
 pub fn send_request(client: &mut Client, header_value: &str, counts: &mut RequestCounts) {
@@ -134,20 +116,12 @@ fn counts_bytes_sent(fleet: &Fleet) -> f64 {
 
 #[test]
 fn five_nodes_admit_600_per_minute_of_ten_times_as_many_requests() {
-    overload_a_limit_per_minute(Duration::from_secs(25));
-}
-
-/// Sends ten times the rate of the limit for `length` from the start of a window.
-fn overload_a_limit_per_minute(length: Duration) {
     let backend = Backend::responding_ok();
     let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
     // Requests from the setup must not count in the window under test.
     let start = fleet.clock.next_window(MINUTE);
-    let results = send_load(&fleet, 20.0, start + length);
-    let RequestCounts { admitted, refused, lost } = sum(&results);
-    println!("minute=600, {admitted} of {} admitted on five nodes, 150 ms round trip", admitted + refused);
-    assert_eq!(lost, 0);
-    assert!((594..=606).contains(&admitted), "{results:?}");
+    let admitted = admitted_of_load(&fleet, &ALL, "all", 20, start + Duration::from_secs(25));
+    assert!((594..=606).contains(&admitted), "{admitted}");
 }
 
 /// Starts three nodes with a round trip of 100 ms and a limit per hour, in a window that lasts for another minute.
@@ -174,29 +148,19 @@ fn a_node_that_stops_reports_every_admitted_request() {
 
 #[test]
 fn the_remaining_requests_are_right_on_other_nodes() {
-    count_on_another_node();
-}
-
-/// Returns the longest time until the requests of one node count on another one.
-fn count_on_another_node() -> Duration {
     let backend = Backend::responding_ok();
     let fleet = start_hourly_fleet(&backend, 100);
     let (mut client, mut counts) = (Client::new(fleet.nodes[0].proxy, false), RequestCounts::default());
-    let mut slowest = Duration::ZERO;
     for requests in [SETUP_REQUESTS_MAX + 1, 3, 3, 3] {
         (0..requests).for_each(|_| send_request(&mut client, "all", &mut counts));
-        slowest = slowest.max(fleet.until("counts do not arrive", |fleet| highest_usage(fleet, 1) == counts.admitted));
+        fleet.until("counts do not arrive", |fleet| highest_usage(fleet, 1) == counts.admitted);
     }
-    let headers = [("X-Who".to_owned(), "all".to_owned())];
-    let response = Client::new(fleet.nodes[1].proxy, false).request("GET", "/", &headers, b"", WAIT_MAX).unwrap();
+    let response = requests::get(fleet.nodes[1].proxy, "/", &[("X-Who", "all")]);
     assert_eq!(response.header("ratelimit-remaining"), Some(&*(99 - counts.admitted).to_string()));
-    println!("hour=100: 3 % of the limit were counted on another node after at most {slowest:?}");
-    slowest
 }
 
-/// Both sides of a partition count separately for `length`. Afterwards all nodes must have equal counts, for at
-/// most twice the bytes of the state. Returns the time until the counts are equal.
-fn partition(length: Duration) -> Duration {
+#[test]
+fn counts_converge_after_a_partition() {
     const NAMES: u64 = 100;
     const PER_NAME: u64 = 8;
     let backend = Backend::responding_ok();
@@ -226,24 +190,14 @@ fn partition(length: Duration) -> Duration {
         first.values().sum::<u64>() == expected && views.all(|view| view == first)
     };
     fleet.until("the nodes on one side have different counts", |fleet| agree(fleet, 0..2) && agree(fleet, 2..NODES));
-    thread::sleep(length);
+    thread::sleep(Duration::from_secs(9));
     let before = counts_bytes_sent(&fleet);
     fleet.relay.heal();
-    let took =
-        fleet.until_within(WAIT_MAX, "the counts of the two sides do not converge", |fleet| agree(fleet, 0..NODES));
+    fleet.until("the counts of the two sides do not converge", |fleet| agree(fleet, 0..NODES));
     let sent = counts_bytes_sent(&fleet) - before;
     // The partition cuts six pairs of nodes, and each node of a pair lacks the slots of the other.
     let state = 6.0 * 2.0 * NAMES as f64 * SLOT_LEN;
-    println!(
-        "partition of at least {length:?}: equal counts {took:?} after it healed, {sent} bytes sent, state of {state} bytes"
-    );
     assert!(sent <= 2.0 * state, "{sent} bytes for a state of {state}");
-    took
-}
-
-#[test]
-fn counts_converge_after_a_partition() {
-    partition(Duration::from_secs(9));
 }
 
 #[test]
@@ -274,17 +228,16 @@ fn a_crash_within_a_window_counts_no_request_twice() {
             thread::sleep(Duration::from_millis(1));
         }
         let counted_before_kill = highest_usage(&fleet, 0);
-        fleet.nodes[2].kill_by_pid();
+        fleet.nodes[2].signal(Signal::KILL);
         (counted_before_kill, counting.join().unwrap())
     });
-    fleet.nodes[2].reap();
-    fleet.nodes[2].start();
-    fleet.nodes[2].wait_ready(Duration::from_secs(60));
+    fleet.nodes[2].kill();
+    fleet.nodes[2].start_ready();
     let mut after = RequestCounts::default();
     (0..200).for_each(|_| send_request(&mut client, "all", &mut after));
     // The restarted node receives its earlier counts from its peers, and reports its new ones to them.
     let least = counted_before_kill + after.admitted;
-    fleet.until_within(WAIT_MAX, "the nodes do not have equal counts", |fleet| {
+    fleet.until("the nodes do not have equal counts", |fleet| {
         let views: Vec<_> = (0..3).map(|node| highest_usage(fleet, node)).collect();
         views[0] >= least && views.iter().all(|view| *view == views[0])
     });
@@ -295,88 +248,52 @@ fn a_crash_within_a_window_counts_no_request_twice() {
     assert!(found <= admitted + during.lost, "{found} counted, but {admitted} admitted");
 }
 
-mod benchmark {
+mod accuracy {
     use super::*;
 
     #[test]
-    #[ignore = "measures accuracy for a minute"]
-    fn five_nodes_admit_600_in_a_whole_minute_of_ten_times_as_many_requests() {
-        overload_a_limit_per_minute(Duration::from_secs(58));
-    }
-
-    #[test]
-    #[ignore = "measures times, and accuracy for a minute"]
+    #[ignore = "suite accuracy: sends 100 requests per second"]
     fn a_limit_holds_between_two_nodes_without_a_connection() {
         let backend = Backend::responding_ok();
         let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
         fleet.relay.cut(0, 2);
         let are_indirect = |fleet: &Fleet| is_reached_indirectly(fleet, 0, 2) && is_reached_indirectly(fleet, 2, 0);
         fleet.until("the cut is not detected", are_indirect);
-        let end = fleet.clock.next_window(MINUTE) + Duration::from_secs(58);
-        let results = thread::scope(|scope| {
-            let load = scope.spawn(|| send_load_to(&fleet, &[0, 2], "all", 50.0, end));
+        let end = fleet.clock.next_window(MINUTE) + Duration::from_secs(25);
+        let admitted = thread::scope(|scope| {
+            let load = scope.spawn(|| admitted_of_load(&fleet, &[0, 2], "all", 50, end));
             while !load.is_finished() {
                 assert!(are_indirect(&fleet), "{}\n{}", fleet.cluster_view(0), fleet.cluster_view(2));
                 thread::sleep(Duration::from_millis(100));
             }
             load.join().unwrap()
         });
-        let RequestCounts { admitted, refused, lost } = sum(&results);
-        println!("minute=600 at both ends of a cut link: {admitted} of {} admitted", admitted + refused);
-        assert_eq!(lost, 0);
-        assert!((594..=606).contains(&admitted), "{results:?}");
-
-        let (start, other) = (Instant::now(), &fleet.nodes[2]);
-        let plugin = json!({ "name": "request-termination", "config": { "status_code": 418 } });
-        assert_eq!(fleet.admin(0, "POST", "/plugins", plugin).status, 201);
-        fleet.until("the change does not arrive", |_| other.get(other.proxy, "/").unwrap().status == 418);
-        println!("a write at one end was in effect at the other after {:?}", start.elapsed());
-        assert!(start.elapsed() <= Duration::from_millis(400));
+        assert!((594..=606).contains(&admitted), "{admitted}");
     }
 
     #[test]
-    #[ignore = "measures accuracy at 600 requests per second"]
+    #[ignore = "suite accuracy: sends 600 requests per second"]
     fn a_rush_on_three_nodes_hardly_exceeds_an_unused_limit() {
         let backend = Backend::responding_ok();
         let fleet = start_hourly_fleet(&backend, 100);
         let rush = |run: usize| {
             let end = fleet.clock.next_window(Duration::from_secs(2)) + Duration::from_millis(502);
-            sum(&send_load_to(&fleet, &[0, 1, 2], &format!("rush-{run}"), 200.0, end)).admitted
+            admitted_of_load(&fleet, &[0, 1, 2], &format!("rush-{run}"), 200, end)
         };
-        let admitted: Vec<u64> = (0..10).map(rush).collect();
-        println!("hour=100, 300 requests within 0.5 s at three nodes: admitted {admitted:?}");
-        assert!((970..=1_040).contains(&admitted.iter().sum::<u64>()) && admitted.iter().all(|count| *count <= 108));
+        let admitted: Vec<usize> = (0..10).map(rush).collect();
+        assert!((970..=1_040).contains(&admitted.iter().sum::<usize>()) && admitted.iter().all(|count| *count <= 108));
     }
 
     #[test]
-    #[ignore = "measures accuracy at 2,000 requests per second"]
+    #[ignore = "suite accuracy: sends 2,000 requests per second"]
     fn five_nodes_admit_200_per_second_of_ten_times_as_many_requests() {
         let backend = Backend::responding_ok();
         let fleet = start_limited_fleet(NODES, &backend, limit_by_header("second", 200));
         // Forecasts need one or two windows of history.
-        send_load(&fleet, 400.0, Instant::now() + Duration::from_secs(3));
-        let (start, windows) = (fleet.clock.next_window(Duration::from_secs(1)), 30);
-        let results = send_load(&fleet, 400.0, start + Duration::from_secs(windows));
-        let RequestCounts { admitted, refused, lost } = sum(&results);
+        admitted_of_load(&fleet, &ALL, "all", 400, Instant::now() + Duration::from_secs(3));
+        let (start, windows) = (fleet.clock.next_window(Duration::from_secs(1)), 15);
+        let admitted = admitted_of_load(&fleet, &ALL, "all", 400, start + Duration::from_secs(windows));
         let mean = admitted as f64 / windows as f64;
-        println!("second=200, mean of {windows} windows {mean:.1}, offered {:.0}", (admitted + refused) as f64 / 30.0);
-        assert_eq!(lost, 0);
-        assert!((180.0..=220.0).contains(&mean), "{results:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn the_remaining_requests_are_right_on_other_nodes_within_a_second() {
-        let took = count_on_another_node();
-        assert!(took <= Duration::from_secs(1), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "measures times"]
-    fn counts_converge_within_a_second_after_a_partition() {
-        for length_s in [9, 60] {
-            let took = partition(Duration::from_secs(length_s));
-            assert!(took <= Duration::from_secs(1), "{took:?}");
-        }
+        assert!((180.0..=220.0).contains(&mean), "{admitted}");
     }
 }

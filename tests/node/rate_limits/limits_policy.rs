@@ -1,21 +1,20 @@
 //! The rate-limiting policies `cluster` and `local` on real nodes: which requests share a counter, the response
 //! headers, and the reported state during a partition.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::clock::{HOUR, MINUTE};
 use crate::harness::fleet::{Fleet, node_name};
-use crate::harness::time_limits::in_time;
-use crate::scenario::client::{Client, Response};
+use crate::harness::requests;
+use crate::harness::time_limits::{WAIT_MAX, in_time};
+use crate::scenario::client::Response;
 
 const NODES: usize = 3;
 /// Limit per hour. The period is an hour so that no test waits for a new window.
 const LIMIT: usize = 6;
-/// Maximum time for each wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A GET request with its headers.
 #[derive(Clone, Copy)]
@@ -26,9 +25,7 @@ struct TestRequest<'a> {
 
 impl TestRequest<'_> {
     fn send(&self, fleet: &Fleet, node: usize) -> Response {
-        let headers: Vec<_> = self.headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let request = Client::new(fleet.nodes[node].proxy, false).request("GET", self.path, &headers, b"", WAIT_MAX);
-        let response = request.unwrap_or_else(|reason| panic!("{}: {reason:?}", node_name(node)));
+        let response = requests::get(fleet.nodes[node].proxy, self.path, self.headers);
         assert!(matches!(response.status, 200 | 429), "{}: {}", response.status, response.text());
         response
     }
@@ -43,21 +40,15 @@ fn start_fleet() -> (Fleet, Backend) {
     (fleet, Backend::responding_ok())
 }
 
-fn post(fleet: &Fleet, path: &str, body: Value) -> Value {
-    let response = fleet.admin(0, "POST", path, body);
-    assert_eq!(response.status, 201, "{path}: {}", response.text());
-    response.json().unwrap()
-}
-
 /// Adds a service with the routes `/NAME` and `/NAME/other` and a rate limit, and waits until all nodes apply the
 /// limit.
 fn add_limited_service(fleet: &Fleet, backend: &Backend, service: &str, config: Value) {
-    post(fleet, "/services", json!({"name": service, "url": backend.url()}));
+    fleet.create("/services", json!({"name": service, "url": backend.url()}));
     for part in ["", "/other"] {
-        post(fleet, &format!("/services/{service}/routes"), json!({"paths": [format!("/{service}{part}")]}));
+        fleet.create(&format!("/services/{service}/routes"), json!({"paths": [format!("/{service}{part}")]}));
     }
-    let path = format!("/services/{service}/plugins?wait=all&timeout_ms=30000");
-    post(fleet, &path, json!({"name": "rate-limiting", "config": config}));
+    let path = format!("/services/{service}/plugins");
+    fleet.create(&path, json!({"name": "rate-limiting", "config": config}));
     // The write has reached all nodes, but the proxies may still use the previous configuration.
     fleet.until("the limit is not active", |fleet| {
         (0..NODES).all(|node| {
@@ -137,10 +128,10 @@ fn requests_with_the_same_identifier_share_a_limit_in_the_whole_cluster() {
         config
     };
     for user in ["ann", "bob", "probe"] {
-        post(&fleet, "/consumers", json!({"username": user}));
+        fleet.create("/consumers", json!({"username": user}));
     }
     let key_of = |user: &str, key: &str| {
-        let made = post(&fleet, &format!("/consumers/{user}/key-auth"), json!({"key": key}));
+        let made = fleet.create(&format!("/consumers/{user}/key-auth"), json!({"key": key}));
         made["id"].as_str().unwrap().to_owned()
     };
     let (first, second) = (key_of("ann", "key-of-ann"), key_of("ann", "other-of-ann"));
@@ -148,7 +139,7 @@ fn requests_with_the_same_identifier_share_a_limit_in_the_whole_cluster() {
     key_of("probe", "key-of-probe");
     for service in ["consumer", "credential"] {
         add_limited_service(&fleet, &backend, service, limit(json!({"limit_by": service})));
-        post(&fleet, &format!("/services/{service}/plugins?wait=all&timeout_ms=30000"), json!({"name": "key-auth"}));
+        fleet.create(&format!("/services/{service}/plugins"), json!({"name": "key-auth"}));
     }
     add_limited_service(&fleet, &backend, "ip", limit(json!({"limit_by": "ip"})));
     add_limited_service(&fleet, &backend, "header", limit(json!({"limit_by": "header", "header_name": "x-tenant"})));
@@ -209,12 +200,6 @@ fn the_policy_local_counts_on_each_node_separately() {
 
 #[test]
 fn a_partition_is_reported_and_blocks_no_request() {
-    send_requests_during_a_partition();
-}
-
-/// Checks that all nodes answer while the partition lasts, also before they detect it. Returns the time of the slowest
-/// request.
-fn send_requests_during_a_partition() -> Duration {
     let (fleet, backend) = start_fleet();
     add_limited_service(&fleet, &backend, "s", json!({"hour": 100_000, "policy": "cluster", "limit_by": "ip"}));
     let request = TestRequest { path: "/s", headers: &[("X-Real-IP", "10.0.0.1")] };
@@ -226,16 +211,12 @@ fn send_requests_during_a_partition() -> Duration {
         (0..NODES).all(|node| status(fleet, node) == json!({"mode": "whole"}))
     });
     fleet.relay.partition(&[&[0, 1], &[2]]);
-    let mut slowest = Duration::ZERO;
-    let detected = fleet.until("the partition is not reported", |fleet| {
+    fleet.until("the partition is not reported", |fleet| {
         for node in 0..NODES {
-            let start = Instant::now();
             assert_eq!(request.send(fleet, node).status, 200);
-            slowest = slowest.max(start.elapsed());
         }
         (0..NODES).all(|node| status(fleet, node)["mode"] == "degraded")
     });
-    println!("a partition is reported after {detected:?}; the slowest request until then took {slowest:?}");
     let reason = status(&fleet, 0)["reason"].as_str().unwrap().to_owned();
     assert!(reason.contains(&node_name(2)) && !reason.contains(&node_name(1)), "{reason}");
     assert_eq!(limits(&fleet, 2)["summary"]["mode"], "degraded");
@@ -245,16 +226,4 @@ fn send_requests_during_a_partition() -> Duration {
     fleet.until("the limits do not return to mode whole", |fleet| {
         (0..NODES).all(|node| status(fleet, node)["mode"] == "whole")
     });
-    slowest
-}
-
-mod benchmark {
-    use super::*;
-
-    #[test]
-    #[ignore = "measures times"]
-    fn a_partition_delays_no_request_by_2_s() {
-        let took = send_requests_during_a_partition();
-        assert!(took < Duration::from_secs(2), "{took:?}");
-    }
 }

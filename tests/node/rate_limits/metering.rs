@@ -1,7 +1,6 @@
 //! Reports of usage have what the service has received: on one node, and across the end of a month with faults.
 
 use std::collections::BTreeMap;
-use std::io::{BufReader, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -10,35 +9,32 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tidegate_limits::usage::part::{PartHead, PartWriter};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::clock::{Clock, HOUR};
-use crate::harness::fleet::{Fleet, PortForwarder};
+use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of};
-use crate::rate_limits::lasting::{fleet, replace, start_all, stop_all};
+use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of, start_all};
+use crate::harness::tcp_relay::TcpRelay;
+use crate::rate_limits::lasting::{fleet, replace, stop_all};
 use crate::scenario::client::Client;
 
 /// Starts a service that answers `/STATUS/COST`, and counts the requests for each path.
 fn service() -> (Backend, Arc<Mutex<BTreeMap<String, u64>>>) {
     let received = Arc::new(Mutex::new(BTreeMap::new()));
     let counts = received.clone();
-    let backend = Backend::with_handler(move |mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            let path = head.text.split([' ', '?']).nth(1).unwrap().to_owned();
-            let (status, cost) = path[1..].split_once('/').unwrap_or(("200", ""));
-            let cost = if cost.is_empty() { String::new() } else { format!("X-Cost: {cost}\r\n") };
-            let response = format!("HTTP/1.1 {status} Any\r\n{cost}Content-Length: 0\r\n\r\n");
-            *counts.lock().unwrap().entry(path).or_default() += 1;
-            let _ = stream.write_all(response.as_bytes());
-        }
+    let backend = Backend::answering(move |request| {
+        let path = request.head.split([' ', '?']).nth(1).unwrap().to_owned();
+        let (status, cost) = path[1..].split_once('/').unwrap_or(("200", ""));
+        let cost = if cost.is_empty() { String::new() } else { format!("X-Cost: {cost}\r\n") };
+        *counts.lock().unwrap().entry(path.clone()).or_default() += 1;
+        response(status, &cost, "")
     });
     (backend, received)
 }
 
 /// Creates a metered route that costs 5, and consumers whose keys are their numbers.
 fn configure(node: &Node, backend: &Backend, config: &Value, usernames: &[&str]) {
-    let write = |path: &str, body: Value| node.admin_ok("POST", &format!("{path}?wait=all&timeout_ms=30000"), &body);
+    let write = |path: &str, body: Value| node.write_everywhere("POST", path, body);
     write("/services", json!({ "name": "shop", "url": backend.url() }));
     write("/services/shop/routes", json!({ "paths": ["/"], "tags": ["a", "cost:5"] }));
     write("/plugins", json!({ "name": "key-auth" }));
@@ -50,7 +46,7 @@ fn configure(node: &Node, backend: &Backend, config: &Value, usernames: &[&str])
 }
 
 fn report(node: &Node, query: &str) -> Value {
-    node.admin_ok("GET", &format!("/usage/report?{query}"), &Value::Null)
+    node.read(&format!("/usage/report?{query}"))
 }
 
 fn sum(report: &Value, member: &str) -> u64 {
@@ -78,7 +74,7 @@ fn a_report_has_the_units_and_refusals_of_each_consumer_also_after_its_deletion(
         let response = node.get(node.proxy, target).unwrap();
         assert_eq!((response.status, response.header("x-cost")), (status, None), "{target}");
     }
-    let id = node.admin_ok("GET", "/consumers/ann", &Value::Null)["id"].clone();
+    let id = node.read("/consumers/ann")["id"].clone();
     node.admin_ok("DELETE", "/consumers/ann", &Value::Null);
     node.restart_with("region", "other");
 
@@ -89,7 +85,7 @@ fn a_report_has_the_units_and_refusals_of_each_consumer_also_after_its_deletion(
     assert_eq!((&top["final"], &top["missing"], &top["pending"]), (&json!(false), &json!([]), &json!([])));
     assert_eq!(sum(&report(&node, &format!("consumer={}&by=hour", id.as_str().unwrap())), "units"), 17);
     let first = report(&node, "size=1&by=credential");
-    let second = node.admin_ok("GET", first["next"].as_str().unwrap(), &Value::Null);
+    let second = node.read(first["next"].as_str().unwrap());
     assert_eq!((sum(&first, "requests") + sum(&second, "requests"), &second["next"]), (4, &Value::Null));
 
     let csv = node.get(node.admin, "/usage/report?format=csv").unwrap();
@@ -130,7 +126,7 @@ fn a_day_whose_only_file_is_damaged_is_not_final_until_the_file_is_restored() {
         start_all(std::slice::from_mut(&mut node));
         assert_eq!(report(&node, &period)["final"], is_final);
         node.wait_for("the problems are wrong", START_LIMIT, |node| {
-            let problems = node.admin_ok("GET", "/cluster", &Value::Null)["problems"].to_string();
+            let problems = node.read("/cluster")["problems"].to_string();
             (problems.contains("usage_damaged") && problems.contains(&name)) != is_final
         });
         node.stop(START_LIMIT);
@@ -192,7 +188,7 @@ fn both_months_equal_what_the_service_received_after_a_deployment_without_the_da
     let (database, (backend, received)) = (Server::shared().create_database(), service());
     let mut settings = settings_of(&database);
     let port = &mut settings.iter_mut().find(|(name, _)| name == "pg_port").unwrap().1;
-    let forwarder = PortForwarder::to(port.parse().unwrap());
+    let forwarder = TcpRelay::to(port.parse().unwrap());
     *port = forwarder.port.to_string();
     let mut fleet = fleet(3, &settings);
     let (end, months) = approach_month_end(&fleet.clock, 1_800);
@@ -245,7 +241,7 @@ fn a_killed_node_keeps_the_period_open_until_it_is_removed() {
     start_all(&mut fleet.nodes);
     fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
     configure(&fleet.nodes[0], &backend, &json!({}), &["ann"]);
-    assert_eq!(fleet.nodes[1].get(fleet.nodes[1].proxy, "/?apikey=0").unwrap().status, 200);
+    assert_eq!(fleet.nodes[1].status_of("/?apikey=0"), 200);
     assert_eq!(sum(&report(&fleet.nodes[0], &months[0]), "units"), 5);
     fleet.nodes[1].kill();
     fleet.clock.next_window(HOUR);
@@ -270,7 +266,7 @@ fn a_new_node_that_reaches_no_seed_calls_no_period_final() {
     start_all(&mut fleet.nodes[1..]);
     let last_month = format!("to={}", jiff::Timestamp::now().strftime("%Y-%m"));
     fleet.nodes[1].wait_for("the seeds are no problem", START_LIMIT, |node| {
-        node.admin_ok("GET", "/cluster", &Value::Null).to_string().contains("seeds_unreachable")
+        node.read("/cluster").to_string().contains("seeds_unreachable")
     });
     let alone = report(&fleet.nodes[1], &last_month);
     assert!(alone["final"] == false && alone["pending"].to_string().contains("cluster_seeds"), "{alone}");

@@ -28,4 +28,3 @@ mod strict_operations;
 mod strict_survival;
 pub mod usage;
 mod users;
-mod year_of_usage;

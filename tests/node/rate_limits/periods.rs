@@ -11,8 +11,9 @@ use crate::harness::clock::Clock;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
-use crate::rate_limits::credits::{embedded, import};
-use crate::rate_limits::usage::{WAIT_MAX, admitted, configuration, usage, without_store};
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::credits::embedded;
+use crate::rate_limits::usage::{admitted, configuration, usage, without_store};
 use crate::rollouts;
 
 /// Returns the Unix time of a date in the next year, or some `years` after that.
@@ -47,8 +48,7 @@ fn use_plans(node: &Node) {
 fn restart_on(node: &mut Node, month: i8, day: i8) {
     assert_eq!(node.stop(WAIT_MAX), Some(0));
     move_to(&node.clock, month, day);
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
 }
 
 fn writes_keep_the_periods(settings: &[(String, String)]) {
@@ -56,7 +56,7 @@ fn writes_keep_the_periods(settings: &[(String, String)]) {
     let mut fleet = Fleet::new(2, |_| settings.to_vec());
     move_to(&fleet.clock, 3, 9);
     let [node, later] = &mut fleet.nodes[..] else { unreachable!() };
-    import(node, &file(&backend, "billing-day:5").to_string());
+    node.import(&file(&backend, "billing-day:5").to_string());
     start(node);
     use_plans(node);
     let expected = [
@@ -67,7 +67,7 @@ fn writes_keep_the_periods(settings: &[(String, String)]) {
 
     assert_eq!(node.stop(WAIT_MAX), Some(0));
     move_to(&node.clock, 4, 2);
-    import(node, &file(&backend, "billing-day:5").to_string());
+    node.import(&file(&backend, "billing-day:5").to_string());
     start(node);
     assert_eq!(periods(node), expected);
     for (method, name, body) in [
@@ -101,8 +101,7 @@ fn writes_keep_the_periods(settings: &[(String, String)]) {
 }
 
 fn start(node: &mut Node) {
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
 }
 
 #[test]

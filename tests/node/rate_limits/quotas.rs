@@ -1,16 +1,14 @@
 //! `quota` on a real node: plans, what operators and customers see of them, and the end of a billing period.
 
-use std::io::{BufReader, Write};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::clock::HOUR;
 use crate::harness::process::Node;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::Response;
-
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A node with the plans `small` and `large`, and a service whose responses cost 4 units where the plan reads that.
 struct Shop(Node);
@@ -21,7 +19,7 @@ impl Shop {
     }
 
     fn read(&self, path: &str) -> Value {
-        self.0.admin_ok("GET", path, &Value::Null)
+        self.0.read(path)
     }
 
     fn add_customer(&self, name: &str, plan: &str) {
@@ -50,12 +48,7 @@ impl Shop {
 
 #[test]
 fn plans_are_counted_shown_and_corrected() {
-    let backend = Backend::with_handler(|mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while read_head(&mut reader).is_some() {
-            stream.write_all(b"HTTP/1.1 200 OK\r\nX-Cost: 4\r\nContent-Length: 0\r\n\r\n").unwrap();
-        }
-    });
+    let backend = Backend::always(response(200, "X-Cost: 4\r\n", ""));
     let mut shop = Shop(Node::started([("database", "embedded")]));
     // Days in Kolkata end at half past an hour of UTC.
     shop.0.clock.reserve(HOUR / 12, HOUR / 2);
@@ -89,8 +82,7 @@ fn plans_are_counted_shown_and_corrected() {
     assert_eq!((settled.header("x-cost"), settled.header("x-ratelimit-remaining-calls")), (None, Some("9")));
     assert_eq!(shop.statuses(["/closed"]), [503]);
     assert_eq!(shop.0.stop(WAIT_MAX), Some(0));
-    shop.0.start();
-    shop.0.wait_ready(WAIT_MAX);
+    shop.0.start_ready();
     assert_eq!(shop.usage("used"), [11, 4]);
     assert_eq!(shop.statuses(["/five", "/five", "/five"]), [200, 200, 429]);
 

@@ -4,9 +4,9 @@ use serde_json::json;
 use tidegate_limits::checkpoint::Checkpoint;
 
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, START_LIMIT, settings_of};
+use crate::harness::process::{Node, START_LIMIT, settings_of, start_all};
 use crate::rate_limits::lasting::{
-    QUOTA, admitted, configure, fleet, listed, replace, start_all, start_with_quota, stop_all, sum_in_database, used,
+    QUOTA, admitted, configure, fleet, listed, replace, start_with_quota, stop_all, sum_in_database, used,
 };
 use crate::scenario::client::Client;
 

@@ -1,20 +1,19 @@
 //! What is served and what counts: bursts below a limit, later refusals, clients that hang up, shadows and tiers.
 
-use std::io::{BufReader, Write};
+use std::io::BufReader;
 use std::net::TcpStream;
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_request, start_limited_fleet, sum};
 use crate::scenario::client::Client;
-
-const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_lone_burst_below_the_limit_is_served() {
@@ -37,24 +36,18 @@ fn a_lone_burst_below_the_limit_is_served() {
 struct Shop(Fleet);
 
 impl Shop {
-    fn post(&self, path: &str, body: Value) -> Value {
-        let response = self.0.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=30000"), body);
-        assert_eq!(response.status, 201, "{path}: {}", response.text());
-        response.json().unwrap()
-    }
-
     /// Adds a service with these plugins, and a route of the same name.
     fn add(&self, name: &str, backend: &Backend, plugins: &[(&str, Value)]) {
-        self.post("/services", json!({"name": name, "url": backend.url()}));
+        self.0.create("/services", json!({"name": name, "url": backend.url()}));
         for (plugin, config) in [("key-auth", json!({}))].iter().chain(plugins) {
-            self.post(&format!("/services/{name}/plugins"), json!({"name": plugin, "config": config}));
+            self.0.create(&format!("/services/{name}/plugins"), json!({"name": plugin, "config": config}));
         }
-        self.post(&format!("/services/{name}/routes"), json!({"name": name, "paths": [format!("/{name}")]}));
+        self.0.create(&format!("/services/{name}/routes"), json!({"name": name, "paths": [format!("/{name}")]}));
     }
 
     fn status(&self, name: &str) -> u16 {
         let mut client = Client::new(self.0.nodes[0].proxy, false);
-        client.request("GET", &format!("/{name}?apikey=ann"), &[], b"", WAIT_MAX).unwrap().status
+        client.call("GET", &format!("/{name}?apikey=ann"), &[], "").status
     }
 
     fn served(&self, name: &str, requests: usize) -> usize {
@@ -69,8 +62,8 @@ impl Shop {
 
     /// Sends a request to a service that never responds, and returns the connection when the request has arrived there.
     fn open(&self, name: &str, arrivals: &mpsc::Receiver<TcpStream>) -> [TcpStream; 2] {
-        let mut client = TcpStream::connect(self.0.nodes[0].proxy).unwrap();
-        write!(client, "GET /{name}?apikey=ann HTTP/1.1\r\nHost: shop\r\n\r\n").unwrap();
+        let client =
+            requests::begin(self.0.nodes[0].proxy, format!("GET /{name}?apikey=ann HTTP/1.1\r\nHost: shop\r\n\r\n"));
         [client, arrivals.recv_timeout(WAIT_MAX).unwrap()]
     }
 }
@@ -90,8 +83,8 @@ fn limits_count_what_is_served() {
         sender.send(stream).unwrap();
     });
     shop.0.clock.reserve(HOUR / 12, HOUR);
-    shop.post("/consumers", json!({"username": "ann"}));
-    shop.post("/consumers/ann/key-auth", json!({"key": "ann"}));
+    shop.0.create("/consumers", json!({"username": "ann"}));
+    shop.0.create("/consumers/ann/key-auth", json!({"key": "ann"}));
     what_a_later_plugin_refuses_does_not_count(&shop, &backend);
     a_strict_limit_gets_its_rights_back(&shop, &backend);
     what_finds_no_place_does_not_count(&shop, &silent, &arrivals);
@@ -120,10 +113,10 @@ fn a_strict_limit_gets_its_rights_back(shop: &Shop, backend: &Backend) {
     let quota = json!({"month": 20, "policy": "cluster", "guarantee": "strict", "strict_wait_ms": 10_000});
     let protection = per_day(5, json!({"error_code": 503}));
     shop.add("exact", backend, &[("rate-limiting", quota), ("service-protection", protection)]);
-    shop.0.until_within(WAIT_MAX, "strict limits do not begin", |fleet| {
+    shop.0.until("strict limits do not begin", |fleet| {
         fleet.admin(0, "POST", "/cluster/strict", Value::Null).status < 300
     });
-    shop.0.until_within(WAIT_MAX, "the node has no rights", |_| shop.usage("exact", "remaining") == [20]);
+    shop.0.until("the node has no rights", |_| shop.usage("exact", "remaining") == [20]);
     assert_eq!((shop.served("exact", 30), shop.status("exact")), (5, 503));
     assert_eq!(["counted", "remaining"].map(|member| shop.usage("exact", member)), [[5], [15]]);
 }
@@ -138,7 +131,7 @@ fn what_finds_no_place_does_not_count(shop: &Shop, silent: &Backend, arrivals: &
 fn a_client_that_hangs_up_is_counted(shop: &Shop, silent: &Backend, arrivals: &mpsc::Receiver<TcpStream>) {
     shop.add("paid", silent, &[("rate-limiting-advanced", per_day(3, json!({"count_statuses": [200]})))]);
     let _at_service = [(); 3].map(|()| shop.open("paid", arrivals)).map(|[_, at_service]| at_service);
-    shop.0.until_within(WAIT_MAX, "the requests are not counted", |_| shop.usage("paid", "counted") == [3]);
+    shop.0.until("the requests are not counted", |_| shop.usage("paid", "counted") == [3]);
     assert_eq!(shop.status("paid"), 429);
 }
 
@@ -153,7 +146,7 @@ fn a_penalty_stays_in_its_window(shop: &Shop, backend: &Backend) {
 fn a_shadow_runs_beside_the_real_limit(shop: &Shop, backend: &Backend) {
     shop.add("tried", backend, &[("rate-limiting-advanced", per_day(10, json!({"namespace": "tried"})))]);
     let config = per_day(4, json!({"shadow": true, "namespace": "tried"}));
-    shop.post("/routes/tried/plugins", json!({"name": "rate-limiting-advanced", "config": config}));
+    shop.0.create("/routes/tried/plugins", json!({"name": "rate-limiting-advanced", "config": config}));
     assert_eq!(shop.served("tried", 40), 10);
     let listed = shop.0.admin(0, "GET", "/cluster/limits/shadow", Value::Null).json().unwrap();
     assert_eq!(listed["data"][0]["requests"], 6);
@@ -163,10 +156,10 @@ fn tiers_with_one_namespace_share_the_count(shop: &Shop, backend: &Backend) {
     shop.add("tiers", backend, &[]);
     // The group whose name comes first applies.
     for (group, limit, served) in [("silver", 5, 5), ("gold", 12, 7)] {
-        shop.post("/consumer_groups", json!({"name": group}));
+        shop.0.create("/consumer_groups", json!({"name": group}));
         let tier = json!({"name": "rate-limiting-advanced", "config": per_day(limit, json!({"namespace": "plans"}))});
-        shop.post(&format!("/consumer_groups/{group}/plugins"), tier);
-        shop.post(&format!("/consumer_groups/{group}/consumers"), json!({"consumer": "ann"}));
+        shop.0.create(&format!("/consumer_groups/{group}/plugins"), tier);
+        shop.0.create(&format!("/consumer_groups/{group}/consumers"), json!({"consumer": "ann"}));
         assert_eq!(shop.served("tiers", 15), served, "{group}");
     }
 }

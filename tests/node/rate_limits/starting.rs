@@ -41,8 +41,7 @@ fn first_of_two(name: &str, config: Value) -> (Fleet, [SocketAddr; 2]) {
 }
 
 fn start(node: &mut Node) {
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
 }
 
 /// Returns those of ten new streams that are admitted.
@@ -52,7 +51,7 @@ fn streams(address: SocketAddr) -> Vec<LineClient> {
 }
 
 fn admitted(node: &Node, path: &str) -> usize {
-    (0..10).filter(|_| node.get(node.proxy, path).unwrap().status == 200).count()
+    (0..10).filter(|_| node.status_of(path) == 200).count()
 }
 
 #[test]

@@ -14,22 +14,14 @@ use crate::harness::backend::Backend;
 use crate::harness::clock::{Clock, HOUR};
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, START_LIMIT, released_program, settings_of};
+use crate::harness::process::{Node, START_LIMIT, released_program, settings_of, start_all};
 use crate::harness::relay::Link;
-use crate::rate_limits::lasting::{fleet, replace, start_all, stop_all};
+use crate::rate_limits::lasting::{fleet, replace, stop_all};
 
 const COLUMNS: [&str; 10] =
     ["username", "plan", "limit_name", "starts_at", "ends_at", "included", "credited", "used", "excess", "final"];
 /// The start of the note about usage that was recorded without its limits.
 const WITHOUT_STATEMENTS: &str = "a release without statements";
-
-fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
-    node.admin_ok(method, &format!("{path}?wait=all&timeout_ms=30000"), &body)
-}
-
-fn read(node: &Node, target: &str) -> Value {
-    node.admin_ok("GET", target, &Value::Null)
-}
 
 fn refusal(node: &Node, target: &str) -> String {
     let response = node.get(node.admin, target).unwrap();
@@ -39,14 +31,14 @@ fn refusal(node: &Node, target: &str) -> String {
 
 /// Creates the routes `/1` and `/10`, which cost that many units.
 fn publish(node: &Node, backend: &Backend) {
-    write(node, "POST", "/services", json!({"name": "api", "url": backend.url()}));
+    node.write_everywhere("POST", "/services", json!({"name": "api", "url": backend.url()}));
     for cost in [1, 10] {
         let route =
             json!({"name": format!("r{cost}"), "paths": [format!("/{cost}")], "tags": [format!("cost:{cost}")]});
-        write(node, "POST", "/services/api/routes", route);
+        node.write_everywhere("POST", "/services/api/routes", route);
     }
     for name in ["key-auth", "metering"] {
-        write(node, "POST", "/plugins", json!({"name": name}));
+        node.write_everywhere("POST", "/plugins", json!({"name": name}));
     }
 }
 
@@ -54,14 +46,18 @@ fn add_plan(node: &Node, name: &str, limit: u64, time_zone: &str, anchor: &str) 
     let limits =
         json!([{"name": "calls", "limit": limit, "period": "month", "mode": "soft"}, {"limit": 999, "period": "hour"}]);
     let config = json!({"limits": limits, "time_zone": time_zone, "anchor": anchor});
-    write(node, "POST", "/consumer_groups", json!({"name": name}));
-    write(node, "POST", &format!("/consumer_groups/{name}/plugins"), json!({"name": "quota", "config": config}));
+    node.write_everywhere("POST", "/consumer_groups", json!({"name": name}));
+    node.write_everywhere(
+        "POST",
+        &format!("/consumer_groups/{name}/plugins"),
+        json!({"name": "quota", "config": config}),
+    );
 }
 
 fn add_customer(node: &Node, name: &str, plan: &str) {
-    write(node, "POST", "/consumers", json!({"username": name, "tags": ["billing-day:31"]}));
-    write(node, "POST", &format!("/consumers/{name}/key-auth"), json!({"key": name}));
-    write(node, "POST", &format!("/consumers/{name}/consumer_groups"), json!({"group": plan}));
+    node.write_everywhere("POST", "/consumers", json!({"username": name, "tags": ["billing-day:31"]}));
+    node.write_everywhere("POST", &format!("/consumers/{name}/key-auth"), json!({"key": name}));
+    node.write_everywhere("POST", &format!("/consumers/{name}/consumer_groups"), json!({"group": plan}));
 }
 
 fn credit(node: &Node, name: &str, amount: u64) {
@@ -70,19 +66,19 @@ fn credit(node: &Node, name: &str, amount: u64) {
 
 fn call(nodes: &[Node], name: &str, cost: u64, count: usize) {
     for node in nodes.iter().cycle().take(count) {
-        assert_eq!(node.get(node.proxy, &format!("/{cost}?apikey={name}")).unwrap().status, 200);
+        assert_eq!(node.status_of(&format!("/{cost}?apikey={name}")), 200);
     }
 }
 
 /// Returns the sorted rows of all pages as lines, and `final`.
 fn statements(node: &Node, query: &str) -> (Vec<String>, bool) {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let mut page = read(node, &format!("/usage/statements?size=2&{query}"));
+    let mut page = node.read(&format!("/usage/statements?size=2&{query}"));
     let mut lines = Vec::new();
     loop {
         lines.extend(page["data"].as_array().unwrap().iter().map(|row| COLUMNS.map(|it| text(&row[it])).join(" ")));
         let Some(next) = page["next"].as_str() else { break };
-        page = read(node, next);
+        page = node.read(next);
     }
     lines.sort();
     (lines, page["final"] == true)
@@ -148,15 +144,15 @@ fn serve_june(fleet: &mut Fleet, backend: &Backend, year: i16) -> Vec<String> {
 
     resume_at(fleet, &format!("{year}-07-01T00:05:00+05:30"));
     everyone(fleet, 8);
-    write(&fleet.nodes[0], "POST", "/consumers/ann/consumer_groups", json!({"group": "pro"}));
-    write(&fleet.nodes[0], "DELETE", "/consumers/ann/consumer_groups/free", Value::Null);
+    fleet.nodes[0].write_everywhere("POST", "/consumers/ann/consumer_groups", json!({"group": "pro"}));
+    fleet.nodes[0].write_everywhere("DELETE", "/consumers/ann/consumer_groups/free", Value::Null);
     fleet.until("June is not final in India", |it| statements(&it.nodes[1], &format!("at={year}-06-15&plan=india")).1);
     assert!(!statements(&fleet.nodes[1], &format!("at={year}-06-15")).1);
 
     resume_at(fleet, &format!("{year}-07-01T00:05:00+02:00"));
     everyone(fleet, 1);
-    write(&fleet.nodes[0], "DELETE", "/consumer_groups/pro", Value::Null);
-    write(&fleet.nodes[0], "DELETE", "/consumers/uma", Value::Null);
+    fleet.nodes[0].write_everywhere("DELETE", "/consumer_groups/pro", Value::Null);
+    fleet.nodes[0].write_everywhere("DELETE", "/consumers/uma", Value::Null);
     vec![
         format!("ann pro calls {year}-05-31T22:00:00Z {year}-06-30T22:00:00Z 20 7 44 17 true"),
         format!("idle free calls {year}-05-31T22:00:00Z {year}-06-30T22:00:00Z 10 0 0 0 true"),
@@ -175,12 +171,12 @@ fn expect_june(fleet: &Fleet, year: i16, expected: &[String]) {
         assert_eq!(statements(node, &ended), (expected.to_vec(), true));
         assert_eq!(statements(node, &format!("{query}&plan=pro")).0, expected[..1]);
         assert_eq!(
-            read(node, &format!("/usage/statements?{query}&plan=pro"))["data"][0]["earlier_plans"],
+            node.read(&format!("/usage/statements?{query}&plan=pro"))["data"][0]["earlier_plans"],
             json!(["free"])
         );
-        for row in read(node, &format!("/usage/statements?{query}"))["data"].as_array().unwrap() {
+        for row in node.read(&format!("/usage/statements?{query}"))["data"].as_array().unwrap() {
             let [id, from, to] = ["consumer_id", "starts_at", "ends_at"].map(|it| row[it].as_str().unwrap());
-            let report = read(node, &format!("/usage/report?consumer={id}&from={from}&to={to}"));
+            let report = node.read(&format!("/usage/report?consumer={id}&from={from}&to={to}"));
             assert_eq!(report["data"][0]["units"].as_u64().unwrap_or(0), row["used"], "{report}");
         }
     }
@@ -237,16 +233,16 @@ fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
     let (node, backend) = (Node::started([("database", "embedded")]), Backend::responding_ok());
     node.clock.reserve(HOUR / 20, HOUR);
     publish(&node, &backend);
-    let empty = read(&node, "/usage/statements");
+    let empty = node.read("/usage/statements");
     assert!(empty["final"] == false && empty["notes"].to_string().contains("no statements"), "{empty}");
     add_plan(&node, "free", 5, "UTC", "calendar");
     let nodes = std::slice::from_ref(&node);
-    let set_custom_id = || write(&node, "PATCH", "/consumers/ann", json!({"custom_id": "000123"}));
+    let set_custom_id = || node.write_everywhere("PATCH", "/consumers/ann", json!({"custom_id": "000123"}));
 
     add_customer(&node, "ann", "free");
     set_custom_id();
     call(nodes, "ann", 10, 1);
-    write(&node, "DELETE", "/consumers/ann", Value::Null);
+    node.write_everywhere("DELETE", "/consumers/ann", Value::Null);
     add_customer(&node, "ann", "free");
     call(nodes, "ann", 1, 2);
     set_custom_id();
@@ -256,7 +252,7 @@ fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
     let report = printed("usage --consumer 000123 --by consumer,route --csv --columns all");
     assert!(report.contains(",r10,1,0,10,0,0,0,0,0,0,0\r\n") && report.contains(",r1,2,0,2,"), "{report}");
     assert_eq!(report.matches(",ann,000123,").count(), 2, "{report}");
-    assert_eq!(read(&node, "/usage/report?route=r10&by=")["data"][0]["units"], 10);
+    assert_eq!(node.read("/usage/report?route=r10&by=")["data"][0]["units"], 10);
 
     let csv = printed("usage statements --consumer 000123 --csv --text spreadsheet");
     assert!(
@@ -287,21 +283,21 @@ fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
     }
 
     add_plan(&node, "pro", 50, "UTC", "calendar");
-    write(&node, "POST", "/consumers/ann/consumer_groups", json!({"group": "pro"}));
-    write(&node, "DELETE", "/consumers/ann/consumer_groups/free", Value::Null);
+    node.write_everywhere("POST", "/consumers/ann/consumer_groups", json!({"group": "pro"}));
+    node.write_everywhere("DELETE", "/consumers/ann/consumer_groups/free", Value::Null);
     let csv = printed("usage statements --plan pro --csv");
     assert!(csv.ends_with(",50,3,2,0,false,free\r\n"), "{csv}");
     let table = printed("usage statements --plan pro");
     assert!(table.contains("EARLIER_PLANS") && table.contains("free"), "{table}");
     assert!(node.get(node.admin, "/console/config/consumers/ann").unwrap().text().contains("Earlier: "));
 
-    let plan = format!("/plugins/{}", read(&node, "/consumer_groups/free/plugins")["data"][0]["id"].as_str().unwrap());
+    let plan = format!("/plugins/{}", node.read("/consumer_groups/free/plugins")["data"][0]["id"].as_str().unwrap());
     let moved = node.admin("PATCH", &plan, &json!({"config": {"time_zone": "Europe/Berlin"}})).unwrap();
     assert!(moved.header("warning").unwrap().contains("another time_zone"));
 
     let day = (Timestamp::now() - 48 * HOUR).strftime("%F").to_string();
     assert!(refusal(&node, &format!("/usage/report?from={day}T10:10&to={day}T10:50")).contains("a later hour"));
-    let rounded = read(&node, &format!("/usage/report?from={day}T10:10&to={day}T11:30"));
+    let rounded = node.read(&format!("/usage/report?from={day}T10:10&to={day}T11:30"));
     assert_eq!(
         json!([rounded["from"], rounded["to"]]),
         json!([format!("{day}T10:00:00Z"), format!("{day}T11:00:00Z")])
@@ -327,8 +323,8 @@ fn a_month_that_has_partly_expired_is_not_exported() {
         assert_eq!((output.status.code(), &*output.stdout), (Some(1), &b""[..]), "{words}");
         assert!(String::from_utf8_lossy(&output.stderr).contains("usage_retention_days"), "{output:?}");
     }
-    assert_eq!(read(&node, &format!("/usage/report?from={year}-01&to={year}-02"))["final"], false);
-    assert_eq!(read(&node, &format!("/usage/report?from={year}-01-26&to={year}-02"))["final"], true);
+    assert_eq!(node.read(&format!("/usage/report?from={year}-01&to={year}-02"))["final"], false);
+    assert_eq!(node.read(&format!("/usage/report?from={year}-01-26&to={year}-02"))["final"], true);
 }
 
 #[test]
@@ -341,7 +337,7 @@ fn a_quota_that_is_older_than_all_usage_has_a_note() {
     add_plan(&node, "free", 5, "UTC", "calendar");
     add_customer(&node, "ann", "free");
     call(std::slice::from_ref(&node), "ann", 1, 2);
-    assert_eq!(read(&node, "/usage/statements")["notes"], json!([]));
+    assert_eq!(node.read("/usage/statements")["notes"], json!([]));
 
     // A quota without `metering` left no usage before version 0.3.
     node.stop(START_LIMIT);
@@ -349,7 +345,7 @@ fn a_quota_that_is_older_than_all_usage_has_a_note() {
     set_time(&node.clock, &format!("{}-01-10T13:00:00Z", next_year()));
     let node = node.into_ready();
     call(std::slice::from_ref(&node), "ann", 1, 1);
-    let list = read(&node, "/usage/statements");
+    let list = node.read("/usage/statements");
     assert!(list["notes"].to_string().contains("`used` lacks what a quota has counted"), "{list}");
 }
 
@@ -361,11 +357,11 @@ fn all_views_find_a_customer_by_the_same_names() {
     add_plan(&node, "free", 5, "UTC", "calendar");
     add_customer(&node, "ann", "free");
     call(std::slice::from_ref(&node), "ann", 1, 3);
-    write(&node, "PATCH", "/consumers/ann", json!({"username": LIKE_AN_ID, "custom_id": "1042"}));
-    write(&node, "POST", "/consumers", json!({"username": "1042"}));
+    node.write_everywhere("PATCH", "/consumers/ann", json!({"username": LIKE_AN_ID, "custom_id": "1042"}));
+    node.write_everywhere("POST", "/consumers", json!({"username": "1042"}));
 
     for path in ["/usage/report", "/usage/statements", "/usage"] {
-        assert_ne!(read(&node, &format!("{path}?consumer={LIKE_AN_ID}"))["data"], json!([]), "{path}");
+        assert_ne!(node.read(&format!("{path}?consumer={LIKE_AN_ID}"))["data"], json!([]), "{path}");
     }
     let credit = |name: &str| {
         node.admin("POST", "/usage/credit", &json!({"consumer": name, "unit": "calls", "amount": 1})).unwrap().status
@@ -381,7 +377,7 @@ fn all_views_find_a_customer_by_the_same_names() {
     ] {
         assert_eq!(node.get(node.admin, &format!("{path}consumer=1042")).unwrap().status, 409, "{path}");
     }
-    read(&node, "/consumers/1042/usage");
+    node.read("/consumers/1042/usage");
 }
 
 #[test]
@@ -395,11 +391,11 @@ fn usage_of_a_release_without_statements_counts_in_the_running_period() {
     add_customer(&node, "ann", "free");
     call(std::slice::from_ref(&node), "ann", 1, 2);
     credit(&node, "ann", 7);
-    let consumer = read(&node, "/consumers/ann")["id"].as_str().unwrap().parse().unwrap();
+    let consumer = node.read("/consumers/ann")["id"].as_str().unwrap().parse().unwrap();
 
     node.stop(START_LIMIT);
     write_part_without_details(&node, consumer, 20);
-    let list = read(&node.into_ready(), "/usage/statements");
+    let list = node.into_ready().read("/usage/statements");
     assert_eq!(json!([list["data"][0]["used"], list["data"][0]["credited"]]), json!([22, 7]), "{list}");
     assert!(list["notes"].to_string().contains(WITHOUT_STATEMENTS), "{list}");
 }
@@ -430,7 +426,7 @@ mod upgrade {
     use super::*;
 
     #[test]
-    #[ignore = "needs the program of the previous release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn usage_and_credits_of_the_previous_release_count_in_the_running_period() {
         let released = released_program();
         let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
@@ -453,9 +449,9 @@ mod upgrade {
                 fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
                 call(&fleet.nodes, "ann", 1, 2);
                 for node in &fleet.nodes {
-                    assert_eq!(read(node, "/usage/report")["data"][0]["units"], units);
+                    assert_eq!(node.read("/usage/report")["data"][0]["units"], units);
                 }
-                let list = read(&fleet.nodes[upgraded], "/usage/statements");
+                let list = fleet.nodes[upgraded].read("/usage/statements");
                 assert_eq!(json!([list["data"][0]["used"], list["data"][0]["credited"]]), json!([units, 7]), "{list}");
                 assert!(!list["notes"].to_string().contains(WITHOUT_STATEMENTS), "{list}");
             }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::harness::backend::Backend;
 use crate::harness::clock::MINUTE;
 use crate::harness::fleet::{Fleet, node_name};
+use crate::harness::signal::Signal;
 use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_request, start_limited_fleet, sum};
 use crate::scenario::client::Client;
 
@@ -150,8 +151,8 @@ fn a_strict_limit_is_never_exceeded_and_can_be_used_up() {
     counts.assert_used("stopped");
 
     // Nodes that restart after a kill or a shutdown must not use their share a second time.
-    fleet.nodes[1].kill_by_pid();
-    fleet.nodes[1].reap();
+    fleet.nodes[1].signal(Signal::KILL);
+    fleet.nodes[1].kill();
     for node in 1..NODES {
         fleet.nodes[node].start();
     }

@@ -1,7 +1,7 @@
 //! Strict limits without weights from an operator: on one node, with PostgreSQL, and with the embedded store.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
@@ -9,12 +9,13 @@ use crate::harness::backend::Backend;
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, settings_of};
+use crate::harness::process::{Node, settings_of, start_all};
 use crate::harness::relay::Link;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_request};
 use crate::scenario::client::Client;
 
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for a permit. It is never reached, however busy the machine is.
 const PERMIT_WAIT_MS: u64 = 10_000;
 
@@ -40,13 +41,12 @@ pub(super) fn admitted(node: &Node, who: &str, count: usize) -> u64 {
 
 fn restart(node: &mut Node) {
     assert_eq!(node.stop(WAIT_MAX), Some(0));
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
 }
 
 /// Returns the sentence of a problem that `GET /cluster` shows.
 pub(super) fn problem(node: &Node, code: &str) -> Option<String> {
-    let cluster = node.admin_ok("GET", "/cluster", &Value::Null);
+    let cluster = node.read("/cluster");
     let found = cluster["problems"].as_array()?.iter().find(|problem| problem["code"] == code)?;
     found["message"].as_str().map(str::to_owned)
 }
@@ -73,13 +73,12 @@ fn a_single_node_admits_at_once_and_keeps_its_windows_over_a_regular_restart() {
     assert_eq!((admitted(&node, "ann", 20), admitted(&node, "bob", 3)), (6, 3));
 
     // Neither lists nor exports contain the automatic weights, and an operator's first epoch is free.
-    assert_eq!(node.admin_ok("GET", "/strict_weights", &Value::Null)["data"], json!([]));
+    assert_eq!(node.read("/strict_weights")["data"], json!([]));
     node.admin_ok("POST", "/strict_weights", &json!({ "name": "all", "epoch": 1, "weights": { "other": 1 } }));
 
     node.kill();
     std::fs::remove_file(node.prefix().join("leases")).unwrap();
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     assert_eq!(admitted(&node, "bob", 20), 0, "the killed process may have spent the rest");
     node.wait_for_log("strict limits per year admit only 0 % of their requests until 20");
     assert!(problem(&node, "strict_rights_missing").unwrap().contains("-01-01 00:00:00 UTC"));
@@ -104,10 +103,9 @@ fn a_roaming_client_gets_its_whole_limit_and_then_the_end_of_the_window() {
     fleet.relay.set_all(Link::delayed(45));
 
     let roam = |client: usize| {
-        let headers = [("X-Who".to_owned(), format!("client-{client}"))];
         let send = |turn: usize| {
             let node = &fleet.nodes[(client + turn) % 3];
-            Client::new(node.proxy, false).request("GET", "/", &headers, b"", WAIT_MAX).unwrap()
+            requests::get(node.proxy, "/", &[("X-Who", &format!("client-{client}"))])
         };
         assert_eq!([0, 1, 2, 3, 4].map(|turn| send(turn).status), [200; 5], "client {client}");
 
@@ -129,7 +127,7 @@ fn a_quota_follows_changes_of_its_limit_and_of_its_guarantee() {
         fleet.nodes[0].admin_ok("PATCH", "/plugins/quota?wait=all&timeout_ms=20000", &json!({ "config": config }))
     };
     let usage = |node: usize| {
-        let usage = fleet.nodes[node].admin_ok("GET", "/usage?header=X-Who:ann", &Value::Null);
+        let usage = fleet.nodes[node].read("/usage?header=X-Who:ann");
         ["used", "remaining"].map(|member| usage["data"][0][member].as_u64().unwrap())
     };
     let rush = |nodes: &[Node]| -> u64 {
@@ -141,7 +139,7 @@ fn a_quota_follows_changes_of_its_limit_and_of_its_guarantee() {
     // Waits until a node has the count of the others, which it shows for a limit without a request of its own.
     let until_reported = |node: usize, count: u64| {
         fleet.until("the counts do not arrive", |fleet| {
-            let counters = fleet.nodes[node].admin_ok("GET", "/cluster/limits", &Value::Null);
+            let counters = fleet.nodes[node].read("/cluster/limits");
             counters["data"].as_array().unwrap().iter().any(|row| row["remote"] == count && row["own"] == 0)
         })
     };
@@ -185,9 +183,7 @@ fn five_regions_admit_exactly_five_per_hour_without_weights() {
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     let mut fleet = Fleet::new(5, |_| settings_of(&database));
     fleet.relay.set_all(Link::delayed(65));
-    fleet.nodes.iter_mut().for_each(Node::start);
-    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(5));
-    fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+    fleet = fleet.started();
     // All requests have to be in one window.
     fleet.clock.reserve(WAIT_MAX, HOUR);
     add_limit(&fleet.nodes[3], &backend, "hour", 5);
@@ -227,8 +223,7 @@ fn a_quota_survives_restarts_and_the_replacement_of_its_nodes() {
             scope.spawn(move || assert_eq!(node.stop(WAIT_MAX), Some(0)));
         }
     });
-    fleet.nodes.iter_mut().for_each(Node::start);
-    fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+    start_all(&mut fleet.nodes);
     until_settled(&fleet, &[0, 1, 2, 3]);
     assert_eq!(admitted(&fleet.nodes[2], "ann", 4), 4);
 

@@ -1,17 +1,12 @@
 //! Strict quotas lock nobody out when the database is replaced or copied.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
-
-use serde_json::Value;
-
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
+use crate::harness::load::Load;
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, OnDrop, settings_of};
-use crate::rate_limits::limits_cluster::{RequestCounts, send_request};
-use crate::rate_limits::strict_automatic::{WAIT_MAX, add_limit, admitted, until_settled};
+use crate::harness::process::{Node, settings_of};
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::strict_automatic::{add_limit, admitted, until_settled};
 use crate::scenario::client::Client;
 
 fn copy_of(database: &Database) -> Database {
@@ -25,8 +20,7 @@ fn copy_of(database: &Database) -> Database {
 fn move_to(node: &mut Node, database: &Database) {
     assert_eq!(node.stop(WAIT_MAX), Some(0));
     node.change_setting("pg_database", &database.name);
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
 }
 
 #[test]
@@ -41,19 +35,11 @@ fn a_cluster_moves_to_a_restored_database_under_traffic() {
 
     for moving in 0..3 {
         let other = fleet.nodes[(moving + 1) % 3].proxy;
-        let is_moved = AtomicBool::new(false);
-        thread::scope(|scope| {
-            let _end = OnDrop(|| is_moved.store(true, Ordering::Relaxed));
-            scope.spawn(|| {
-                let (mut client, mut counts) = (Client::new(other, false), RequestCounts::default());
-                for customer in (0..).take_while(|_| !is_moved.load(Ordering::Relaxed)) {
-                    send_request(&mut client, &format!("customer-{moving}-{}", customer / 20), &mut counts);
-                    assert_eq!(counts.admitted, customer + 1, "while node {moving} moves");
-                    thread::sleep(Duration::from_millis(20));
-                }
-            });
-            move_to(&mut fleet.nodes[moving], &restored);
-        });
+        let request = |client: &mut Client, number: usize| {
+            let customer = format!("customer-{moving}-{}", number / 20);
+            assert_eq!(client.call("GET", "/", &[("X-Who", &customer)], "").status, 200, "while node {moving} moves");
+        };
+        Load::new([other], 50).during(request, || move_to(&mut fleet.nodes[moving], &restored));
         for (at, node) in fleet.nodes.iter().enumerate() {
             assert_eq!(admitted(node, "ann", 10), 10, "at node {at}, after node {moving} has moved");
         }
@@ -70,8 +56,7 @@ fn a_single_node_moves_with_and_without_a_mesh() {
         let mut fleet = Fleet::new(1, |_| settings_of(&database));
         let mut alone = Node::new(settings_of(&database));
         let node = if has_mesh { &mut fleet.nodes[0] } else { &mut alone };
-        node.start();
-        node.wait_ready(WAIT_MAX);
+        node.start_ready();
         add_limit(node, &backend, "year", 30);
         node.wait_for("the limit has no rights", WAIT_MAX, |node| admitted(node, "first", 1) == 1);
         let restored = copy_of(&database);
@@ -96,7 +81,7 @@ fn a_node_without_a_cluster_has_its_rights_once_on_its_own_disk_or_on_a_new_one(
         node = node.into_ready();
         let unclaimed = "SELECT count(*) FROM strict_deposits WHERE claimant IS NULL";
         node.wait_for("the copy stays in the database", WAIT_MAX, |_| database.sql(unclaimed) == "0");
-        let usage = node.admin_ok("GET", "/usage?header=X-Who:ann", &Value::Null);
+        let usage = node.read("/usage?header=X-Who:ann");
         assert_eq!(usage["data"][0]["remaining"], remaining, "{disk} disk: {usage}");
     }
     assert_eq!(admitted(&node, "ann", 100), 60);

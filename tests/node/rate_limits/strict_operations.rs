@@ -10,10 +10,11 @@ use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, settings_of};
 use crate::harness::relay::Link;
+use crate::harness::requests;
 use crate::harness::signal::Signal;
-use crate::rate_limits::strict_automatic::{WAIT_MAX, add_limit, admitted, problem, until_settled};
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::strict_automatic::{add_limit, admitted, problem, until_settled};
 use crate::rate_limits::strict_survival::start;
-use crate::scenario::client::Client;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -71,9 +72,9 @@ fn until_reported(fleet: &Fleet, from: usize, to: usize) {
     let plugin = json!({ "name": "rate-limiting", "config": { "month": 7, "policy": "cluster" } });
     sender.admin_ok("POST", "/services/s/routes", &json!({ "name": "marker", "paths": ["/marker"] }));
     sender.admin_ok("POST", "/routes/marker/plugins?wait=all&timeout_ms=20000", &plugin);
-    assert_eq!(sender.get(sender.proxy, "/marker").unwrap().status, 200);
+    assert_eq!(sender.status_of("/marker"), 200);
     fleet.until("the counts do not arrive", |fleet| {
-        let counters = fleet.nodes[to].admin_ok("GET", "/cluster/limits", &Value::Null);
+        let counters = fleet.nodes[to].read("/cluster/limits");
         counters["data"].as_array().unwrap().iter().any(|row| row["limit"] == 7 && row["remote"] == 1)
     });
 }
@@ -238,7 +239,7 @@ fn the_only_node_passes_a_quota_to_an_empty_disk_and_a_refusal_for_lost_rights_h
     }
     let call = |node: &Node| {
         // In the first 5 s of a node, a request without a permit waits for its share.
-        let response = Client::new(node.proxy, false).request("GET", "/?apikey=ann", &[], b"", WAIT_MAX).unwrap();
+        let response = requests::get(node.proxy, "/?apikey=ann", &[]);
         let number = |name| response.header(name).map(|value| value.parse::<u64>().unwrap());
         let usage = node.get(node.proxy, "/usage?apikey=ann").unwrap().json().unwrap();
         assert_eq!(usage["limits"][0]["remaining"].as_u64(), number("ratelimit-remaining"));

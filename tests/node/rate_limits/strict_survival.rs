@@ -1,24 +1,22 @@
 //! Strict quotas outlast crashes, removals and disks that fail.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 use std::{fs, thread};
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::{Fleet, node_name};
+use crate::harness::load::Load;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, OnDrop, released_program, settings_of};
+use crate::harness::process::{Node, released_program, settings_of};
+use crate::harness::time_limits::WAIT_MAX;
 use crate::rate_limits::credits::{embedded, keyed};
-use crate::rate_limits::limits_cluster::{RequestCounts, send_request};
-use crate::rate_limits::strict_automatic::{WAIT_MAX, add_limit, admitted, problem, until_settled};
+use crate::rate_limits::strict_automatic::{add_limit, admitted, problem, until_settled};
 use crate::scenario::client::Client;
 
 fn crash(node: &mut Node) {
     node.kill();
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
 }
 
 pub(super) fn start(fleet: &mut Fleet, nodes: std::ops::Range<usize>) {
@@ -47,7 +45,7 @@ fn a_crash_of_the_only_node_costs_one_lease() {
     assert_eq!(node.admin("PATCH", "/plugins/quota", &config).unwrap().header("warning"), None);
     let rest = admitted(&node, "ann", 710);
     assert!((690..=700).contains(&rest), "{rest}");
-    let usage = node.admin_ok("GET", "/usage?header=X-Who:bob", &Value::Null);
+    let usage = node.read("/usage?header=X-Who:bob");
     assert_eq!((&usage["data"][0]["remaining"], admitted(&node, "bob", 5)), (&json!(1_000), 5));
 }
 
@@ -64,15 +62,13 @@ fn a_copy_of_the_leases_is_not_used_and_a_disk_that_takes_none_refuses_nothing()
 
     fs::remove_dir(&temporary).unwrap();
     assert_eq!(node.stop(WAIT_MAX), Some(0));
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     assert_eq!(admitted(&node, "bob", 5), 5);
     fs::copy(&leases, &copy).unwrap();
     assert_eq!(admitted(&node, "bob", 40), 25);
     node.kill();
     fs::rename(&copy, &leases).unwrap();
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     assert_eq!(admitted(&node, "bob", 40), 0);
     node.wait_for_log("it is a copy");
 }
@@ -86,7 +82,7 @@ fn a_stop_and_a_removal_cost_nothing_and_a_crash_one_lease() {
     assert_eq!(admitted(&fleet.nodes[2], "ann", 100), 100);
     remove(&mut fleet, 2, 0);
     assert_eq!(admitted(&fleet.nodes[0], "ann", 910), 900);
-    assert_eq!(fleet.nodes[0].admin_ok("GET", "/cluster/limits/fullest", &Value::Null)["data"][0]["counted"], 1_000);
+    assert_eq!(fleet.nodes[0].read("/cluster/limits/fullest")["data"][0]["counted"], 1_000);
 
     assert_eq!(admitted(&fleet.nodes[1], "bob", 100), 100);
     crash(&mut fleet.nodes[1]);
@@ -120,7 +116,7 @@ fn a_new_customer_has_the_whole_quota_after_two_replacements_and_two_crashes() {
 }
 
 fn remaining(node: &Node) -> Value {
-    node.admin_ok("GET", "/usage?header=X-Who:ann", &Value::Null)["data"][0]["remaining"].clone()
+    node.read("/usage?header=X-Who:ann")["data"][0]["remaining"].clone()
 }
 
 #[test]
@@ -153,7 +149,7 @@ fn a_credit_that_several_nodes_receive_adds_its_rights_once() {
         thread::scope(|scope| [1; 3].map(|node| scope.spawn(move || give(node))).map(|it| it.join().unwrap()));
     assert_eq!((statuses, give(0)), ([200; 3], 200));
     let rights = |node: usize| {
-        let counters = fleet.nodes[node].admin_ok("GET", "/cluster/limits", &Value::Null);
+        let counters = fleet.nodes[node].read("/cluster/limits");
         let strict = counters["data"].as_array().unwrap().iter().filter(|row| row["strict"] == true);
         strict.map(|row| row["remaining"].as_u64().unwrap()).sum::<u64>()
     };
@@ -165,7 +161,7 @@ mod upgrade {
     use super::*;
 
     #[test]
-    #[ignore = "needs the program of the previous release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn nodes_of_the_previous_release_pass_a_strict_quota_on_under_load() {
         let released = released_program();
         let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
@@ -177,29 +173,21 @@ mod upgrade {
         until_settled(&fleet, &[0, 1, 2]);
         let mut served = 0;
         for upgraded in 0..3 {
-            let is_done = AtomicBool::new(false);
-            let load = |proxy| {
-                let (mut client, mut counts) = (Client::new(proxy, false), RequestCounts::default());
-                while !is_done.load(Ordering::Relaxed) && counts.admitted < 150 {
-                    send_request(&mut client, "ann", &mut counts);
-                    thread::sleep(Duration::from_millis(20));
-                }
-                assert_eq!(counts.lost, 0);
-                counts.admitted
+            let others = [1, 2].map(|step| fleet.nodes[(upgraded + step) % 3].proxy);
+            // A part of the quota must remain for the end.
+            let request = |client: &mut Client, number: usize| {
+                (number < 300).then(|| client.call("GET", "/", &[("X-Who", "ann")], "").status)
             };
-            served += thread::scope(|scope| {
-                let others = [1, 2].map(|step| fleet.nodes[(upgraded + step) % 3].proxy);
-                let (clients, done) = (
-                    others.map(|proxy| scope.spawn(move || load(proxy))),
-                    OnDrop(|| is_done.store(true, Ordering::Relaxed)),
-                );
+            let statuses = Load::new(others, 100).during(request, || {
                 assert_eq!(fleet.nodes[upgraded].stop(WAIT_MAX), Some(0));
                 fleet.nodes[upgraded].program = None;
                 start(&mut fleet, upgraded..upgraded + 1);
                 until_settled(&fleet, &[0, 1, 2]);
-                drop(done);
-                clients.map(|client| client.join().unwrap()).iter().sum::<u64>()
             });
+            for status in statuses.into_iter().flatten() {
+                assert!(matches!(status, 200 | 429), "{status}");
+                served += u64::from(status == 200);
+            }
         }
         assert!(served > 0);
         assert_eq!(fleet.nodes.iter().map(|node| admitted(node, "ann", 1_000)).sum::<u64>(), 1_000 - served);

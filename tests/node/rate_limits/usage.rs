@@ -1,16 +1,13 @@
 //! Reading and correcting usage: through the Admin API and `tidegate limits`, on one node and in a cluster.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, settings_of};
-use crate::scenario::client::Client;
-
-pub const WAIT_MAX: Duration = Duration::from_secs(60);
+use crate::harness::process::{Node, settings_of, start_all};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 
 /// Returns a configuration with the routes `/a` and `/b` of two services, the consumers `ann` and `bob` with two keys
 /// and one, and these plugins besides `key-auth`.
@@ -44,7 +41,7 @@ pub fn without_store(configuration: &Value) -> Vec<(String, String)> {
 
 /// Sends requests with a key, and returns how many were admitted.
 pub fn admitted(node: &Node, path: &str, key: &str, requests: usize) -> usize {
-    let statuses = (0..requests).map(|_| node.get(node.proxy, &format!("{path}?apikey={key}")).unwrap().status);
+    let statuses = (0..requests).map(|_| node.status_of(&format!("{path}?apikey={key}")));
     statuses.inspect(|status| assert!([200, 429].contains(status), "{status}")).filter(|status| *status == 200).count()
 }
 
@@ -58,7 +55,7 @@ pub fn lines(usage: &Value, members: &[&str]) -> Vec<String> {
 }
 
 pub fn usage(node: &Node, query: &str, members: &[&str]) -> Vec<String> {
-    lines(&node.admin_ok("GET", &format!("/usage?{query}"), &Value::Null), members)
+    lines(&node.read(&format!("/usage?{query}")), members)
 }
 
 #[test]
@@ -70,9 +67,8 @@ fn an_ipv6_network_is_limited_looked_up_and_reset_as_one_client() {
     settings.push(("trusted_ips".to_owned(), "127.0.0.1".to_owned()));
     let node = Node::started(settings);
     let status = |client: &str| {
-        let headers = [("X-Real-IP".to_owned(), client.to_owned())];
-        let response = Client::new(node.proxy, false).request("GET", "/a?apikey=ann", &headers, b"", WAIT_MAX);
-        response.unwrap().status
+        let response = requests::get(node.proxy, "/a?apikey=ann", &[("X-Real-IP", client)]);
+        response.status
     };
     assert_eq!(["2001:db8::1", "2001:db8::2", "2001:db8::3", "2001:db8:0:1::1"].map(status), [200, 200, 429, 200]);
 
@@ -106,9 +102,9 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
 
     let (shown, video) = (["limit_by", "period", "unit", "used", "remaining"], "credential year video 0 3");
     let of_ann = ["consumer month null 3 47", "consumer year null 3 97", video, video];
-    assert_eq!(lines(&node.admin_ok("GET", "/consumers/ann/usage", &Value::Null), &shown), of_ann);
+    assert_eq!(lines(&node.read("/consumers/ann/usage"), &shown), of_ann);
     assert_eq!(usage(&node, "consumer=ann&service=a", &shown), of_ann);
-    let key = node.admin_ok("GET", "/key-auths/ann-2", &Value::Null)["id"].as_str().unwrap().to_owned();
+    let key = node.read("/key-auths/ann-2")["id"].as_str().unwrap().to_owned();
     assert_eq!(usage(&node, &format!("credential={key}"), &shown), of_ann[..3]);
     let of_bob = "consumer=bob&ip=127.0.0.1&plugin=rate-limiting&route=a";
     assert_eq!(usage(&node, of_bob, &shown), ["ip year null 2 5"]);
@@ -208,13 +204,11 @@ fn corrections_reach_all_nodes_and_last(mut fleet: Fleet) {
 
     fleet.nodes[1].stop(WAIT_MAX);
     fleet.nodes[0].admin_ok("POST", "/usage/credit", &json!({"consumer": "ann", "service": "a", "amount": 3}));
-    fleet.nodes[1].start();
-    fleet.nodes[1].wait_ready(WAIT_MAX);
+    fleet.nodes[1].start_ready();
     until(&fleet, 1, ["cluster 8 3 null", "local 8 0 {node-0:0,node-1:4}"]);
 
     fleet.nodes.iter_mut().for_each(|node| _ = node.stop(WAIT_MAX));
-    fleet.nodes.iter_mut().for_each(Node::start);
-    fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+    start_all(&mut fleet.nodes);
     until(&fleet, 1, ["cluster 8 3 null", "local 8 0 {node-0:0,node-1:4}"]);
     use_up(&fleet, "/a", 3);
 }
@@ -226,9 +220,7 @@ fn corrections_are_stored_with_the_configuration() {
     let mut fleet = Fleet::new(2, |_| vec![("database".to_owned(), "embedded".to_owned())]);
     let imported = fleet.nodes[0].command("config db_import").arg(file.path()).output().unwrap();
     assert!(imported.status.success(), "{imported:?}");
-    fleet.nodes.iter_mut().for_each(Node::start);
-    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
-    fleet.nodes.iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
+    fleet = fleet.started();
     corrections_reach_all_nodes_and_last(fleet);
 }
 
@@ -249,8 +241,7 @@ fn a_credit_that_could_not_be_saved_is_saved_later() {
     std::fs::remove_dir(&obstacle).unwrap();
     node.wait_for("the credit is not saved", WAIT_MAX, |node| node.prefix().join("credits.json").exists());
     node.kill();
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     assert_eq!(usage(&node, "consumer=ann&service=a", &["credit", "remaining"]), ["3 7"]);
 }
 

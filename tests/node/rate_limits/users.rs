@@ -2,13 +2,13 @@
 
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use serde_json::{Value, json};
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
-use crate::harness::process::{Node, START_LIMIT};
-use crate::scenario::client::Client;
+use crate::harness::process::Node;
+use crate::harness::requests;
 
 const SUBJECT: &str = "auth0|<uma>";
 
@@ -17,8 +17,12 @@ fn call(node: &Node, issuer: &str, subject: &str) -> u16 {
     let signed =
         [json!({"alg": "HS256"}), claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b"secret"), signed.as_bytes());
-    let token = [("Authorization".to_owned(), format!("Bearer {signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))];
-    Client::new(node.proxy, false).request("GET", "/", &token, b"", START_LIMIT).unwrap().status
+    requests::get(
+        node.proxy,
+        "/",
+        &[("Authorization", &format!("Bearer {signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))],
+    )
+    .status
 }
 
 #[test]
@@ -43,7 +47,7 @@ fn every_node_shows_and_finds_a_user_by_its_subject() {
     let long = format!("\u{1b}[2J{}", "x".repeat(300));
     assert_eq!([(); 4].map(|()| call(serving, &issuer, &long)), [200, 200, 200, 429]);
 
-    let rows = |path: &str| other.admin_ok("GET", path, &Value::Null)["data"].take();
+    let rows = |path: &str| other.read(path)["data"].take();
     let has_users =
         |path: &str| rows(path).as_array().unwrap().iter().filter(|row| row["user"].is_string()).count() == 2;
     fleet.until("the users lack their subjects", |_| {

@@ -1,22 +1,22 @@
 //! Blocks of consumers, users and addresses: whom they refuse, and what does not lift them.
 
-use std::io::{BufReader, Write};
 use std::net::UdpSocket;
 use std::process::Output;
 
 use serde_json::{Value, json};
 
 use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded_node};
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
+use crate::harness::requests;
 use crate::harness::streams::{self, LineClient};
 use crate::lua::plugin_folder::add_route;
 use crate::plugins::logins::{self, TOKEN};
 use crate::revocations::{delete, protect, with_key};
 use crate::rollouts::{fill, start};
-use crate::scenario::client::{Client, Response};
+use crate::scenario::client::Response;
 
 const REFUSAL: &str = "This client is blocked";
 
@@ -40,18 +40,13 @@ pub(super) fn add_consumer(node: &Node, name: &str) {
 }
 
 pub(super) fn send(node: &Node, path: &str, headers: &[(&str, &str)]) -> Response {
-    let headers = Vec::from_iter(headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-    Client::new(node.proxy, false).request("GET", path, &headers, b"", START_LIMIT).unwrap()
+    requests::get(node.proxy, path, headers)
 }
 
 pub(super) fn cookie_of(response: &Response, name: &str) -> String {
     let cookies = response.headers.iter().filter(|(header, _)| header.eq_ignore_ascii_case("set-cookie"));
     let cookie = cookies.map(|(_, value)| value).find(|value| value.starts_with(name));
     cookie.unwrap().split(';').next().unwrap().to_owned()
-}
-
-pub(super) fn read(node: &Node, path: &str) -> Value {
-    node.admin_ok("GET", path, &Value::Null)
 }
 
 /// Returns all that a command prints.
@@ -85,7 +80,7 @@ fn holds_on_all_nodes_and_through_restarts(settings: &[(String, String)]) {
     delete(&fleet.nodes[0], &format!("/blocks/{last}?wait=all&timeout_ms=50000"));
     assert_eq!(statuses(&fleet.nodes[1]), [403, 200, 403, 200]);
     delete(&fleet.nodes[0], "/consumers/ann");
-    assert_eq!(read(&fleet.nodes[0], "/blocks")["data"].as_array().unwrap().len(), 1);
+    assert_eq!(fleet.nodes[0].read("/blocks")["data"].as_array().unwrap().len(), 1);
 }
 
 #[test]
@@ -126,17 +121,17 @@ fn a_blocked_client_gets_nothing_and_counts_nowhere_and_operators_see_why() {
         assert!(!refused.text().contains("hush") && refused.header("x-cache-status").is_none());
 
         let cause = format!("the block {id} refuses this client");
-        let explained = read(node, &format!("/debug/match?url=/app&header=apikey:ann&client_ip={ip}"));
+        let explained = node.read(&format!("/debug/match?url=/app&header=apikey:ann&client_ip={ip}"));
         assert!(explained["result"].as_str().unwrap().contains(&cause), "{explained}");
         let is_logged = || std::fs::read_to_string(&log).unwrap_or_default().contains(&format!(r#"{{"id":"{id}"}}"#));
-        let is_shown = || read(node, "/cluster/failures?status=403").to_string().contains(&cause);
+        let is_shown = || node.read("/cluster/failures?status=403").to_string().contains(&cause);
         fleet.until("the refusal is not reported", |_| is_logged() && is_shown());
     }
     assert_eq!(send(node, "/no-route", &[("X-Real-IP", "203.0.113.7")]).status, 403);
 
     delete(node, &format!("/blocks/{by_name}"));
     assert_eq!(call("203.0.113.8").header("ratelimit-remaining"), Some("98"));
-    let usage = || read(node, "/usage/report")["data"].take();
+    let usage = || node.read("/usage/report")["data"].take();
     fleet.until("the usage lacks a request", |_| usage()[0]["requests"].as_u64() >= Some(2));
     assert_eq!((&usage()[0]["requests"], &usage()[0]["refused"]), (&json!(2), &json!(0)));
 }
@@ -177,7 +172,7 @@ fn a_user_is_blocked_by_subject_also_in_sessions() {
     let node = Node::started([("database", "embedded")]);
     logins::add_app(&node, &provider);
     let own_session = logins::log_in(&node, TOKEN);
-    let plugin = read(&node, "/routes/app/plugins")["data"][0].take();
+    let plugin = node.read("/routes/app/plugins")["data"][0].take();
     let issuer = &plugin["config"]["issuers_allowed"][0];
 
     // On the route `mapped`, the user has a consumer, and gets a cookie that the route `kept` accepts by itself.
@@ -206,12 +201,9 @@ fn a_user_is_blocked_by_subject_also_in_sessions() {
 
 #[test]
 fn a_user_of_forward_auth_is_blocked_and_is_not_the_anonymous_consumer() {
-    let server = Backend::with_handler(|mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            let user = if head.text.contains("cookie-of-eve") { "eve" } else { "joe" };
-            let _ = write!(stream, "HTTP/1.1 200 OK\r\nX-User: {user}\r\nContent-Length: 0\r\n\r\n");
-        }
+    let server = Backend::answering(|request| {
+        let user = if request.head.contains("cookie-of-eve") { "eve" } else { "joe" };
+        response(200, &format!("X-User: {user}\r\n"), "")
     });
     let node = Node::started([("database", "embedded")]);
     add_consumer(&node, "guest");
@@ -236,7 +228,7 @@ fn new_streams_of_a_blocked_address_are_closed_until_the_block_expires() {
     assert_eq!([LineClient::connect(tcp).ask("2"), running.ask("2")], ["", "a 2"]);
     UdpSocket::bind("127.0.0.1:0").unwrap().send_to(b"3", udp).unwrap();
     node.wait_for("the datagram is not refused", START_LIMIT, |node| {
-        let failures = read(node, "/cluster/failures?status=403").to_string();
+        let failures = node.read("/cluster/failures?status=403").to_string();
         failures.contains(&id) && failures.contains(r#""udp""#)
     });
 
@@ -250,7 +242,7 @@ fn rollbacks_and_rollouts_lift_no_block_and_an_erasure_leaves_no_name() {
     let node = &fleet.nodes[0];
     protect(node, &["ann"]);
     add_consumer(node, "zelda");
-    let entry = read(node, "/history")["data"][0]["id"].as_str().unwrap().to_owned();
+    let entry = node.read("/history")["data"][0]["id"].as_str().unwrap().to_owned();
     block(node, json!({"consumer": {"username": "zelda"}, "reason": "zelda has not paid"}));
     block(node, json!({"subject": "id-of-zelda"}));
     let restored = node.admin_ok("POST", &format!("/history/{entry}/restore"), &json!({}));
@@ -262,13 +254,13 @@ fn rollbacks_and_rollouts_lift_no_block_and_an_erasure_leaves_no_name() {
     start(node, "next", json!([{"seconds": 3_600}]));
     block(node, of_consumer("ann"));
     assert_eq!([with_key(node, "zelda"), with_key(node, "ann")], [Some(403); 2]);
-    assert_eq!(read(node, "/rollouts/next")["state"], "running");
+    assert_eq!(node.read("/rollouts/next")["state"], "running");
 
     node.admin_ok("POST", "/erasures", &json!({"consumer": "zelda"}));
-    let history = read(node, "/history");
+    let history = node.read("/history");
     let ids = history["data"].as_array().unwrap().iter().map(|entry| entry["id"].as_str().unwrap());
     for path in ids.map(|id| format!("/history/{id}")).chain(["/blocks".to_owned()]) {
-        assert!(!read(node, &path).to_string().contains("zelda"), "{path}");
+        assert!(!node.read(&path).to_string().contains("zelda"), "{path}");
     }
     assert_eq!(with_key(node, "ann"), Some(403));
 }
@@ -283,7 +275,7 @@ fn the_guard_of_a_rollout_does_not_count_blocked_requests() {
     start(node, "next", json!([{"seconds": 3_600}]));
     block(node, of_consumer("bob"));
     let counted = |figure: &str| -> u64 {
-        let guard = read(node, "/rollouts/next")["guard"].take();
+        let guard = node.read("/rollouts/next")["guard"].take();
         ["old", "new"].into_iter().filter_map(|side| guard[side][figure].as_u64()).sum()
     };
 
@@ -347,7 +339,7 @@ fn the_command_and_the_console_block_list_and_lift() {
     }
 
     let page = |path: &str| node.get(node.admin, &format!("/console{path}")).unwrap().text();
-    let bob = read(&node, "/consumers/bob")["id"].as_str().unwrap().to_owned();
+    let bob = node.read("/consumers/bob")["id"].as_str().unwrap().to_owned();
     for path in [format!("/config/consumers/{bob}"), "/limits?consumer=bob".to_owned()] {
         assert!(page(&path).contains(&format!("/console/config/blocks/new?consumer={bob}\">Block<")), "{path}");
     }
@@ -358,7 +350,7 @@ fn the_command_and_the_console_block_list_and_lift() {
     for words in ["block lift --consumer bob", "block lift --ip ::ffff:203.0.113.0/120", "block lift --user auth0|7"] {
         run(&node, words, true);
     }
-    assert_eq!((with_key(&node, "bob"), &read(&node, "/blocks")["data"]), (Some(200), &json!([])));
+    assert_eq!((with_key(&node, "bob"), &node.read("/blocks")["data"]), (Some(200), &json!([])));
 }
 
 #[test]
@@ -415,7 +407,7 @@ mod interop {
         let sync = |consumers: Value| {
             let file = deck.write("state.json", &json!({"_format_version": "3.0", "consumers": consumers}).to_string());
             deck.of(&node).changes("sync", &[&file]);
-            read(&node, "/blocks")["data"].as_array().unwrap().len()
+            node.read("/blocks")["data"].as_array().unwrap().len()
         };
         sync(json!([{"username": "ann"}]));
         block(&node, of_consumer("ann"));
@@ -447,13 +439,12 @@ mod upgrade {
 
         fleet.nodes[1].stop(START_LIMIT);
         fleet.nodes[1].program = None;
-        fleet.nodes[1].start();
-        fleet.nodes[1].wait_ready(START_LIMIT);
+        fleet.nodes[1].start_ready();
         assert_eq!(statuses(&fleet.nodes[1]), [200, 403, 403]);
     }
 
     #[test]
-    #[ignore = "needs the program of the last release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn both_releases_enforce_the_blocks_that_either_has_written() {
         shares_blocks(&[]);
         shares_blocks(&settings_of(&Server::shared().create_database()));

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::harness::fleet::Fleet;
-use crate::harness::process::{Node, START_LIMIT};
-use crate::revocations::blocks::{read, run};
+use crate::harness::process::Node;
+use crate::revocations::blocks::run;
 use crate::revocations::{delete, protect, with_key};
 
 /// Runs `write` on each of two nodes while they are cut off from each other, and waits until both have all writes.
@@ -34,7 +34,7 @@ fn warning(fleet: &Fleet, method: &str, path: &str, body: Value) -> String {
 
 /// Returns the id of the entity of a kind that has lost its name or key.
 fn loser(node: &Node, kind: &str) -> String {
-    let report = read(node, "/cluster/conflicts");
+    let report = node.read("/cluster/conflicts");
     let conflict = report["conflicts"].as_array().unwrap().iter().find(|conflict| conflict["kind"] == kind);
     conflict.unwrap()["losers"][0].as_str().unwrap().to_owned()
 }
@@ -102,11 +102,10 @@ fn a_reference_to_a_deleted_entity_is_a_problem_also_after_a_restart() {
     fleet.until("the nodes do not report the conflict", |fleet| reporting_nodes(fleet) == 2.0);
 
     fleet.nodes[1].kill();
-    fleet.nodes[1].start();
-    fleet.nodes[1].wait_ready(START_LIMIT);
+    fleet.nodes[1].start_ready();
     fleet.until("the restarted node does not report the conflict", |fleet| reporting_nodes(fleet) == 2.0);
 
-    let report = read(&fleet.nodes[0], "/cluster/conflicts");
+    let report = fleet.nodes[0].read("/cluster/conflicts");
     delete(&fleet.nodes[0], &format!("/key-auths/{}", report["dangling"][0]["id"].as_str().unwrap()));
     fleet.until("the problem stays", |fleet| reporting_nodes(fleet) == 0.0);
 }

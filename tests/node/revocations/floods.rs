@@ -1,12 +1,13 @@
 //! A flood of refusals is no flood of lines in the error log.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::Read;
+use std::net::SocketAddr;
 
 use serde_json::json;
 
 use crate::harness::backend::Backend;
-use crate::harness::process::{Node, START_LIMIT, free_address};
+use crate::harness::process::{Node, free_address};
+use crate::harness::requests;
 use crate::harness::streams::{self, LineClient};
 use crate::lua::plugin_folder::add_route;
 use crate::plugins::logins;
@@ -33,9 +34,7 @@ fn check_flood(node: &Node, message: &str, refuse: impl Fn()) {
 
 /// Sends bytes on a new connection, and waits until the node closes it.
 fn send_bytes(address: SocketAddr, bytes: &[u8]) {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(START_LIMIT)).unwrap();
-    stream.write_all(bytes).unwrap();
+    let mut stream = requests::begin(address, bytes);
     let _ = stream.read_to_end(&mut Vec::new());
 }
 
@@ -63,7 +62,7 @@ fn each_block_gets_a_few_lines_with_its_count_and_the_metric_has_all_refusals() 
     assert_eq!(node.log().matches(&first_line).count(), 1);
 
     refuse("/app");
-    let metrics = node.get(node.status, "/metrics").unwrap().text();
+    let metrics = node.metrics();
     for (by, count) in [("consumer", FLOOD + 1), ("user", FLOOD), ("ip", FLOOD + 1)] {
         assert!(metrics.contains(&format!("tidegate_requests_blocked_total{{by=\"{by}\"}} {count}\n")), "{metrics}");
     }

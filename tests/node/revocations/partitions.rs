@@ -77,7 +77,7 @@ fn revocations_win_over_later_edits_of_a_node_that_is_cut_off() {
     settle(&fleet);
 
     for node in [near, far] {
-        let read = |path: &str| node.admin_ok("GET", path, &Value::Null);
+        let read = |path: &str| node.read(path);
         for key in ["tagged", "hashed", "rekeyed", "other", "replaced", "orphan", "twice"] {
             assert_eq!(with_key(node, key), Some(401), "{key}");
         }
@@ -136,7 +136,7 @@ fn an_abort_names_the_node_that_may_still_serve_the_changes() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("node-1 in region-1"), "{output:?}");
 
     fleet.relay.heal();
-    let missing = || node.admin_ok("GET", "/rollouts/next", &Value::Null)["missing"].take();
+    let missing = || node.read("/rollouts/next")["missing"].take();
     fleet.until("the abort does not arrive", |_| missing() == json!([]));
 }
 

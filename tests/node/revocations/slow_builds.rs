@@ -33,9 +33,7 @@ fn write(node: &Node, method: &str, path: &str, body: &str) {
 #[test]
 fn a_key_that_a_configuration_replaces_is_refused_at_once() {
     let mut node = Node::new([("database", "off")]);
-    let file = node.prefix().join("file.json");
-    std::fs::write(&file, configuration("first").to_string()).unwrap();
-    node.change_setting("declarative_config", file.to_str().unwrap());
+    node.declare(&configuration("first"));
     node.start();
     node.wait_ready(LIMIT);
     assert_eq!(with_key(&node, "first"), Some(200));
@@ -47,10 +45,7 @@ fn a_key_that_a_configuration_replaces_is_refused_at_once() {
 #[test]
 fn a_key_that_the_first_write_after_a_start_deletes_is_refused_at_once() {
     let mut node = Node::new([("database", "embedded")]);
-    let file = node.prefix().join("import.json");
-    std::fs::write(&file, configuration("first").to_string()).unwrap();
-    let import = node.command("config db_import").arg(&file).output().unwrap();
-    assert!(import.status.success(), "{import:?}");
+    node.import(&configuration("first").to_string());
     node.start();
     node.wait_ready(LIMIT);
     assert_eq!(with_key(&node, "first"), Some(200));

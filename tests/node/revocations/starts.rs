@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::distance::Distance;
-use crate::harness::fleet::{Fleet, PortForwarder, SECRET};
+use crate::harness::fleet::{Fleet, SECRET};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, free_addresses, settings_of};
 use crate::harness::relay::Link;
+use crate::harness::tcp_relay::TcpRelay;
 use crate::revocations::{create_token, delete, protect, with_key, with_token};
 
 /// A `cluster_join_timeout` that no test reaches.
@@ -23,7 +23,7 @@ fn revoke(node: &Node) {
 
 /// Sends the revoked key and token, and the key of the blocked consumer, until the node is ready.
 fn assert_never_admits(node: &mut Node, token: &str) {
-    node.wait_for("the node is not ready", START_LIMIT, |node| {
+    node.watch("the node is not ready", START_LIMIT, |node| {
         let is_ready = node.get(node.status, "/status/ready").is_ok_and(|response| response.status == 200);
         assert_ne!(with_key(node, "revoked"), Some(200), "the key");
         assert_ne!(with_token(node, token), Some(200), "the token");
@@ -67,7 +67,7 @@ fn restarted_nodes_catch_up_with_a_serving_peer_and_not_with_each_other() {
 #[test]
 fn a_restarted_node_catches_up_with_a_peer_while_the_database_is_away() {
     let database = Server::shared().create_database();
-    let forwarder = PortForwarder::to(database.options().port);
+    let forwarder = TcpRelay::to(database.options().port);
     let own = [("pg_port", forwarder.port.to_string()), ("cluster_join_timeout", ENDLESS.to_owned())];
     let settings = [settings_of(&database), own.map(|(name, value)| (name.to_owned(), value)).to_vec()].concat();
     let mut fleet = Fleet::start(2, |_| settings.clone());
@@ -86,7 +86,7 @@ fn a_restarted_node_catches_up_with_a_peer_while_the_database_is_away() {
 #[test]
 fn a_restarted_node_waits_for_a_distant_database_and_briefly_for_a_silent_one() {
     let database = Server::shared().create_database();
-    let forwarder = PortForwarder::to(database.options().port);
+    let forwarder = TcpRelay::to(database.options().port);
     let mut node = Node::new(settings_of(&database));
     node.change_setting("pg_port", &forwarder.port.to_string());
     node.change_setting("pg_timeout", "600000");
@@ -97,7 +97,7 @@ fn a_restarted_node_waits_for_a_distant_database_and_briefly_for_a_silent_one() 
     node.stop(START_LIMIT);
     revoke(&Node::started(settings_of(&database)));
 
-    let distance = Distance::to(database.options().port, Duration::from_millis(100));
+    let distance = TcpRelay::delayed(database.options().port, Duration::from_millis(100));
     forwarder.move_to(distance.port);
     node.start();
     assert_never_admits(&mut node, &token);
@@ -146,8 +146,7 @@ fn a_node_without_contact_serves_from_its_disk_after_the_timeout_and_says_so() {
     fleet.relay.cut(0, 1);
     let node = &mut fleet.nodes[0];
     node.change_setting("cluster_join_timeout", "1");
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     assert!(serves_from_disk(node));
     assert_eq!(with_key(node, "valid"), Some(200));
     let late = fleet.admin(0, "DELETE", "/key-auths/revoked?wait=all&timeout_ms=50", Value::Null);

@@ -9,8 +9,7 @@ use serde_json::{Value, json};
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::process::{Node, free_address};
 use crate::rollouts::{
-    TIMEOUT, abort, answering, assert_error, fill, moving_orders, publish, send, show, start, try_out, until,
-    with_status,
+    abort, answering, assert_error, fill, moving_orders, publish, send, show, start, try_out, until, with_status,
 };
 use crate::scenario::client::Client;
 
@@ -93,8 +92,7 @@ fn a_cache_neither_tries_a_service_nor_spreads_its_responses() {
     start(&node, "share", json!([{"percent": 10}]));
     let mut connection = Client::new(node.proxy, false);
     let mut gets_new = |client: u8, path: &str| {
-        let headers = [("X-Real-IP".to_owned(), format!("192.0.2.{client}"))];
-        connection.request("GET", path, &headers, b"", TIMEOUT).unwrap().text() == "v2"
+        connection.call("GET", path, &[("X-Real-IP", &format!("192.0.2.{client}"))], "").text() == "v2"
     };
     let chosen = Vec::from_iter((0..200).filter(|client| gets_new(*client, &format!("/orders/{client}"))));
     assert!(gets_new(chosen[0], "/orders/shared"));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
-use crate::harness::process::{START_LIMIT, free_address, settings_of};
+use crate::harness::process::{free_address, settings_of};
 use crate::harness::time_limits::in_time;
 use crate::rollouts::{TIMEOUT, fill, publish, show, start};
 use crate::scenario::client::Client;
@@ -29,13 +29,11 @@ fn bad_changes() -> [(&'static str, &'static str, (&'static str, Value)); 4] {
 fn assert_aborts(fleet: &Fleet, name: &str, statuses: &str, nth: u32) {
     let mut clients: Vec<_> = fleet.nodes.iter().map(|node| Client::new(node.proxy, false)).collect();
     let mut send = |path: &str| -> Vec<u32> {
-        let failed =
-            |client: &mut Client| u32::from(client.request("GET", path, &[], b"", TIMEOUT).unwrap().status != 200);
+        let failed = |client: &mut Client| u32::from(client.call("GET", path, &[], "").status != 200);
         clients.iter_mut().map(failed).collect()
     };
     // The list asks no peer.
-    let is_aborted =
-        || fleet.nodes.iter().all(|it| it.admin_ok("GET", "/rollouts", &Value::Null)["data"][0]["state"] == "aborted");
+    let is_aborted = || fleet.nodes.iter().all(|it| it.read("/rollouts")["data"][0]["state"] == "aborted");
     let (begun, mut failed, mut round) = (Instant::now(), [0; 3], 0_u32);
     while !round.is_multiple_of(10) || !is_aborted() {
         assert!(in_time(begun.elapsed(), 3 * TIMEOUT), "{}", show(&fleet.nodes[0], name));
@@ -66,7 +64,7 @@ fn bad_changes_abort_themselves_in_one_region() {
 }
 
 #[test]
-#[ignore = "stops PostgreSQL four times under load"]
+#[ignore = "suite endurance: stops PostgreSQL four times under load"]
 fn bad_changes_abort_themselves_while_postgres_is_down() {
     let (backend, server) = (Backend::responding_ok(), Server::start());
     let settings = settings_of(&server.create_database());
@@ -86,8 +84,7 @@ fn bad_changes_abort_themselves_while_postgres_is_down() {
     // The stored state of the last rollout is still `running`.
     fleet.nodes.iter_mut().for_each(|node| assert_eq!(node.stop(TIMEOUT), Some(0)));
     let node = &mut fleet.nodes[1];
-    node.start();
-    node.wait_ready(START_LIMIT);
-    assert_eq!([(); 3].map(|()| node.get(node.proxy, "/orders").unwrap().status), [200; 3]);
+    node.start_ready();
+    assert_eq!([(); 3].map(|()| node.status_of("/orders")), [200; 3]);
     assert_eq!(show(node, "limit")["state"], "aborted");
 }

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::rollouts::{TIMEOUT, assert_error, fill, publish, show, within};
-use crate::scenario::client::Client;
+use crate::harness::requests;
+use crate::rollouts::{assert_error, fill, publish, show, within};
 
 #[test]
 fn calls_with_the_header_see_and_change_only_the_rollout() {
@@ -45,7 +45,7 @@ fn calls_with_the_header_see_and_change_only_the_rollout() {
         (&explained.json().unwrap()["route"]["name"], explained.header("tidegate-rollout")),
         (&json!("b"), Some("next"))
     );
-    let served = || ["/shop", "/a"].map(|path| node.get(node.proxy, path).unwrap().status);
+    let served = || ["/shop", "/a"].map(|path| node.status_of(path));
     assert_eq!(served(), [200, 404]);
 
     assert_error(&call("POST /services/shop/routes", route("a")), 409, "UNIQUE violation");
@@ -59,7 +59,7 @@ fn calls_with_the_header_see_and_change_only_the_rollout() {
     let shown = show(&node, "next");
     assert!(shown["change_count"] == 5 && !shown.to_string().contains("ann-secret"), "{shown}");
 
-    let entries = || node.admin_ok("GET", "/history", &Value::Null)["data"].as_array().unwrap().len();
+    let entries = || node.read("/history")["data"].as_array().unwrap().len();
     let earlier = entries();
     assert_eq!(node.admin_ok("POST", "/rollouts/next/commit", &json!({}))["state"], "committed");
     assert_eq!((served(), entries()), ([404, 200], earlier + 1));
@@ -90,8 +90,7 @@ fn calls_with_the_header_see_and_change_only_the_rollout() {
 fn a_write_with_a_misspelt_header_is_refused() {
     let node = Node::started([("database", "embedded")]);
     for name in ["Tidegate-Rolout", "X-Tidegate-Rollout", "Tidegate_Rollout"] {
-        let headers = [(name.to_owned(), "next".to_owned())];
-        let put = Client::new(node.admin, false).request("PUT", "/consumers/ann", &headers, b"", TIMEOUT);
-        assert_error(&put.unwrap(), 400, "is called Tidegate-Rollout");
+        let put = requests::send(node.admin, "PUT", "/consumers/ann", &[(name, "next")], "");
+        assert_error(&put, 400, "is called Tidegate-Rollout");
     }
 }

@@ -6,15 +6,16 @@ use serde_json::json;
 
 use crate::counterparts::clients::program::{Changes, Deck};
 use crate::harness::backend::Backend;
+use crate::harness::load::beside;
 use crate::harness::process::Node;
-use crate::rollouts::{TIMEOUT, fill};
+use crate::rollouts::fill;
 use crate::scenario::client::Client;
 
 /// Each has a service, a route, a plugin and a consumer with a key.
 const APPS: usize = 100;
 
 #[test]
-#[ignore = "keeps a processor busy with 500 writes under load"]
+#[ignore = "suite compatibility: keeps a processor busy with 500 writes under load"]
 fn no_request_sees_a_part_of_a_sync_of_500_entities() {
     let deck = Deck::built();
     let (backend, node) = (Backend::responding_ok(), Node::started([("region", "fra")]));
@@ -36,30 +37,23 @@ fn no_request_sees_a_part_of_a_sync_of_500_entities() {
         assert!(output.succeeded, "{output:?}");
         output.changes()
     };
-    let is_committed = AtomicBool::new(false);
-    let (synced, left, statuses) = std::thread::scope(|scope| {
-        let watching = scope.spawn(|| {
-            let (mut client, mut statuses) = (Client::new(node.proxy, false), Vec::new());
-            for number in (0..APPS).cycle() {
-                let is_last = is_committed.load(Ordering::SeqCst);
-                let response =
-                    client.request("GET", &format!("/{number}/?apikey=k{number}"), &[], b"", TIMEOUT).unwrap();
-                statuses.push((response.status, backend.last_head().contains(&format!("c{number}\r"))));
-                if is_last {
-                    break;
-                }
-                std::thread::sleep(std::time::Duration::from_millis(2));
+    let watch = |is_committed: &AtomicBool| {
+        let (mut client, mut statuses) = (Client::new(node.proxy, false), Vec::new());
+        for number in (0..APPS).cycle() {
+            let is_last = is_committed.load(Ordering::SeqCst);
+            let response = client.call("GET", &format!("/{number}/?apikey=k{number}"), &[], "");
+            statuses.push((response.status, backend.last_head().contains(&format!("c{number}\r"))));
+            if is_last {
+                break;
             }
-            statuses
-        });
-        let written = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            let changes = (run("sync"), run("diff"));
-            node.admin_ok("POST", "/rollouts/sync/commit", &json!({}));
-            changes
-        }));
-        is_committed.store(true, Ordering::SeqCst);
-        let (synced, left) = written.unwrap();
-        (synced, left, watching.join().unwrap())
+            std::thread::sleep(std::time::Duration::from_millis(2));
+        }
+        statuses
+    };
+    let (statuses, (synced, left)) = beside(watch, || {
+        let changes = (run("sync"), run("diff"));
+        node.admin_ok("POST", "/rollouts/sync/commit", &json!({}));
+        changes
     });
     assert_eq!((synced.created, left), (500, Changes::default()));
     let mut phases = statuses.clone();

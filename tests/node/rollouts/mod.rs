@@ -12,14 +12,14 @@ mod samples;
 mod stages;
 mod stops;
 
-use std::io::{BufReader, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::Backend;
 use crate::harness::process::Node;
+use crate::harness::requests;
 use crate::harness::time_limits::in_time;
 use crate::scenario::client::{Client, Response};
 
@@ -29,9 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 fn within(node: &Node, rollout: &str, line: &str, body: Value) -> Response {
     let (method, path) = line.split_once(' ').unwrap();
     let headers = [("Tidegate-Rollout", rollout), ("Content-Type", "application/json")];
-    let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    Client::new(node.admin, false).request(method, path, &headers, body.as_bytes(), TIMEOUT).unwrap()
+    requests::send(node.admin, method, path, &headers, body)
 }
 
 /// Creates a rollout with these writes.
@@ -48,7 +47,7 @@ pub fn start(node: &Node, name: &str, stages: Value) {
 }
 
 fn show(node: &Node, name: &str) -> Value {
-    node.admin_ok("GET", &format!("/rollouts/{name}"), &Value::Null)
+    node.read(&format!("/rollouts/{name}"))
 }
 
 /// Creates a rollout, and starts it in one stage that may end at once. Returns the warnings.
@@ -89,12 +88,9 @@ fn abort(node: &Node, name: &str) -> Value {
 
 /// Starts a service that sends `response` after `delay`, on connections that stay open.
 fn answering(delay: Duration, response: impl Fn(&str) -> String + Send + Sync + 'static) -> Backend {
-    Backend::with_handler(move |mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while let Some(head) = read_head(&mut reader) {
-            std::thread::sleep(delay);
-            let _ = stream.write_all(response(&head.text).as_bytes());
-        }
+    Backend::answering(move |request| {
+        std::thread::sleep(delay);
+        response(&request.head)
     })
 }
 

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
-use crate::harness::process::{Node, START_LIMIT, released_program};
+use crate::harness::process::{Node, released_program};
+use crate::harness::requests;
 use crate::rollouts::{TIMEOUT, assert_error, fill, marking, publish, show, start, within};
 use crate::scenario::client::Client;
 
@@ -15,8 +16,7 @@ use crate::scenario::client::Client;
 fn chosen(node: &Node, clients: std::ops::Range<u8>) -> BTreeSet<u8> {
     let mut connection = Client::new(node.proxy, false);
     let is_new = |client: &u8| {
-        let headers = [("X-Real-IP".to_owned(), format!("192.0.2.{client}"))];
-        let response = connection.request("GET", "/shop", &headers, b"", TIMEOUT).unwrap();
+        let response = connection.call("GET", "/shop", &[("X-Real-IP", &format!("192.0.2.{client}"))], "");
         assert_eq!(response.status, 200);
         response.header("x-new").is_some()
     };
@@ -31,12 +31,11 @@ fn a_stage_waits_for_the_changed_routes_and_ends_with_its_token() {
     fill(node, "next", &[("PATCH /services/orders", json!({"path": "/v2"}))]);
     let token = node.admin_ok("POST", "/admin_tokens", &json!({"name": "ci", "role": "admin"}))["token"].take();
     let headers = [("Kong-Admin-Token", token.as_str().unwrap()), ("Content-Type", "application/json")];
-    let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let stages = br#"{"stages": [{"seconds": 0}]}"#;
-    let started = Client::new(node.admin, false).request("POST", "/rollouts/next/start", &headers, stages, TIMEOUT);
-    assert!(started.unwrap().status < 300);
+    let started = requests::send(node.admin, "POST", "/rollouts/next/start", &headers, stages);
+    assert!(started.status < 300);
     for path in [["/shop"; 60].as_slice(), &["/orders"; 3]].concat() {
-        assert_eq!(node.get(node.proxy, path).unwrap().status, 200);
+        assert_eq!(node.status_of(path), 200);
     }
     fleet.until("the stage counts other requests", |_| show(node, "next")["reason"].to_string().contains(" 3 of 50"));
     node.admin_ok("DELETE", "/admin_tokens/ci", &Value::Null);
@@ -72,8 +71,7 @@ fn a_rollout_passes_its_stages_and_commits() {
 
     let staged = &mut fleet.nodes[1];
     assert_eq!(staged.stop(TIMEOUT), Some(0));
-    staged.start();
-    staged.wait_ready(START_LIMIT);
+    staged.start_ready();
     assert_eq!(chosen(staged, 0..40), half);
     fleet.until("the second stage does not begin", |fleet| {
         chosen(&fleet.nodes[1], 0..20);
@@ -81,7 +79,7 @@ fn a_rollout_passes_its_stages_and_commits() {
     });
     let node = &fleet.nodes[0];
     assert_eq!([chosen(node, 0..5).len(), chosen(&fleet.nodes[1], 0..40).len()], [5, 0]);
-    let with_key = || node.get(node.proxy, "/orders?apikey=ann-key").unwrap().status;
+    let with_key = || node.status_of("/orders?apikey=ann-key");
     assert_eq!(with_key(), 200);
     node.admin_ok("DELETE", "/key-auths/ann-key", &Value::Null);
     assert_eq!(with_key(), 401);
@@ -89,7 +87,7 @@ fn a_rollout_passes_its_stages_and_commits() {
     fleet.until("the rollout does not commit", |fleet| {
         chosen(node, 0..20).len() == 20 && chosen(&fleet.nodes[1], 0..1).len() == 1
     });
-    let (ended, history) = (show(node, "next"), node.admin_ok("GET", "/history", &Value::Null));
+    let (ended, history) = (show(node, "next"), node.read("/history"));
     assert_eq!([&ended["state"], &history["data"][0]["action"]], ["committed", "rollout next"]);
     assert_eq!(history["data"][0]["count"], 4);
 
@@ -139,16 +137,16 @@ fn a_new_strict_limit_is_committed_without_stages() {
     fill(&node, "strict", &[("POST /plugins", json!({"name": "rate-limiting", "config": config}))]);
     let refused = within(&node, "strict", "POST /rollouts/strict/start", json!({"stages": [{}]}));
     assert_error(&refused, 400, "commit the rollout without stages");
-    let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
-    let answer = Client::new(node.admin, false).request("POST", "/rollouts/strict/commit", &headers, b"", TIMEOUT);
-    assert_eq!(answer.unwrap().status, 200, "a commit needs no body");
+    let answer =
+        requests::send(node.admin, "POST", "/rollouts/strict/commit", &[("Content-Type", "application/json")], "");
+    assert_eq!(answer.status, 200, "a commit needs no body");
 }
 
-mod benchmark {
+mod capacity {
     use super::*;
 
     #[test]
-    #[ignore = "measures memory, which is larger in a debug build"]
+    #[ignore = "suite capacity: measures memory, which is larger in a debug build"]
     fn a_rollout_adds_at_most_10_percent_of_data_or_15_if_it_changes_all_10_000_routes() {
         let backend = Backend::responding_ok();
         let (_, plugin) = marking();
@@ -177,21 +175,17 @@ mod benchmark {
                 (0..10).map(|at| json!({"name": format!("r{number}-{at}"), "paths": [format!("/s{number}/r{at}")]}));
             json!({"name": format!("s{number}"), "url": backend.url(), "routes": Vec::from_iter(routes)})
         };
-        let file = node.prefix().join("routes.json");
         let services: Vec<_> = (0..1_000).map(service).collect();
-        std::fs::write(&file, json!({"_format_version": "3.0", "services": services}).to_string()).unwrap();
-        assert!(node.command(&format!("config db_import {}", file.display())).status().unwrap().success());
-
-        // The allocator then returns free pages at once.
-        node.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
+        node.import(&json!({"_format_version": "3.0", "services": services}).to_string());
+        node.return_freed_memory();
         node.into_ready()
     }
 
     fn data_after_requests_mb(node: &Node) -> f64 {
         for number in 0..200 {
-            assert_eq!(node.get(node.proxy, &format!("/s{number}/r1")).unwrap().status, 200);
+            assert_eq!(node.status_of(&format!("/s{number}/r1")), 200);
         }
-        node.memory_mb("RssAnon:") + node.memory_mb("VmSwap:")
+        node.memory().data_mb
     }
 }
 
@@ -199,7 +193,7 @@ mod upgrade {
     use super::*;
 
     #[test]
-    #[ignore = "needs the program of the previous release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn each_release_serves_a_stage_that_the_other_has_started() {
         let backend = Backend::responding_ok();
         for older in 0..2 {

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
+use crate::harness::process::{Node, free_address, settings_of};
 use crate::rollouts::{TIMEOUT, fill, moving_orders, publish, send, show, start, try_out, until};
 
 #[test]
@@ -17,8 +17,7 @@ fn a_node_that_stops_after_every_25_requests_aborts_a_bad_change() {
     assert_eq!(send(&node, &["/orders"], 25), [502; 25]);
 
     assert_eq!(node.stop(TIMEOUT), Some(0));
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     until(&node, "closed", "25 of 25 requests for services 'orders' got 5xx", || {});
     assert_eq!(send(&node, &["/orders"], 5), [502; 5]);
     until(&node, "closed", "30 of 30", || {});

@@ -10,7 +10,7 @@ use std::thread;
 
 use serde_json::Value;
 
-use crate::harness::process::{Node, START_LIMIT, free_address};
+use crate::harness::process::{Node, free_address};
 use crate::scenario::client::Client;
 use crate::scenario::player::{Player, listeners_of};
 use crate::scenario::upstream::Upstream;
@@ -77,8 +77,7 @@ fn play_file(
     let traces = ("tracing_instrumentations".to_owned(), "all".to_owned());
     let mut node = Node::new(settings().into_iter().chain([listeners, streams, traces]));
     (node.proxy, node.proxytls) = (http1, tls);
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     let proxy = match protocol {
         Protocol::Http1 => Client::new(http1, false),
         Protocol::Http2 => Client::http2(http2, http1),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustls::pki_types::ServerName;
 
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::http2;
 use crate::scenario::stream::Stream;
 
@@ -108,6 +109,13 @@ impl Client {
             }
             other => other.map_err(request_error),
         }
+    }
+
+    /// Like [`Client::request`], but fails the test if there is no response.
+    pub fn call(&mut self, method: &str, target: &str, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Response {
+        let headers = Vec::from_iter(headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        let response = self.request(method, target, &headers, body.as_ref(), WAIT_MAX);
+        response.unwrap_or_else(|error| panic!("{method} {target}: {}", error.text))
     }
 
     /// Sends `text` unchanged on a new connection and reads one response.

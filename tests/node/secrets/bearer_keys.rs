@@ -1,10 +1,10 @@
 //! A generated and hashed key that is sent as `Authorization: Bearer KEY` counts, is explained and is hidden like any other.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::harness::backend::Backend;
 use crate::harness::process::{Node, START_LIMIT};
-use crate::scenario::client::Client;
+use crate::harness::requests;
 
 #[test]
 fn a_bearer_key_is_one_credential_in_all_its_spellings() {
@@ -26,10 +26,7 @@ fn a_bearer_key_is_one_credential_in_all_its_spellings() {
     let created = node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"hash_key": true}));
     let key = created["key"].as_str().unwrap();
 
-    let status = |scheme: &str| {
-        let header = [("Authorization".to_owned(), format!("{scheme}{key}"))];
-        Client::new(node.proxy, false).request("GET", "/", &header, b"", START_LIMIT).unwrap().status
-    };
+    let status = |scheme: &str| requests::get(node.proxy, "/", &[("Authorization", &format!("{scheme}{key}"))]).status;
     assert_eq!(["Basic ", "Bearer ", "bearer  ", "BEARER ", "Bearer "].map(status), [401, 200, 200, 200, 429]);
 
     let explained = node.command("explain / --header").arg(format!("Authorization: Bearer {key}")).output().unwrap();
@@ -38,7 +35,7 @@ fn a_bearer_key_is_one_credential_in_all_its_spellings() {
 
     let logged = || std::fs::read_to_string(&log).unwrap_or_default();
     node.wait_for("the use of the key is not recorded and logged", START_LIMIT, |node| {
-        let keys = node.admin_ok("GET", "/consumers/ann/key-auth", &Value::Null);
+        let keys = node.read("/consumers/ann/key-auth");
         keys["data"][0]["last_used_at"].is_number() && logged().lines().count() == 5
     });
     assert!(!logged().contains(key), "{}", logged());

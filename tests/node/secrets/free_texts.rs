@@ -4,9 +4,11 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
+use crate::harness::requests::send;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::rollouts;
 use crate::secrets::declared::MARKER;
-use crate::secrets::gateway::{Outputs, WAIT_MAX, send};
+use crate::secrets::gateway::Outputs;
 
 #[test]
 fn changes_are_shown_masked_and_go_back_with_their_values() {
@@ -40,7 +42,7 @@ fn changes_are_shown_masked_and_go_back_with_their_values() {
     let shown = inspect("GET", "/rollouts/next").text();
     inspect("GET", "/console/rollouts/next");
     inspect("POST", "/rollouts/next/commit");
-    let stored = node.admin_ok("GET", "/plugins", &Value::Null);
+    let stored = node.read("/plugins");
     for plugin in stored["data"].as_array().unwrap() {
         let page = format!("/console/config/plugins/{}", plugin["id"].as_str().unwrap());
         inspect("GET", &page);
@@ -59,7 +61,7 @@ fn changes_are_shown_masked_and_go_back_with_their_values() {
     }
     outputs.assert_no_secret(&[]);
     assert!(shown.contains("Authorization:******"), "{shown}");
-    assert_eq!(node.admin_ok("GET", "/plugins", &Value::Null), stored);
+    assert_eq!(node.read("/plugins"), stored);
 }
 
 #[test]
@@ -82,7 +84,7 @@ fn failures_quote_neither_code_nor_values() {
         assert_eq!(send(node.proxy, "GET", &format!("/{number}?a=%01"), &[], "").status, 500, "{config}");
     }
 
-    let failures = |node: &Node| node.admin_ok("GET", "/cluster/failures", &Value::Null)["data"].take();
+    let failures = |node: &Node| node.read("/cluster/failures")["data"].take();
     node.wait_for("a failure is missing", WAIT_MAX, |node| failures(node).as_array().unwrap().len() == cases.len());
     let shown = failures(&node).to_string();
     assert!(shown.contains(":2: boom"), "{shown}");

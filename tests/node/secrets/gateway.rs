@@ -1,24 +1,23 @@
 //! A node with every log, trace and metric turned on, and the search for secrets in all that it shows.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, free_address};
-use crate::scenario::client::{Client, Response};
+use crate::harness::requests::send;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::scenario::client::Response;
 use crate::secrets::declared::{MARKER, secret};
 
-/// Maximum time for each wait.
-pub const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Path of the last request to the proxy. An output that has it has all earlier requests.
 const LAST: &str = "/last-request";
 const ACCESS_LOGS: [&str; 4] = ["proxy_access_log", "admin_access_log", "admin_gui_access_log", "status_access_log"];
@@ -75,8 +74,7 @@ impl Gateway {
         for name in ACCESS_LOGS {
             node.change_setting(name, name);
         }
-        node.start();
-        node.wait_ready(WAIT_MAX);
+        node.start_ready();
         let gateway = Self { tail: tail(node.admin), node, console, outputs: Outputs::default() };
         gateway.add_reporting_plugins();
         gateway
@@ -183,25 +181,11 @@ impl Gateway {
     }
 }
 
-pub fn send(address: SocketAddr, method: &str, target: &str, headers: &[(&str, &str)], body: &str) -> Response {
-    let headers: Vec<_> = headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    Client::new(address, false).request(method, target, &headers, body.as_bytes(), WAIT_MAX).unwrap()
-}
-
 /// Starts a server. `respond` returns the status and the JSON body for the head and the body of a request.
 pub fn server(respond: impl Fn(&str, &[u8]) -> (u16, String) + Send + Sync + 'static) -> Backend {
-    Backend::with_handler(move |stream| {
-        let mut reader = BufReader::new(stream);
-        while let Some(head) = read_head(&mut reader) {
-            let mut body = Vec::new();
-            let length =
-                head.text.lines().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
-            let _ = reader.by_ref().take(length.unwrap_or(0)).read_to_end(&mut body);
-            let (status, body) = respond(&head.text, &body);
-            let head =
-                format!("HTTP/1.1 {status} -\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
-            let _ = reader.get_mut().write_all(format!("{head}\r\n\r\n{body}").as_bytes());
-        }
+    Backend::answering(move |request| {
+        let (status, body) = respond(&request.head, &request.body);
+        response(status, "Content-Type: application/json\r\n", &body)
     })
 }
 

@@ -10,8 +10,10 @@ use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, settings_of};
+use crate::harness::requests::send;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::rollouts;
-use crate::secrets::gateway::{Outputs, WAIT_MAX, send};
+use crate::secrets::gateway::Outputs;
 
 const KEYS: &str = "/consumers/ann/key-auth";
 const GIVEN: &str = "a-key-that-is-hashed-at-once";
@@ -59,7 +61,7 @@ fn the_samples_of_a_hashed_key_and_its_use_open() {
     let node = Node::new(settings_of(&database));
     std::fs::write(node.prefix().join("key-uses"), include_bytes!("../../releases/key-uses-1.bin")).unwrap();
     let node = node.into_ready();
-    let shown = node.admin_ok("GET", "/key-auths/key-of-the-sample", &Value::Null);
+    let shown = node.read("/key-auths/key-of-the-sample");
     assert_eq!((&shown["last_used_at"], &shown["hash_key"]), (&json!(490_000 * 3_600), &json!(true)));
     assert!(shown["ttl"].as_u64().unwrap() > 0);
     add_route(&node, &backend);
@@ -80,13 +82,13 @@ fn check_rollouts(database: Option<&Database>) {
     let store = database.map_or_else(|| vec![("database".to_owned(), "embedded".to_owned())], settings_of);
     let mut node = Node::started(store);
     add_route(&node, &Backend::responding_ok());
-    write(&node, "PUT", "/consumers/ann", json!({}));
+    node.write_everywhere("PUT", "/consumers/ann", json!({}));
     let key = |name: &str| json!({"key": format!("clear-key-{name}")});
     for name in ["edited", "revoked", "recreated"] {
-        write(&node, "POST", KEYS, key(name));
+        node.write_everywhere("POST", KEYS, key(name));
     }
-    write(&node, "DELETE", "/key-auths/clear-key-recreated", Value::Null);
-    write(&node, "POST", KEYS, key("recreated"));
+    node.write_everywhere("DELETE", "/key-auths/clear-key-recreated", Value::Null);
+    node.write_everywhere("POST", KEYS, key("recreated"));
 
     for name in ["committed", "aborted", "deleted", "draft", "running"] {
         rollouts::fill(&node, name, &[(&format!("POST {KEYS}"), key(name))]);
@@ -96,18 +98,18 @@ fn check_rollouts(database: Option<&Database>) {
         ("DELETE /key-auths/clear-key-revoked", Value::Null),
     ];
     rollouts::fill(&node, "edits", &edits);
-    write(&node, "POST", "/rollouts/committed/commit", Value::Null);
-    write(&node, "POST", "/rollouts/aborted/abort", Value::Null);
-    write(&node, "DELETE", "/rollouts/deleted", Value::Null);
+    node.write_everywhere("POST", "/rollouts/committed/commit", Value::Null);
+    node.write_everywhere("POST", "/rollouts/aborted/abort", Value::Null);
+    node.write_everywhere("DELETE", "/rollouts/deleted", Value::Null);
     rollouts::start(&node, "running", json!([{"percent": 100}]));
 
-    write(&node, "PATCH", "/key-auths/clear-key-edited", json!({"hash_key": true}));
+    node.write_everywhere("PATCH", "/key-auths/clear-key-edited", json!({"hash_key": true}));
     let stored = Outputs::default();
     database.inspect(|database| stored.add("pg_dump", database.dump(&[])));
     stored.assert_no_secret(&["clear-key-edited"]);
 
     let planned = node.admin_ok("POST", "/api-keys/hash?dry_run=1", &Value::Null);
-    let done = write(&node, "POST", "/api-keys/hash", Value::Null);
+    let done = node.write_everywhere("POST", "/api-keys/hash", Value::Null);
     assert_eq!(status(&node, "clear-key-running"), 200);
     node.restart_with("log_level", "info");
     node.stop(WAIT_MAX);
@@ -118,7 +120,7 @@ fn check_rollouts(database: Option<&Database>) {
 
     let node = node.into_ready();
     for name in ["running", "draft", "edits"] {
-        write(&node, "POST", &format!("/rollouts/{name}/commit"), Value::Null);
+        node.write_everywhere("POST", &format!("/rollouts/{name}/commit"), Value::Null);
     }
     for name in ["committed", "draft", "running", "edited", "recreated"] {
         let key = format!("clear-key-{name}");
@@ -139,8 +141,12 @@ fn check_cluster(database: Option<&Database>) {
     let mut fleet = fleet.started();
     let [first, second] = &fleet.nodes[..] else { unreachable!() };
     add_route(first, &backend);
-    write(first, "PUT", "/consumers/ann", json!({}));
-    write(first, "POST", "/plugins", json!({"name": "file-log", "config": {"path": second.prefix().join("file.log")}}));
+    first.write_everywhere("PUT", "/consumers/ann", json!({}));
+    first.write_everywhere(
+        "POST",
+        "/plugins",
+        json!({"name": "file-log", "config": {"path": second.prefix().join("file.log")}}),
+    );
 
     let answers = Outputs::default();
     let mut secrets = create_and_change(first, &answers);
@@ -184,8 +190,7 @@ fn check_cluster(database: Option<&Database>) {
     }
     // A start without peers: the uses come from the file, and the embedded store drops the converted keys.
     let node = &mut fleet.nodes[1];
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     assert!(has_all(node) && all.iter().all(|key| status(node, key) == 200));
     node.admin_ok("PUT", "/consumers/bob", &json!({}));
     node.stop(WAIT_MAX);
@@ -198,22 +203,22 @@ fn check_cluster(database: Option<&Database>) {
 
 /// Creates hashed keys, and changes them in all ways that must keep the hash. Returns the valid keys.
 fn create_and_change(node: &Node, answers: &Outputs) -> Vec<String> {
-    let generated = write(node, "POST", KEYS, json!({"hash_key": true}))["key"].as_str().unwrap().to_owned();
-    let created = write(node, "POST", KEYS, json!({"key": GIVEN, "hash_key": true, "ttl": 9_000}));
+    let generated = node.write_everywhere("POST", KEYS, json!({"hash_key": true}))["key"].as_str().unwrap().to_owned();
+    let created = node.write_everywhere("POST", KEYS, json!({"key": GIVEN, "hash_key": true, "ttl": 9_000}));
     assert_eq!((&created["key"], &created["hash_key"], generated.len()), (&json!(GIVEN), &json!(true), 32));
     let (by_key, by_id) = (format!("/key-auths/{GIVEN}"), format!("/key-auths/{}", created["id"].as_str().unwrap()));
-    let (stored, shown) = (stored_form(node, GIVEN), node.admin_ok("GET", &by_id, &Value::Null));
+    let (stored, shown) = (stored_form(node, GIVEN), node.read(&by_id));
     for (method, path, body) in [
         ("PATCH", &by_key, json!({"tags": ["a"]})),
         ("PATCH", &by_id, json!({"ttl": 8_000, "hash_key": true})),
         ("PUT", &by_id, shown),
         ("PUT", &by_key, json!({"consumer": created["consumer"], "ttl": 8_000})),
     ] {
-        let changed = write(node, method, path, body);
+        let changed = node.write_everywhere(method, path, body);
         assert!(changed["key"] == stored && changed["id"] == created["id"], "{changed}");
         assert!(changed["ttl"].as_u64().unwrap() > 7_000, "{changed}");
     }
-    assert_eq!(node.admin_ok("GET", &format!("{by_key}/consumer"), &Value::Null)["username"], "ann");
+    assert_eq!(node.read(&format!("{by_key}/consumer"))["username"], "ann");
     for (method, path, body, expected) in [
         ("POST", KEYS, json!({"key": GIVEN}), 409),
         ("POST", KEYS, json!({"key": stored}), 409),
@@ -224,7 +229,7 @@ fn create_and_change(node: &Node, answers: &Outputs) -> Vec<String> {
     }
     answers.add("conflict", node.admin("POST", KEYS, &json!({"key": GIVEN, "hash_key": true})).unwrap().body);
 
-    let rotated = write(node, "PATCH", &format!("/key-auths/{generated}"), json!({"key": null}));
+    let rotated = node.write_everywhere("PATCH", &format!("/key-auths/{generated}"), json!({"key": null}));
     assert_eq!((status(node, &generated), &rotated["hash_key"]), (401, &json!(true)));
     vec![GIVEN.to_owned(), rotated["key"].as_str().unwrap().to_owned()]
 }
@@ -243,7 +248,7 @@ fn create_in_console(node: &Node) -> String {
 
 fn convert(node: &Node, answers: &Outputs) {
     for key in CONVERTED.into_iter().chain([RESEMBLING]) {
-        assert_eq!(write(node, "POST", KEYS, json!({"key": key}))["hash_key"], false);
+        assert_eq!(node.write_everywhere("POST", KEYS, json!({"key": key}))["hash_key"], false);
     }
     let again = json!({"key": CONVERTED[0], "hash_key": true});
     assert_eq!(node.admin("POST", KEYS, &again).unwrap().status, 409);
@@ -252,7 +257,10 @@ fn convert(node: &Node, answers: &Outputs) {
         .add("PATCH", send(node.admin, "PATCH", &format!("/key-auths/{}", CONVERTED[0]), &form, "hash_key=true").body);
     assert_eq!(node.admin_ok("POST", "/api-keys/hash?dry_run=1", &Value::Null)["hashed"], 2);
     for hashed in [2, 0] {
-        assert_eq!(write(node, "POST", "/api-keys/hash", Value::Null), json!({"hashed": hashed, "failed": []}));
+        assert_eq!(
+            node.write_everywhere("POST", "/api-keys/hash", Value::Null),
+            json!({"hashed": hashed, "failed": []})
+        );
     }
 }
 
@@ -277,13 +285,9 @@ fn check_export(node: &Node, keys: &[&str]) {
 }
 
 fn add_route(node: &Node, backend: &Backend) {
-    write(node, "PUT", "/services/s", json!({"url": backend.url()}));
-    write(node, "POST", "/services/s/routes", json!({"paths": ["/"]}));
-    write(node, "POST", "/plugins", json!({"name": "key-auth", "config": {"key_names": ["own"]}}));
-}
-
-fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
-    node.admin_ok(method, &format!("{path}?wait=all&timeout_ms=60000"), &body)
+    node.write_everywhere("PUT", "/services/s", json!({"url": backend.url()}));
+    node.write_everywhere("POST", "/services/s/routes", json!({"paths": ["/"]}));
+    node.write_everywhere("POST", "/plugins", json!({"name": "key-auth", "config": {"key_names": ["own"]}}));
 }
 
 fn status(node: &Node, key: &str) -> u16 {
@@ -291,11 +295,11 @@ fn status(node: &Node, key: &str) -> u16 {
 }
 
 fn stored_form(node: &Node, key: &str) -> String {
-    node.admin_ok("GET", &format!("/key-auths/{key}"), &Value::Null)["key"].as_str().unwrap().to_owned()
+    node.read(&format!("/key-auths/{key}"))["key"].as_str().unwrap().to_owned()
 }
 
 fn last_use(node: &Node, key: &str) -> Value {
-    node.admin_ok("GET", &format!("{KEYS}/{key}"), &Value::Null)["last_used_at"].take()
+    node.read(&format!("{KEYS}/{key}"))["last_used_at"].take()
 }
 
 /// Returns the contents of all files in a folder and below it.

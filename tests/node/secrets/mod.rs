@@ -23,8 +23,10 @@ use tidegate_plugins::bundled;
 use crate::harness::backend::Backend;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, settings_of};
+use crate::harness::requests::send;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::secrets::declared::{MARKER, entity, has_secret, plugin_config, plugin_secret, secret, with_secrets};
-use crate::secrets::gateway::{Gateway, Outputs, send, server};
+use crate::secrets::gateway::{Gateway, Outputs, server};
 
 /// Id of the consumer and of the OAuth 2 client.
 const OWNER: &str = "00000000-0000-4000-8000-000000000001";
@@ -143,12 +145,12 @@ fn secret_settings_are_shown_nowhere() {
         let mut node = Node::new([("log_level", "debug"), ("database", "postgres"), ("database_url", &url)]);
         node.start();
         node.wait_for_log("database");
-        node.wait_for("the Admin API is closed", gateway::WAIT_MAX, |node| node.get(node.admin, "/").is_ok());
+        node.wait_for("the Admin API is closed", WAIT_MAX, |node| node.get(node.admin, "/").is_ok());
         outputs.add("write", node.admin("POST", "/consumers", &json!({"username": "ann"})).unwrap().body);
         for path in ["/", "/status", "/cluster", "/metrics", "/console"] {
             outputs.add(path, node.get(node.admin, path).unwrap().body);
         }
-        node.stop(gateway::WAIT_MAX);
+        node.stop(WAIT_MAX);
         outputs.add("error log", node.log());
     }
     outputs.assert_no_secret(&[]);

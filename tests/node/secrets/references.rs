@@ -9,7 +9,7 @@ use tidegate_entity::syntax::key_hash;
 
 use crate::commands::command::check;
 use crate::harness::process::Node;
-use crate::secrets::gateway::send;
+use crate::harness::requests::send;
 
 const SECRET: &str = "hush";
 /// The node's variable with `SECRET`.
@@ -52,7 +52,7 @@ fn the_secret_authenticates_and_the_reference_does_not() {
     let first = file(&credentials(REFERENCE), true).to_string();
     let mut node = Node::started([("database", "off"), ("region", SECRET), ("declarative_config_string", &first)]);
     assert_eq!([statuses(&node, SECRET), statuses(&node, REFERENCE)], [[200; 3], [401; 3]]);
-    assert_eq!(node.admin_ok("GET", "/key-auths", &Value::Null)["data"][0]["key"], REFERENCE);
+    assert_eq!(node.read("/key-auths")["data"][0]["key"], REFERENCE);
 
     // As earlier releases have stored them.
     let hashed = json!({

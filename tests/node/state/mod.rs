@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::harness::clock::MINUTE;
 use crate::harness::process::START_LIMIT;
 use crate::harness::relay::Link;
-use crate::scenario::client::Client;
+use crate::harness::requests;
 use crate::state::kinds::{Fate, KINDS, StateKind, mark};
 use crate::state::site::{BARRIER, CLIENTS, PLENTY, Site};
 
@@ -70,8 +70,7 @@ fn crash(site: &mut Site) {
     wait_for_saves(site);
     let node = &mut site.fleet.nodes[0];
     node.kill();
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
 }
 
 fn replace_disk(site: &mut Site) {
@@ -137,9 +136,7 @@ fn two_nodes_that_reload_at_once_keep_each_permit_and_each_mark() {
     // The first node uses up its share, so that permits are on their way during the reloads.
     let proxies = [0, 1].map(|node| site.fleet.nodes[node].proxy);
     let is_admitted = |node: usize| {
-        let key = [("apikey".to_owned(), client.to_owned())];
-        let status =
-            Client::new(proxies[node], false).request("GET", "/plenty", &key, b"", START_LIMIT).unwrap().status;
+        let status = requests::get(proxies[node], "/plenty", &[("apikey", client)]).status;
         assert!([200, 429].contains(&status), "{status}");
         status == 200
     };

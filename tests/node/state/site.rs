@@ -18,7 +18,7 @@ use crate::harness::clock::{HOUR, MINUTE};
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, START_LIMIT, free_address};
 use crate::harness::relay::Link;
-use crate::rate_limits::credits::import;
+use crate::harness::requests;
 use crate::scenario::client::{Client, Response};
 
 /// Consumers, each with its name as its key, and with upstreams of its own.
@@ -68,7 +68,7 @@ impl Site {
         let fleet = Fleet::new(2, |_| settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         fleet.relay.set_all(link);
         fleet.clock.reserve(5 * MINUTE, HOUR / 2);
-        import(&fleet.nodes[0], &configuration(&service).to_string());
+        fleet.nodes[0].import(&configuration(&service).to_string());
         Self { fleet, service, version, arrivals, running: RefCell::default(), cookies: RefCell::default() }
     }
 
@@ -78,8 +78,7 @@ impl Site {
     }
 
     pub fn start(&mut self, node: usize) {
-        self.fleet.nodes[node].start();
-        self.fleet.nodes[node].wait_ready(START_LIMIT);
+        self.fleet.nodes[node].start_ready();
     }
 
     pub fn start_peer(&mut self) {
@@ -112,8 +111,7 @@ impl Site {
 
     pub fn send(&self, node: usize, line: &str, (name, value): (&str, &str)) -> Response {
         let (method, path) = line.split_once(' ').unwrap();
-        let headers = [("Host", "a.test"), (name, value)].map(|(name, value)| (name.to_owned(), value.to_owned()));
-        Client::new(self.fleet.nodes[node].proxy, false).request(method, path, &headers, b"", START_LIMIT).unwrap()
+        requests::send(self.fleet.nodes[node].proxy, method, path, &[("Host", "a.test"), (name, value)], "")
     }
 
     pub fn get(&self, node: usize, path: &str, client: &str) -> Response {
@@ -122,9 +120,10 @@ impl Site {
 
     /// Sends a request to the first node, and returns when the service has it.
     pub fn begin(&self, line: &str, client: &str) -> RunningRequest {
-        let mut stream = TcpStream::connect(self.node().proxy).unwrap();
-        write!(stream, "{line}?wait HTTP/1.1\r\nHost: a.test\r\napikey: {client}\r\nContent-Length: 0\r\n\r\n")
-            .unwrap();
+        let stream = requests::begin(
+            self.node().proxy,
+            format!("{line}?wait HTTP/1.1\r\nHost: a.test\r\napikey: {client}\r\nContent-Length: 0\r\n\r\n"),
+        );
         let service = self.arrivals.recv_timeout(START_LIMIT).unwrap_or_else(|_| panic!("{line} is not forwarded"));
         RunningRequest { client: stream, service }
     }
@@ -134,19 +133,23 @@ impl Site {
     }
 
     pub fn end_drain_mark(&self) {
-        let form = [("Content-Type".to_owned(), "application/x-www-form-urlencoded".to_owned())];
         let mut status = Client::new(self.node().status, false);
-        assert_eq!(status.request("POST", "/status/ready", &form, b"status=ready", START_LIMIT).unwrap().status, 204);
+        assert_eq!(
+            status
+                .call("POST", "/status/ready", &[("Content-Type", "application/x-www-form-urlencoded")], "status=ready")
+                .status,
+            204
+        );
     }
 
     pub fn read(&self, path: &str) -> Value {
-        self.node().admin_ok("GET", path, &Value::Null)
+        self.node().read(path)
     }
 
     /// Returns the state of a client's limit on a route, over all nodes.
     pub fn usage(&self, node: usize, client: &str, route: &str) -> Value {
         let path = format!("/usage?consumer={client}&route={route}");
-        self.fleet.nodes[node].admin_ok("GET", &path, &Value::Null)["data"][0].take()
+        self.fleet.nodes[node].read(&path)["data"][0].take()
     }
 
     /// Returns the two greatest counts that a node has without asking its peer.

@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use serde_json::{Value, json};
 
 use crate::harness::fleet::{Fleet, node_name};
-use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::process::Node;
 
 const MEMORY_MIB: u64 = 64;
 /// The room of the configuration in that memory.
@@ -68,9 +68,8 @@ fn customers_are_refused_after_a_problem_and_before_the_smallest_member_is_full(
 
     fleet.until("the nodes differ", |fleet| fleet.is_converged(3));
     fleet.nodes[SMALL].kill();
-    fleet.nodes[SMALL].start();
-    fleet.nodes[SMALL].wait_ready(START_LIMIT);
-    let is_within_limit = |fleet: &Fleet| fleet.nodes[SMALL].memory_mb("RssAnon:") < MEMORY_MIB as f64;
+    fleet.nodes[SMALL].start_ready();
+    let is_within_limit = |fleet: &Fleet| fleet.nodes[SMALL].memory().data_mb < MEMORY_MIB as f64;
     fleet.until("the small node exceeds its memory", is_within_limit);
 
     for number in 0..added / 3 {

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tidegate::store::Store;
 use tidegate::store::postgres::PostgresStore;
 use tidegate_proto::Revision;
@@ -79,15 +79,14 @@ fn a_node_runs_with_a_url_and_shows_no_password() {
     let url = format!("postgres://{name}:{SECRET}@127.0.0.1:{port}/{name}");
     let mut node = Node::new([("database", "postgres"), ("database_url", &url), ("log_level", "debug")]);
     check(&node, "migrations bootstrap", 0, "Database is up-to-date", "");
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     node.admin_ok("POST", "/consumers", &json!({"username": "ann"}));
     check(&node, "config db_export -", 0, "username: ann", &format!("Exported 1 entities from the database '{name}'"));
 
     let encrypted =
         format!("SELECT bool_and(ssl) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE usename = '{name}'");
     assert_eq!(database.sql(&encrypted), "t");
-    let root = node.admin_ok("GET", "/", &Value::Null);
+    let root = node.read("/");
     assert_eq!((&root["configuration"]["pg_port"], &root["configuration"]["pg_user"]), (&json!(port), &json!(name)));
     let checked = node.command("check").output().unwrap();
     assert!(checked.status.success(), "{checked:?}");
@@ -156,9 +155,6 @@ fn a_session_that_the_server_ended_for_idleness_is_replaced() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let store = PostgresStore::new(database.options()).unwrap();
     runtime.block_on(store.load()).unwrap();
-    node_with(&database.url()).wait_for("the session stays", START_LIMIT, |_| {
-        std::thread::sleep(std::time::Duration::from_millis(200));
-        admin.sql(&sessions) == "0"
-    });
+    node_with(&database.url()).wait_for("the session stays", START_LIMIT, |_| admin.sql(&sessions) == "0");
     runtime.block_on(store.load()).unwrap();
 }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, OnDrop, settings_of};
+use crate::harness::signal::Signal;
 use crate::scenario::client::Client;
 use crate::storage::going_back::entries;
 
@@ -65,12 +66,11 @@ fn kill_repeatedly(mut node: Node) -> (Node, ExpectedState) {
             while writes.load(Ordering::SeqCst) < target {
                 thread::sleep(Duration::from_millis(1));
             }
-            node.kill_by_pid();
+            node.signal(Signal::KILL);
         });
-        node.reap();
+        node.kill();
         kills += 1;
-        node.start();
-        node.wait_ready(Duration::from_secs(60));
+        node.start_ready();
         check(&node, &expected.lock().expect("no writer panicked"), seed);
     }
     println!(
@@ -186,7 +186,7 @@ fn entities_by(node: &Node, path: &str, member: &str) -> BTreeMap<String, Value>
     let mut found = BTreeMap::new();
     let mut offset = String::new();
     loop {
-        let page = node.admin_ok("GET", &format!("{path}?size=1000{offset}"), &Value::Null);
+        let page = node.read(&format!("{path}?size=1000{offset}"));
         for entity in page["data"].as_array().expect("a list") {
             found.insert(entity[member].as_str().unwrap_or_default().to_owned(), entity.clone());
         }

@@ -10,9 +10,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
-use crate::harness::fleet::{Fleet, PortForwarder, node_name};
+use crate::harness::fleet::{Fleet, node_name};
+use crate::harness::load::beside;
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of};
+use crate::harness::process::{Node, START_LIMIT, settings_of};
+use crate::harness::tcp_relay::TcpRelay;
 use crate::scenario::client::Client;
 
 const WAIT_ALL: &str = "?wait=all&timeout_ms=50000";
@@ -55,21 +57,15 @@ fn until_grouped(fleet: &Fleet, databases: [usize; 3]) {
 
 /// Runs `during` while a client sends requests for `path` to the proxies in `pool`, and checks that none fails.
 fn without_failed_requests(pool: &Mutex<Vec<SocketAddr>>, path: &str, during: impl FnOnce()) {
-    let stop = AtomicBool::new(false);
-    let statuses = thread::scope(|scope| {
-        let client = scope.spawn(|| {
-            let mut statuses = Vec::new();
-            while !stop.load(Ordering::SeqCst) {
-                statuses.extend(pool.lock().unwrap().iter().map(|proxy| status(*proxy, path)));
-                thread::sleep(Duration::from_millis(10));
-            }
-            statuses
-        });
-        let stops = OnDrop(|| stop.store(true, Ordering::SeqCst));
-        during();
-        drop(stops);
-        client.join().unwrap()
-    });
+    let client = |is_over: &AtomicBool| {
+        let mut statuses = Vec::new();
+        while !is_over.load(Ordering::SeqCst) {
+            statuses.extend(pool.lock().unwrap().iter().map(|proxy| status(*proxy, path)));
+            thread::sleep(Duration::from_millis(10));
+        }
+        statuses
+    };
+    let (statuses, ()) = beside(client, during);
     let failed = statuses.iter().filter(|status| **status != Some(200)).count();
     println!("{failed} of {} requests failed", statuses.len());
     assert!(failed == 0 && !statuses.is_empty(), "{statuses:?}");
@@ -170,7 +166,7 @@ fn all_nodes_move_to_a_restored_server_without_a_failed_request() {
 fn a_restart_of_postgres_does_not_split_off_a_node_that_cannot_reach_it() {
     let (server, backend) = (Server::start(), Backend::responding_ok());
     let database = server.create_database();
-    let detour = PortForwarder::to(database.port);
+    let detour = TcpRelay::to(database.port);
     let port_of = |node| if node == 2 { detour.port } else { database.port };
     let mut fleet = start(&backend, |node| Database { port: port_of(node), ..database.clone() });
     detour.close();
@@ -195,7 +191,7 @@ fn a_restart_of_postgres_does_not_split_off_a_node_that_cannot_reach_it() {
 fn writes_that_a_promoted_standby_lacks_are_listed_and_can_be_imported() {
     let (primary, backend) = (Server::start(), Backend::responding_ok());
     let database = primary.create_database();
-    let [replication, address, detour] = [(); 3].map(|()| PortForwarder::to(database.port));
+    let [replication, address, detour] = [(); 3].map(|()| TcpRelay::to(database.port));
     let standby = primary.start_standby(replication.port);
     let promoted = standby.database(&database.name);
     let port_of = |node| if node == 2 { detour.port } else { address.port };
@@ -235,7 +231,7 @@ fn writes_that_a_promoted_standby_lacks_are_listed_and_can_be_imported() {
     let imported = node.command("config db_import").arg(saved_file(node)).output().unwrap();
     assert!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
     fleet.until("the import does not take effect", |fleet| statuses(fleet, "/lost") == [200; 3]);
-    assert_eq!(fleet.nodes[2].admin_ok("GET", "/services/s", &Value::Null)["retries"], 1);
+    assert_eq!(fleet.nodes[2].read("/services/s")["retries"], 1);
     assert_eq!(epoch(&promoted), "2");
 }
 

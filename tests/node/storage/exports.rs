@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use crate::commands::command::check;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, START_LIMIT, settings_of};
-use crate::rate_limits::credits::{embedded, import};
+use crate::harness::process::{Node, settings_of};
+use crate::rate_limits::credits::embedded;
 
 const CUSTOMERS: usize = 2_500;
 
@@ -22,15 +22,14 @@ fn a_long_export_is_the_same_from_the_node_and_from_its_store() {
 
     for settings in [embedded(), settings_of(&database)] {
         let mut node = Node::new(settings);
-        import(&node, &file.to_string());
+        node.import(&file.to_string());
         check(&node, "config db_export stored.yml", 0, "", &exported);
-        node.start();
-        node.wait_ready(START_LIMIT);
+        node.start_ready();
         check(&node, "config db_export --running live.yml", 0, "", &exported);
         let [stored, live] = ["stored.yml", "live.yml"].map(|name| std::fs::read(node.prefix().join(name)).unwrap());
         assert!(stored == live, "the exports differ");
 
-        let group = node.admin_ok("GET", "/consumer_groups/free", &Value::Null);
+        let group = node.read("/consumer_groups/free");
         assert_eq!(group["consumers"].as_array().map(Vec::len), Some(CUSTOMERS));
         node.admin_ok("DELETE", "/consumer_groups/free", &Value::Null);
         check(&node, "config db_export -", 0, "", &format!("Exported {} entities", 2 * CUSTOMERS));

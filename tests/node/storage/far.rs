@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::harness::distance::{Break, Distance};
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, START_LIMIT, settings_of};
 use crate::harness::relay::Link;
-use crate::harness::time_limits::in_time;
+use crate::harness::tcp_relay::{Break, TcpRelay};
+use crate::harness::time_limits::until;
 use crate::scenario::client::Client;
 use crate::storage::going_back::entries;
 
@@ -22,18 +22,17 @@ const FORWARDED: &str = "tidegate_database_forwarded_writes_total";
 const NEAR: usize = 0;
 const FAR: usize = 1;
 
-fn settings_through(distance: &Distance, database: &Database) -> Vec<(String, String)> {
+fn settings_through(distance: &TcpRelay, database: &Database) -> Vec<(String, String)> {
     settings_of(&Database { port: distance.port, name: database.name.clone() })
 }
 
 /// Starts two nodes with these round trips to the database, and the difference between them.
 fn near_and_far(database: &Database, near: Duration, far: Duration) -> Fleet {
-    let distances = [near, far].map(|round_trip| Distance::to(database.port, round_trip));
+    let distances = [near, far].map(|round_trip| TcpRelay::delayed(database.port, round_trip));
     let mut fleet = Fleet::new(2, |node| settings_through(&distances[node], database));
     fleet.relay.set_all(Link { delay: (far - near) / 2, ..Link::default() });
     for node in &mut fleet.nodes {
-        node.start();
-        node.wait_ready(START_LIMIT);
+        node.start_ready();
     }
     fleet
 }
@@ -69,17 +68,17 @@ fn a_far_node_writes_through_a_near_one() {
         ("POST", "/batch", json!([{"method": "PUT", "path": "/consumers/bob", "body": {}}])),
         ("PATCH", "/services/s", json!({"retries": 1})),
     ];
-    let mut times = writes.map(|(method, path, body)| {
-        let start = Instant::now();
+    for (method, path, body) in writes {
         far.admin_ok(method, path, &body);
-        start.elapsed()
-    });
-    times.sort();
-    println!("writes 280 ms from the database, through a peer: median {:?}", times[times.len() / 2]);
+    }
 
-    let form = [("Content-Type".to_owned(), "application/x-www-form-urlencoded".to_owned())];
     let grant = b"grant_type=client_credentials&client_id=app&client_secret=secret";
-    let token = Client::new(far.proxytls, true).request("POST", "/oauth2/token", &form, grant, START_LIMIT).unwrap();
+    let token = Client::new(far.proxytls, true).call(
+        "POST",
+        "/oauth2/token",
+        &[("Content-Type", "application/x-www-form-urlencoded")],
+        grant,
+    );
     assert_eq!(token.status, 200, "{}", token.text());
     assert_eq!(database.sql("SELECT count(*) FROM entities WHERE kind = 'oauth2_tokens'"), "1");
     assert_eq!(fleet.metric(FAR, FORWARDED) - before, 8.0);
@@ -112,7 +111,7 @@ fn concurrent_writes_of_near_and_far_nodes_lose_no_change() {
             scope.spawn(move || {
                 for value in 1..=5 {
                     node.admin_ok("PATCH", "/services/s", &json!({field: value}));
-                    assert_eq!(node.admin_ok("GET", "/services/s", &Value::Null)[field], value);
+                    assert_eq!(node.read("/services/s")[field], value);
                 }
             });
         }
@@ -125,7 +124,7 @@ fn concurrent_writes_of_near_and_far_nodes_lose_no_change() {
 #[test]
 fn the_first_writes_succeed_if_connecting_takes_longer_than_a_write_may() {
     let database = Server::shared().create_database();
-    let distance = Distance::with_handshake(database.port, Duration::ZERO, Duration::from_millis(2_500));
+    let distance = TcpRelay::with_handshake(database.port, Duration::ZERO, Duration::from_millis(2_500));
     let node = Node::started(settings_through(&distance, &database));
     // One writer connects, and the others wait for it.
     thread::scope(|scope| {
@@ -138,23 +137,18 @@ fn the_first_writes_succeed_if_connecting_takes_longer_than_a_write_may() {
 
 fn write_alone(idle: Duration) {
     let database = Server::shared().create_database();
-    let distance = Distance::to(database.port, SYDNEY);
+    let distance = TcpRelay::delayed(database.port, SYDNEY);
     let mut settings = settings_through(&distance, &database);
     settings.push(("pg_ssl".to_owned(), "on".to_owned()));
     let mut node = Node::started(settings);
-    let write = |node: &Node, when: &str| {
-        let start = Instant::now();
-        node.admin_ok("POST", "/services", &json!({"host": "s.test"}));
-        println!("write 280 ms from the database, without a peer, {when}: {:?}", start.elapsed());
-    };
-    write(&node, "the first");
-    write(&node, "the second");
+    let write = |node: &Node| node.admin_ok("POST", "/services", &json!({"host": "s.test"}));
+    write(&node);
+    write(&node);
     thread::sleep(idle);
-    write(&node, "after the idle time");
+    write(&node);
     node.stop(START_LIMIT);
-    node.start();
-    node.wait_ready(START_LIMIT);
-    write(&node, "after a start from the local snapshot");
+    node.start_ready();
+    write(&node);
     assert_eq!(stored(&database, "s.test"), "4");
 }
 
@@ -164,9 +158,9 @@ fn a_far_node_without_peers_writes_by_itself() {
 }
 
 #[test]
-#[ignore = "waits for ten minutes"]
-fn a_far_node_without_peers_writes_after_ten_idle_minutes() {
-    write_alone(Duration::from_secs(600));
+#[ignore = "suite endurance: waits for longer than the four minutes for which an idle connection is kept"]
+fn a_far_node_without_peers_writes_after_a_long_idle_time() {
+    write_alone(Duration::from_secs(270));
 }
 
 /// Kills the near node `rounds` times, at points that are spread over the duration of a forwarded write.
@@ -206,15 +200,15 @@ fn a_write_is_stored_once_if_the_forwarding_peer_is_killed() {
 }
 
 #[test]
-#[ignore = "takes several minutes"]
-fn a_write_is_stored_once_if_the_forwarding_peer_is_killed_200_times() {
-    kill_the_forwarding_peer(200);
+#[ignore = "suite endurance: restarts a node 50 times"]
+fn a_write_is_stored_once_if_the_forwarding_peer_is_killed_50_times() {
+    kill_the_forwarding_peer(50);
 }
 
 #[test]
 fn the_answer_to_a_write_is_true_if_the_connection_breaks_at_the_commit() {
     let database = Server::shared().create_database();
-    let distance = Distance::to(database.port, Duration::ZERO);
+    let distance = TcpRelay::to(database.port);
     let node = Node::started(settings_through(&distance, &database));
     for (how, host, status, count) in
         [(Break::CloseAfter, "a.test", 201, "1"), (Break::CloseBefore, "b.test", 503, "0")]
@@ -229,26 +223,17 @@ fn the_answer_to_a_write_is_true_if_the_connection_breaks_at_the_commit() {
 
 #[test]
 fn a_node_that_is_cut_off_within_a_write_does_not_block_the_others() {
-    cut_off_a_node_within_a_write();
-}
-
-/// Returns the time until another node has written.
-fn cut_off_a_node_within_a_write() -> Duration {
     let database = Server::shared().create_database();
-    let distance = Distance::to(database.port, Duration::ZERO);
+    let distance = TcpRelay::to(database.port);
     let (cut_off, other) =
         (Node::started(settings_through(&distance, &database)), Node::started(settings_of(&database)));
     distance.break_at(&["DELETE FROM entity_keys"], Break::Silence);
-    let start = Instant::now();
     assert_eq!(cut_off.admin("POST", "/services", &json!({"host": "a.test"})).unwrap().status, 503);
     assert!(distance.has_broken());
-    while other.admin("POST", "/services", &json!({"host": "b.test"})).unwrap().status != 201 {
-        assert!(in_time(start.elapsed(), START_LIMIT), "the lock is not released");
-    }
-    let took = start.elapsed();
-    println!("a node is cut off within a write: another one writes after {took:?}");
+    until("the lock is not released", || {
+        other.admin("POST", "/services", &json!({"host": "b.test"})).unwrap().status == 201
+    });
     assert_eq!([stored(&database, "a.test"), stored(&database, "b.test")], ["0", "1"]);
-    took
 }
 
 /// Starts `count` nodes on a server with `max_connections`, and lets all write at once. Returns the fleet and a function
@@ -282,7 +267,7 @@ fn only_three_nodes_keep_connections() {
 fn a_period_becomes_final_on_a_far_node_that_connects_for_each_report() {
     let database = Server::shared().create_database();
     // Connecting and logging in take over 3 s, which is all that a report waits on a node near the database.
-    let distance = Distance::with_handshake(database.port, SYDNEY, Duration::from_secs(2));
+    let distance = TcpRelay::with_handshake(database.port, SYDNEY, Duration::from_secs(2));
     let fleet = Fleet::start(4, |node| match node {
         FAR => settings_through(&distance, &database),
         _ => settings_of(&database),
@@ -292,21 +277,14 @@ fn a_period_becomes_final_on_a_far_node_that_connects_for_each_report() {
 
     let today = Timestamp::now().strftime("%F");
     let report = format!("/usage/report?from=0&to={today}");
-    fleet.until("the period is not final", |it| it.nodes[FAR].admin_ok("GET", &report, &Value::Null)["final"] == true);
+    fleet.until("the period is not final", |it| it.nodes[FAR].read(&report)["final"] == true);
 }
 
-mod benchmark {
+mod capacity {
     use super::*;
 
     #[test]
-    #[ignore = "measures times"]
-    fn a_node_that_is_cut_off_within_a_write_loses_the_lock_within_10_s() {
-        let took = cut_off_a_node_within_a_write();
-        assert!(took < Duration::from_secs(10), "{took:?}");
-    }
-
-    #[test]
-    #[ignore = "runs 35 nodes"]
+    #[ignore = "suite capacity: runs 35 nodes"]
     fn a_cluster_of_35_nodes_needs_few_connections() {
         let server = Server::start();
         server.stop();

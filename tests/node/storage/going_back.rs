@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::Stdio;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_core::testing::search::Seeds;
@@ -12,28 +11,25 @@ use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::scenario::client::Client;
 
-const WAIT_MAX: Duration = Duration::from_secs(60);
 const MASKED: &str = "******";
 
 /// Returns all entries that match a query, the newest first.
 pub fn entries(node: &Node, query: &str) -> Vec<Value> {
     let (mut all, mut next) = (Vec::new(), json!(format!("/history?size=500&{query}")));
     while let Some(target) = next.as_str() {
-        let mut page = get(node, target);
+        let mut page = node.read(target);
         all.append(page["data"].as_array_mut().unwrap());
         next = page["next"].take();
     }
     all
 }
 
-pub fn get(node: &Node, target: &str) -> Value {
-    node.admin_ok("GET", target, &Value::Null)
-}
-
 pub fn newest(node: &Node) -> Value {
-    get(node, "/history?size=1")["data"][0].take()
+    node.read("/history?size=1")["data"][0].take()
 }
 
 /// Makes a write that must succeed, and returns its entry.
@@ -47,7 +43,7 @@ pub fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
 
 pub fn go_back(node: &Node, entry: &Value, way: &str) -> (u16, Value) {
     let target = format!("/history/{}/{way}", entry["id"].as_str().unwrap());
-    let response = Client::new(node.admin, false).request("POST", &target, &[], b"", WAIT_MAX).unwrap();
+    let response = requests::send(node.admin, "POST", &target, &[], "");
     (response.status, response.json().unwrap())
 }
 
@@ -59,7 +55,7 @@ pub fn protect(node: &Node, backend: &Backend) {
 
 /// Whether a key authenticates. Its consumer may be over a limit.
 pub fn works(node: &Node, key: &str) -> bool {
-    node.get(node.proxy, &format!("/guarded?apikey={key}")).unwrap().status != 401
+    node.status_of(&format!("/guarded?apikey={key}")) != 401
 }
 
 /// Runs a command with this input. Returns whether it succeeded, and what it printed.
@@ -78,7 +74,7 @@ fn each_change_has_one_entry_that_says_who_changed_what() {
     let entry = write(&node, "PATCH", "/services/orders", json!({"name": "shop", "port": 81}));
     let change = &entry["changes"][0];
     assert_eq!((&change["name"], &change["before"]["port"]), (&json!("shop"), &json!(80)));
-    assert_eq!(change["after"], get(&node, "/services/shop"));
+    assert_eq!(change["after"], node.read("/services/shop"));
     assert_eq!(change["differences"].as_array().unwrap().len(), 2, "{change}");
     assert!(entry["actor"].is_string() && entry["client"] == node.admin.ip().to_string(), "{entry}");
 
@@ -113,10 +109,10 @@ fn each_change_has_one_entry_that_says_who_changed_what() {
     ] {
         assert_eq!(entries(&node, query).len(), count, "{query}");
     }
-    let page = get(&node, "/history?size=2&entity=shop");
-    assert_eq!(get(&node, page["next"].as_str().unwrap())["data"][0], entries(&node, "entity=shop")[2]);
+    let page = node.read("/history?size=2&entity=shop");
+    assert_eq!(node.read(page["next"].as_str().unwrap())["data"][0], entries(&node, "entity=shop")[2]);
     assert!(!json!(entries(&node, "")).to_string().contains("hunter"));
-    assert!(!get(&node, "/config?export=true").to_string().contains("history"));
+    assert!(!node.read("/config?export=true").to_string().contains("history"));
     for (path, status) in [("?kind=thing", 400), ("?since=10", 400), ("?offset=x", 400), ("/none", 404)] {
         assert_eq!(node.admin("GET", &format!("/history{path}"), &Value::Null).unwrap().status, status, "{path}");
     }
@@ -126,8 +122,9 @@ fn each_change_has_one_entry_that_says_who_changed_what() {
     write(&node, "POST", "/services/admin-api/plugins", json!({"name": "key-auth"}));
     write(&node, "POST", "/services/admin-api/routes", json!({"paths": ["/admin-api"]}));
     let headers = [("apikey", "hunter3"), ("X-Consumer-Username", "eve")].map(|(name, it)| (name.into(), it.into()));
-    let put = Client::new(node.proxy, false).request("PUT", "/admin-api/consumers/bob", &headers, b"", WAIT_MAX);
-    assert_eq!((put.unwrap().status, &newest(&node)["consumer"]), (200, &json!("ann")));
+    let put =
+        Client::new(node.proxy, false).request("PUT", "/admin-api/consumers/bob", &headers, b"", WAIT_MAX).unwrap();
+    assert_eq!((put.status, &newest(&node)["consumer"]), (200, &json!("ann")));
 }
 
 #[test]
@@ -149,7 +146,7 @@ fn going_back_keeps_later_changes_and_revoked_keys() {
     assert_eq!((go_back(&node, &port, "revert?expect=other").0, newest(&node)), (409, deletion.clone()));
     assert_eq!(go_back(&node, &port, "revert?credentials=maybe").0, 400);
     assert_eq!(go_back(&node, &port, &format!("revert?expect={}", planned["digest"].as_str().unwrap())).0, 200);
-    assert_eq!(get(&node, "/services/orders")["port"], 80);
+    assert_eq!(node.read("/services/orders")["port"], 80);
     assert_eq!(newest(&node)["action"], format!("revert {}", port["id"].as_str().unwrap()));
 
     write(&node, "POST", "/consumers", json!({"username": "ann"}));
@@ -196,8 +193,7 @@ fn the_commands_print_the_difference_and_ask() {
     let mut node = Node::new([("database", "embedded")]);
     let file = "_format_version: '3.0'\nservices: [{name: orders, host: a.test}]\n";
     assert!(run(&node, "config db_import -", file).0 && run(&node, "config db_import -", file).0);
-    node.start();
-    node.wait_ready(WAIT_MAX);
+    node.start_ready();
     assert_eq!((entries(&node, "").len(), &newest(&node)["action"]), (1, &json!("db_import")));
     let id = write(&node, "PATCH", "/services/orders", json!({"port": 81}))["id"].as_str().unwrap().to_owned();
     for (words, input, succeeds, printed, port) in [
@@ -214,7 +210,7 @@ fn the_commands_print_the_difference_and_ask() {
     ] {
         let (has_succeeded, output) = run(&node, &words.replace("ID", &id), input);
         assert!(has_succeeded == succeeds && output.contains(printed), "{words}: {output}");
-        assert_eq!(get(&node, "/services")["data"][0]["port"].as_u64().unwrap_or(0), port, "{words}");
+        assert_eq!(node.read("/services")["data"][0]["port"].as_u64().unwrap_or(0), port, "{words}");
     }
 }
 
@@ -244,7 +240,7 @@ fn all_nodes_of_the_embedded_store_have_the_same_history() {
     fleet.until("the nodes do not converge", |fleet| fleet.is_converged(2));
     assert_eq!((entries(first, "").len(), entries(first, "")), (21, entries(second, "")));
     assert_eq!(go_back(second, &base, "restore?wait=all").0, 200);
-    assert_eq!(get(first, "/services/orders"), base["changes"][0]["after"]);
+    assert_eq!(first.read("/services/orders"), base["changes"][0]["after"]);
 }
 
 #[test]
@@ -284,7 +280,7 @@ fn restore_after_random_writes(seed: u64) {
 
 /// Returns the export with the lines of each entity sorted, because PostgreSQL does not keep the order of members.
 fn export_without_keys(node: &Node) -> String {
-    let export = get(node, "/config?export=true")["config"].take();
+    let export = node.read("/config?export=true")["config"].take();
     let mut is_kept = true;
     let lines = export.as_str().unwrap().lines().filter(|line| {
         if !line.starts_with([' ', '-']) {
@@ -343,20 +339,19 @@ impl Random {
     }
 }
 
-mod benchmark {
+mod capacity {
     use super::*;
 
     #[test]
-    #[ignore = "imports 100,000 consumers, and makes 30,000 writes"]
+    #[ignore = "suite capacity: imports 100,000 consumers, and makes 30,000 writes"]
     fn the_history_stays_within_its_bound() {
         let mut node = Node::new([("database", "embedded")]);
         let consumers: Vec<_> = (0..100_000).map(|number| json!({"username": format!("consumer-{number}")})).collect();
         let file = json!({"_format_version": "3.0", "consumers": consumers});
         assert!(run(&node, "config db_import -", &file.to_string()).0);
-        node.start();
-        node.wait_ready(WAIT_MAX);
+        node.start_ready();
         let bytes = |node: &Node| {
-            let page = get(node, "/history?size=1");
+            let page = node.read("/history?size=1");
             assert!(page["bytes"].as_u64().unwrap() <= page["bytes_max"].as_u64().unwrap(), "{}", page["bytes"]);
             page["bytes"].as_u64().unwrap()
         };

@@ -31,10 +31,10 @@ fn an_idle_cluster_sends_only_one_statement_for_each_poll() {
         ("/plugins", json!({"name": "metering"})),
         ("/plugins", json!({"name": "rate-limiting", "config": {"month": 100, "policy": "cluster"}})),
     ] {
-        fleet.nodes[0].admin_ok("POST", &format!("{path}?wait=all&timeout_ms=30000"), &body);
+        fleet.nodes[0].write_everywhere("POST", path, body);
     }
     for node in &fleet.nodes {
-        assert_eq!(node.get(node.proxy, "/?apikey=ann").unwrap().status, 200);
+        assert_eq!(node.status_of("/?apikey=ann"), 200);
     }
     fleet.until("the usage is not stored", |_| database.sql("SELECT sum(requests) FROM usage") == "3");
 

@@ -3,11 +3,12 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::rate_limits::usage::{WAIT_MAX, two_limits, usage, without_store};
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::usage::{two_limits, usage, without_store};
 
 const FILES: [&str; 4] = ["sessions", "key-uses", "credits.json", "acme.json"];
 
@@ -111,7 +112,7 @@ fn uses_of_keys_are_appended_and_a_torn_one_is_no_damage() {
     let len = || fs::metadata(&path).map_or(0, |file| file.len());
     let inodes = ["first", "second"].map(|key| {
         let len_before = len();
-        assert_eq!(node.get(node.proxy, &format!("/?apikey={key}")).unwrap().status, 200);
+        assert_eq!(node.status_of(&format!("/?apikey={key}")), 200);
         node.wait_for("the use is not saved", WAIT_MAX, |_| len() > len_before);
         fs::metadata(&path).unwrap().ino()
     });
@@ -121,7 +122,7 @@ fn uses_of_keys_are_appended_and_a_torn_one_is_no_damage() {
     fs::write(&path, [fs::read(&path).unwrap(), b"torn".to_vec()].concat()).unwrap();
     let mut node = node.into_ready();
     for key in ["first", "second"] {
-        assert!(node.admin_ok("GET", &format!("/key-auths/{key}"), &Value::Null)["last_used_at"].is_number());
+        assert!(node.read(&format!("/key-auths/{key}"))["last_used_at"].is_number());
     }
     node.stop(WAIT_MAX);
     assert!(!path.with_extension("damaged").exists());

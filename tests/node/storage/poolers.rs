@@ -3,21 +3,21 @@
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::commands::command::check;
 use crate::harness::postgres::{Database, Server, run_as_postgres_user};
-use crate::harness::process::{Node, START_LIMIT, free_address};
+use crate::harness::process::{Node, Running, START_LIMIT, free_address, start_all};
 use crate::harness::tools;
 
 const NO_NOTIFICATIONS: &str = "a pooler in transaction mode delivers no notifications";
 
 /// PgBouncer in front of an empty database, with its defaults for everything but the mode.
 struct Pooler {
-    process: Child,
+    _process: Running,
     folder: TempDir,
     direct: Database,
     pooled: Database,
@@ -44,7 +44,7 @@ impl Pooler {
         command.arg(settings).stderr(File::create(folder.path().join("log")).unwrap());
         run_as_postgres_user(&mut command);
         let pooled = Database { port: address.port(), name: direct.name.clone() };
-        let pooler = Self { process: command.spawn().unwrap(), folder, direct, pooled };
+        let pooler = Self { _process: Running(command.spawn().unwrap()), folder, direct, pooled };
         let mut node = pooler.node();
         node.wait_for("PgBouncer does not listen", START_LIMIT, |_| TcpStream::connect(address).is_ok());
         check(&node, "migrations bootstrap", 0, "Database is up-to-date", "");
@@ -59,8 +59,7 @@ impl Pooler {
     /// Starts two nodes that form no cluster, so that changes travel only through the database.
     fn nodes(&self) -> [Node; 2] {
         let mut nodes = [self.node(), self.node()];
-        nodes.iter_mut().for_each(Node::start);
-        nodes.iter_mut().for_each(|node| _ = node.wait_ready(START_LIMIT));
+        start_all(&mut nodes);
         nodes
     }
 
@@ -82,13 +81,6 @@ impl Pooler {
         check(&nodes[0], "config db_export -", 0, "username: ", "Exported 20 entities");
         let log = fs::read_to_string(self.folder.path().join("log")).unwrap();
         assert!(!log.contains("WARNING") && !log.contains("ERROR"), "{log}");
-    }
-}
-
-impl Drop for Pooler {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

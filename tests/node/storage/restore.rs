@@ -1,24 +1,22 @@
 //! Nodes of a cluster whose store file is replaced by an older copy, or damaged, and nodes beside the restore of a dump.
 
-use std::time::Duration;
-
-use serde_json::{Value, json};
+use serde_json::json;
 use tidegate_limits::checkpoint::Checkpoint;
 use tidegate_proto::Revision;
 use tidegate_store::Store;
 use tidegate_store::postgres::{PostgresAccess, PostgresStore};
 use uuid::Uuid;
 
+use crate::cluster::consumers;
 use crate::harness::backend::Backend;
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
+use crate::harness::time_limits::WAIT_MAX;
 use crate::lua::plugin_folder::add_route;
 use crate::storage::store::postgres_in;
 
-/// Maximum time for each wait.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Number of writes that `accepted_writes` tries.
 const WRITES: usize = 7;
 
@@ -27,21 +25,8 @@ fn add_consumer(fleet: &Fleet, node: usize, name: &str, query: &str) {
     assert_eq!(created.status, 201, "{}", created.text());
 }
 
-/// Returns the usernames of all consumers on one node, sorted.
-fn consumers(fleet: &Fleet, node: usize) -> Vec<String> {
-    let (mut names, mut next) = (Vec::new(), Some("/consumers?size=1000".to_owned()));
-    while let Some(path) = next {
-        let page = fleet.admin(node, "GET", &path, Value::Null).json().unwrap();
-        let found = page["data"].as_array().unwrap().iter();
-        names.extend(found.map(|consumer| consumer["username"].as_str().unwrap().to_owned()));
-        next = page["next"].as_str().map(str::to_owned);
-    }
-    names.sort();
-    names
-}
-
 #[test]
-#[ignore = "keeps a processor busy for most of a minute"]
+#[ignore = "suite endurance: keeps a processor busy for most of a minute"]
 fn a_node_with_an_older_copy_of_its_store_loses_no_acknowledged_write() {
     let mut fleet = Fleet::start(3, |_| Vec::new());
     let file = fleet.nodes[1].prefix().join("tidegate.redb");
@@ -56,8 +41,7 @@ fn a_node_with_an_older_copy_of_its_store_loses_no_acknowledged_write() {
     }
     assert_eq!(fleet.nodes[1].stop(WAIT_MAX), Some(0));
     std::fs::copy(&file, &copy).unwrap();
-    fleet.nodes[1].start();
-    fleet.nodes[1].wait_ready(WAIT_MAX);
+    fleet.nodes[1].start_ready();
     fleet.until("the node does not return", |fleet| fleet.is_converged(3));
     for number in 0..5 {
         write(&fleet, format!("after-the-copy-{number}"), "?wait=all&timeout_ms=20000");
@@ -67,8 +51,7 @@ fn a_node_with_an_older_copy_of_its_store_loses_no_acknowledged_write() {
 
     // The first writes happen while the node is alone.
     fleet.relay.partition(&[&[0, 2], &[1]]);
-    fleet.nodes[1].start();
-    fleet.nodes[1].wait_ready(WAIT_MAX);
+    fleet.nodes[1].start_ready();
     for number in 0..1_000 {
         if number == 200 {
             fleet.relay.heal();

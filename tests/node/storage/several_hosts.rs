@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde_json::json;
 
 use crate::commands::command::check;
-use crate::harness::fleet::PortForwarder;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
+use crate::harness::tcp_relay::TcpRelay;
 use crate::storage::connections::check_like_psql;
 
 fn is_written(node: &Node, username: &str) -> bool {
@@ -24,7 +24,7 @@ fn nodes_find_the_primary_before_and_after_a_failover() {
     let (port, hosts) = (free_address().port(), tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&hosts, "127.0.0.2 db.test\n127.0.0.3 db.test\n").unwrap();
     let _forwarders = [(2, copy.port), (3, database.port)]
-        .map(|(last, to)| PortForwarder::at(SocketAddr::from((Ipv4Addr::new(127, 0, 0, last), port)), to));
+        .map(|(last, to)| TcpRelay::at(SocketAddr::from((Ipv4Addr::new(127, 0, 0, last), port)), to));
     let node_with = |host: String| {
         let own = [("pg_host".to_owned(), host), ("dns_hostsfile".to_owned(), hosts.path().display().to_string())];
         Node::started(settings_of(&database).into_iter().chain(own))

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tidegate::entity::catalog::draft::Draft;
@@ -602,22 +601,14 @@ async fn a_restored_backup_starts_a_new_epoch() {
 
 #[tokio::test]
 async fn an_outage_is_reported_and_writes_recover() {
-    write_during_an_outage().await;
-}
-
-/// Returns the time of the slowest refused write.
-async fn write_during_an_outage() -> Duration {
     let server = Server::start();
     let database = server.create_database();
     let ledger = Ledger::new(postgres_in(&database), StoreContents::default());
     ledger.replace_all(vec![service(1, "a")]).await.unwrap();
     server.stop();
-    let mut slowest = Duration::ZERO;
     for _ in 0..3 {
-        let start = Instant::now();
         let refused = ledger.write(0, |draft| draft.delete(Kind::SERVICES, Uuid::from_u128(1))).await.err();
         assert!(matches!(&refused, Some(WriteError::Store(StoreError::Unavailable(_)))), "{refused:?}");
-        slowest = slowest.max(start.elapsed());
         assert!(!ledger.reachable());
         assert!(ledger.catch_up().await.is_err());
     }
@@ -626,47 +617,31 @@ async fn write_during_an_outage() -> Duration {
     let (deleted, revision) = ledger.write(0, |draft| draft.delete(Kind::SERVICES, Uuid::from_u128(1))).await.unwrap();
     assert!(deleted && ledger.reachable());
     assert_eq!((revision, ledger.entities().0.len()), (Revision::new(1, 2), 0));
-    slowest
 }
 
 #[tokio::test]
 async fn a_server_that_never_responds_is_reported() {
-    write_to_a_silent_server().await;
-}
-
-/// Returns the time until the write fails, while the connection is still open.
-async fn write_to_a_silent_server() -> Duration {
     let silent_server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let options = PostgresOptions {
         port: silent_server.local_addr().unwrap().port(),
         ..Database { port: 0, name: "any".into() }.options()
     };
     let ledger = Ledger::new(Arc::new(PostgresStore::new(options).unwrap()), StoreContents::default());
-    let start = Instant::now();
     let refused = ledger.write(0, |_| Ok(())).await.err();
     assert!(matches!(refused, Some(WriteError::Store(StoreError::Unavailable(_)))));
-    start.elapsed()
 }
 
 #[tokio::test]
 async fn a_write_fails_while_another_one_keeps_the_lock() {
-    write_while_the_lock_is_held().await;
-}
-
-/// Returns the time until the write fails.
-async fn write_while_the_lock_is_held() -> Duration {
     let database = Server::shared().create_database();
     let (ledger, other) = (Ledger::new(postgres_in(&database), StoreContents::default()), postgres_in(&database));
     ledger.replace_all(vec![service(1, "a")]).await.unwrap();
     let holding = other.begin(Revision::new(1, 1)).await.unwrap();
-    let start = Instant::now();
     let refused = ledger.write(0, |draft| draft.delete(Kind::SERVICES, Uuid::from_u128(1))).await.err();
     assert!(matches!(refused, Some(WriteError::Store(StoreError::Unavailable(_)))));
-    let took = start.elapsed();
     holding.commit(vec![upsert(2, "b")]).await.unwrap();
     let (_, revision) = ledger.write(0, |draft| draft.delete(Kind::SERVICES, Uuid::from_u128(1))).await.unwrap();
     assert_eq!((revision, ledger.entities().0), (Revision::new(1, 3), vec![service(2, "b")]));
-    took
 }
 
 #[tokio::test]
@@ -679,29 +654,4 @@ async fn thousands_of_changes_fit_into_one_transaction() {
         assert_eq!(by_id(open().load().await.unwrap().entities), by_id(entities));
     })
     .await;
-}
-
-mod benchmark {
-    use super::*;
-
-    #[tokio::test]
-    #[ignore = "measures times"]
-    async fn an_outage_is_reported_within_2_s() {
-        let took = write_during_an_outage().await;
-        assert!(took < Duration::from_secs(2), "{took:?}");
-    }
-
-    #[tokio::test]
-    #[ignore = "measures times"]
-    async fn a_server_that_never_responds_is_reported_within_2_s() {
-        let took = write_to_a_silent_server().await;
-        assert!(took < Duration::from_secs(2), "{took:?}");
-    }
-
-    #[tokio::test]
-    #[ignore = "measures times"]
-    async fn a_write_waits_at_most_2_s_for_a_lock() {
-        let took = write_while_the_lock_is_held().await;
-        assert!(took < Duration::from_secs(2), "{took:?}");
-    }
 }

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::admin::tokens::gateway::{ROOT, TokenClient, WAIT_MAX, guarded_node};
+use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded_node};
 use crate::counterparts::clients::program::{Changes, Deck};
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::scenario::client::Client;
+use crate::harness::requests;
 
 const NO_LOGIN: &str = "no longer meet a plugin key-auth";
 const DIVERTED: &str = "would reach another address";
@@ -33,8 +33,7 @@ impl TeamShop {
     }
 
     fn status(&self, path: &str) -> u16 {
-        let host = [("Host".to_owned(), "api.a.test".to_owned())];
-        Client::new(self.node.proxy, false).request("GET", path, &host, b"", WAIT_MAX).unwrap().status
+        requests::get(self.node.proxy, path, &[("Host", "api.a.test")]).status
     }
 }
 

@@ -1,18 +1,16 @@
 //! A node that requires a token, its clients, and one entity of each kind for a team.
 
 use std::cell::RefCell;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
-use std::time::Duration;
+use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
 
 use crate::counterparts::clients::program::{authority, certificate};
 use crate::harness::process::Node;
+use crate::harness::requests;
 use crate::scenario::client::{Client, Response};
 
 pub const ROOT: &str = "the-admin-token";
-pub const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A client of the Admin API with a token.
 pub struct TokenClient {
@@ -121,8 +119,7 @@ impl TokenClient {
 
     fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Response {
         let (method, target) = line.split_once(' ').unwrap();
-        let headers: Vec<_> = headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        self.client.borrow_mut().request(method, target, &headers, body.as_bytes(), WAIT_MAX).unwrap()
+        self.client.borrow_mut().call(method, target, headers, body)
     }
 }
 
@@ -228,9 +225,8 @@ pub fn filled(path: &str, keys: &dyn Fn(&str) -> Vec<String>) -> Vec<String> {
 
 /// Returns the lines of a stream after its head.
 pub fn open_stream(node: &Node, path: &str, (name, value): (&str, &str)) -> impl Iterator<Item = String> + use<> {
-    let mut stream = TcpStream::connect(node.admin).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\n{name}: {value}\r\n\r\n", node.admin).unwrap();
-    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
+    let stream =
+        requests::begin(node.admin, format!("GET {path} HTTP/1.1\r\nHost: {}\r\n{name}: {value}\r\n\r\n", node.admin));
     let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), "HTTP/1.1 200 OK", "{path}");
     lines.find(String::is_empty);

@@ -13,10 +13,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::admin::tokens::gateway::{ROOT, TokenClient, WAIT_MAX, guarded, guarded_node, open_stream};
+use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded, guarded_node, open_stream};
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, settings_of};
+use crate::harness::time_limits::WAIT_MAX;
 
 #[test]
 fn a_token_is_valid_on_all_nodes_until_it_is_deleted_or_expires() {

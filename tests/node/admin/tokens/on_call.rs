@@ -1,11 +1,9 @@
 //! A token with a scope is on call for its own routes, and learns nothing about others.
 
-use std::io::{BufReader, Write};
-
 use serde_json::{Value, json};
 
 use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded, guarded_node, open_stream};
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, released_program};
 
@@ -69,11 +67,7 @@ fn without_aliens<T: ToString>(answer: T) -> T {
 
 impl Teams {
     fn on(fleet: Fleet) -> Self {
-        let backend = Backend::with_handler(|stream| {
-            let mut reader = BufReader::new(stream);
-            let response = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok";
-            while read_head(&mut reader).is_some() && reader.get_mut().write_all(response).is_ok() {}
-        });
+        let backend = Backend::always(response(200, "Content-Type: text/plain\r\n", "ok"));
         let root = TokenClient::of(&fleet.nodes[0], ROOT);
         let own = root.issue("ci", "write", json!({"tags": ["own"]}));
         for (team, path) in [("own", "/own"), ("alien", "/own/alien")] {
@@ -237,7 +231,7 @@ mod upgrade {
     use super::*;
 
     #[test]
-    #[ignore = "needs the program of the last release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn a_peer_of_the_last_release_shows_a_team_only_its_own_traffic() {
         let mut fleet = Fleet::new(2, |_| guarded());
         fleet.nodes[1].program = Some(released_program());

@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::admin::tokens::gateway::{ROOT, TokenClient, WAIT_MAX, guarded_node};
+use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded_node};
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::scenario::client::Client;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 
 /// The teams `own` and `alien`. Each has a service and a route of its name, and the customer `TEAM-ann` with that key.
 /// The groups `free` and `pro` are those of `own`, and `alien-gold` is that of `alien`. All plugins are the operator's.
@@ -46,8 +47,7 @@ impl TwoTeams {
     }
 
     fn status(&self, customer: &str, path: &str) -> u16 {
-        let key = [("apikey".to_owned(), customer.to_owned())];
-        Client::new(self.node.proxy, false).request("GET", path, &key, b"", WAIT_MAX).unwrap().status
+        requests::get(self.node.proxy, path, &[("apikey", customer)]).status
     }
 
     fn groups(&self) -> Value {

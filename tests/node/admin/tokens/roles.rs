@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use tidegate::entity::declare::{Field, FieldType};
 use tidegate_plugins::bundled;
 
-use crate::admin::tokens::gateway::{ROOT, TokenClient, WAIT_MAX, entities_of, filled, guarded_node, operations};
-use crate::scenario::client::Client;
+use crate::admin::tokens::gateway::{ROOT, TokenClient, entities_of, filled, guarded_node, operations};
+use crate::harness::requests;
 
 #[test]
 fn each_operation_refuses_the_roles_that_its_description_lacks_and_read_gets_no_secret() {
@@ -47,9 +47,9 @@ fn each_operation_refuses_the_roles_that_its_description_lacks_and_read_gets_no_
                 }
             }
         }
-        let token = [("Kong-Admin-Token".to_owned(), client.token.clone())];
         assert_eq!(
-            Client::new(node.status, false).request("POST", "/status/ready", &token, b"", WAIT_MAX).unwrap().status,
+            requests::send(node.status, "POST", "/status/ready", &[("Kong-Admin-Token", &client.token.clone())], "")
+                .status,
             403
         );
     }

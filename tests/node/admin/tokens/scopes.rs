@@ -5,11 +5,11 @@ use std::time::Instant;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::admin::tokens::gateway::{
-    Planted, ROOT, TokenClient, WAIT_MAX, entities_of, filled, guarded_node, operations,
-};
+use crate::admin::tokens::gateway::{Planted, ROOT, TokenClient, entities_of, filled, guarded_node, operations};
 use crate::counterparts::clients::program::{Changes, Deck, certificate};
-use crate::scenario::client::{Client, Response};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::scenario::client::Response;
 
 /// The beginnings of the ids of the two teams.
 const OWN: &str = "aaaaaaaa";
@@ -32,7 +32,7 @@ fn marks() -> Regex {
 }
 
 #[test]
-#[ignore = "sends thousands of requests"]
+#[ignore = "suite endurance: sends thousands of requests"]
 fn no_operation_reads_or_changes_anything_outside_the_scope() {
     let node = guarded_node();
     let root = TokenClient::of(&node, ROOT);
@@ -247,7 +247,6 @@ fn a_token_runs_the_rollouts_of_its_scope_and_sees_no_others() {
     };
     // A stage ends only after enough requests of the changed route.
     root.expect(201, "POST /plugins", &json!({"name": "request-termination", "config": {"status_code": 200}}));
-    let host = [("Host".to_owned(), "own.test".to_owned())];
     let end = |name: &str| {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
@@ -256,9 +255,7 @@ fn a_token_runs_the_rollouts_of_its_scope_and_sees_no_others() {
                 return rollout;
             }
             assert!(Instant::now() < deadline, "{rollout}");
-            (0..20).for_each(|_| {
-                _ = Client::new(node.proxy, false).request("GET", "/own/old", &host, b"", WAIT_MAX).unwrap()
-            });
+            (0..20).for_each(|_| _ = requests::get(node.proxy, "/own/old", &[("Host", "own.test")]));
         }
     };
     start("first", "/own/v1");

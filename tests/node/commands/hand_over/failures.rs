@@ -12,10 +12,10 @@ use crate::commands::command::check;
 use crate::commands::hand_over::shop::{
     LONG_DRAIN, assert_counted, configuration, serving, status_at, upload, websocket,
 };
-use crate::harness::fleet::{PortForwarder, SECRET};
+use crate::harness::fleet::SECRET;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_addresses, settings_of};
-use crate::rate_limits::credits::import;
+use crate::harness::tcp_relay::TcpRelay;
 
 /// Has the node start a shell script as its successor, as the `restart` of another program does. Returns the failures.
 fn restart_with_script(node: &Node, script: &str) -> String {
@@ -37,7 +37,7 @@ fn record(node: &Node, name: &str) -> Value {
 #[test]
 fn a_crash_before_or_after_the_release_loses_nothing() {
     let node = Node::new([("database", "embedded"), LONG_DRAIN]);
-    import(&node, &configuration(&node, 2));
+    node.import(&configuration(&node, 2));
     let mut node = node.into_ready();
     let mut websocket = websocket(&node);
     let mut upload = upload(&node);
@@ -95,10 +95,10 @@ fn a_setting_that_fails_after_the_release_leaves_the_old_configuration() {
 #[test]
 fn a_missing_migration_or_a_wrong_login_fails_but_an_outage_does_not() {
     let database = Server::shared().create_database();
-    let link = PortForwarder::to(database.options().port);
+    let link = TcpRelay::to(database.options().port);
     let mut node = Node::new(settings_of(&database));
     node.change_setting("pg_port", &link.port.to_string());
-    import(&node, &configuration(&node, 1));
+    node.import(&configuration(&node, 1));
     let mut node = node.into_ready();
 
     node.change_setting("pg_user", "stranger");

@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 use crate::commands::command::check;
 use crate::commands::hand_over::shop::{configuration, serving, status_at};
 use crate::harness::clock::HOUR;
+use crate::harness::customers;
 use crate::harness::fleet::Fleet;
+use crate::harness::load::beside;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of};
 use crate::harness::relay::Link;
-use crate::rate_limits::credits::import;
 
 fn reload(node: &mut Node, round: usize) {
     node.change_setting("usage_retention_days", &(10 + round).to_string());
@@ -20,7 +21,7 @@ fn reload(node: &mut Node, round: usize) {
 }
 
 fn status_with(node: &Node, path: &str, key: usize) -> u16 {
-    node.get(node.proxy, &format!("{path}?apikey=key-{key}")).unwrap().status
+    node.status_of(&format!("{path}?apikey=key-{key}"))
 }
 
 /// Replaces the key of a consumer again and again at `writer`. Each confirmed change must be in effect at `reader`.
@@ -42,16 +43,12 @@ fn rotate_keys(writer: &Node, reader: &Node, is_over: &AtomicBool) -> usize {
 
 /// Reloads `reloaded` twice during `rotate_keys`, and checks all keys afterwards.
 fn assert_no_change_is_lost(writer: &Node, reloaded: &Node) -> usize {
-    let is_over = AtomicBool::new(false);
-    let last = thread::scope(|scope| {
-        let end = OnDrop(|| is_over.store(true, Ordering::Relaxed));
-        let keys = scope.spawn(|| rotate_keys(writer, reloaded, &is_over));
+    let rotate = |is_over: &AtomicBool| rotate_keys(writer, reloaded, is_over);
+    let (last, ()) = beside(rotate, || {
         for days in ["11", "12"] {
             let output = reloaded.command("reload").env("TIDEGATE_USAGE_RETENTION_DAYS", days).output().unwrap();
             assert!(String::from_utf8_lossy(&output.stdout).contains("serves now"), "{output:?}");
         }
-        drop(end);
-        keys.join().unwrap()
     });
     assert_only_valid(reloaded, last);
     last
@@ -65,7 +62,7 @@ fn assert_only_valid(node: &Node, last: usize) {
 #[test]
 fn own_writes_during_a_hand_over_reach_the_successor_and_its_file() {
     let node = Node::new([("database", "embedded")]);
-    import(&node, &configuration(&node, 1));
+    node.import(&configuration(&node, 1));
     let mut node = node.into_ready();
     let last = assert_no_change_is_lost(&node, &node);
 
@@ -79,7 +76,7 @@ fn writes_of_a_peer_are_confirmed_only_when_the_successor_has_them() {
     for settings in [settings_of(&database), vec![("database".to_owned(), "embedded".to_owned())]] {
         let fleet = Fleet::new(2, |_| settings.clone());
         fleet.relay.set_all(Link::delayed(20));
-        import(&fleet.nodes[0], &configuration(&fleet.nodes[0], 1));
+        fleet.nodes[0].import(&configuration(&fleet.nodes[0], 1));
         let fleet = fleet.started();
         assert_no_change_is_lost(&fleet.nodes[0], &fleet.nodes[1]);
         assert!(!fleet.nodes[0].log().contains("peer left the cluster"));
@@ -102,7 +99,7 @@ fn the_old_process_serves_on_if_both_would_not_fit_into_memory() {
 }
 
 #[test]
-#[ignore = "the clients wait for a handshake between regions, which a busy machine can delay beyond their limit"]
+#[ignore = "suite endurance: restarts a node five times under load"]
 fn strict_limits_refuse_nobody_with_permits_left_during_hand_overs() {
     let mut fleet = Fleet::new(3, |_| vec![("database".to_owned(), "embedded".to_owned())]);
     fleet.clock.reserve(HOUR / 6, HOUR);
@@ -110,9 +107,8 @@ fn strict_limits_refuse_nobody_with_permits_left_during_hand_overs() {
     let mut configuration: Value = serde_json::from_str(&configuration(&fleet.nodes[0], 1)).unwrap();
     let limit = json!({"day": 5, "policy": "redis", "redis": {"host": "unused"}, "guarantee": "strict"});
     configuration["services"][0]["routes"][2]["plugins"][0]["config"] = limit;
-    let consumer = |key| json!({"username": format!("c{key}"), "keyauth_credentials": [{"key": format!("key-{key}")}]});
-    configuration["consumers"] = (0..2_000).map(consumer).collect();
-    import(&fleet.nodes[0], &configuration.to_string());
+    configuration["consumers"] = customers::generate(2_000, &[]);
+    fleet.nodes[0].import(&configuration.to_string());
     fleet = fleet.started();
     fleet.until("the nodes take no weights", |fleet| {
         fleet.admin(0, "POST", "/cluster/strict", Value::Null).status < 300
@@ -157,14 +153,14 @@ mod upgrade {
     use crate::harness::process::released_program;
 
     #[test]
-    #[ignore = "needs the program of the previous release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn the_last_release_hands_over_to_this_one_beside_an_old_peer() {
         let settings = [("database", "embedded"), LONG_DRAIN].map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut fleet = Fleet::new(2, |_| settings.to_vec());
         for node in &mut fleet.nodes {
             node.program = Some(released_program());
         }
-        import(&fleet.nodes[0], &configuration(&fleet.nodes[0], 1));
+        fleet.nodes[0].import(&configuration(&fleet.nodes[0], 1));
         let mut fleet = fleet.started();
         let node = &mut fleet.nodes[1];
         let mut upload = upload(node);

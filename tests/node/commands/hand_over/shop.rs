@@ -3,13 +3,12 @@
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Child;
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::HOUR;
-use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::process::{Node, Running, START_LIMIT};
 use crate::harness::streams::LineClient;
 use crate::harness::time_limits::scaled;
 use crate::scenario::client::Client;
@@ -18,16 +17,6 @@ use crate::scenario::client::Client;
 const PLENTY: u64 = 1_000_000;
 /// Longer than any test, so that no connection reaches it.
 pub const LONG_DRAIN: (&str, &str) = ("drain_timeout", "600");
-
-/// The process of a command `restart`.
-pub struct Restarted(pub Child);
-
-impl Drop for Restarted {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Starts a service that echoes after an upgrade. Other requests cost 1, and 1 for each byte of their body.
 fn service() -> Backend {
@@ -72,7 +61,7 @@ pub fn configuration(node: &Node, strict_limit: usize) -> String {
 }
 
 pub fn status(client: &mut Client, route: &str) -> u16 {
-    client.request("GET", &format!("/{route}?apikey=ann"), &[], b"", START_LIMIT).unwrap().status
+    client.call("GET", &format!("/{route}?apikey=ann"), &[], "").status
 }
 
 pub fn status_at(proxy: SocketAddr, route: &str) -> u16 {
@@ -106,10 +95,10 @@ pub fn serving(node: &Node) -> u32 {
     text.lines().next().unwrap().parse().unwrap()
 }
 
-pub fn restart(node: &mut Node) -> Restarted {
+pub fn restart(node: &mut Node) -> Running {
     let log = File::options().append(true).open(node.log_path()).unwrap();
-    let mut new = Restarted(node.command("restart").stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
-    node.wait_for("the successor does not serve", START_LIMIT, |node| {
+    let mut new = Running(node.command("restart").stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+    node.watch("the successor does not serve", START_LIMIT, |node| {
         assert!(new.0.try_wait().unwrap().is_none(), "{}", node.log());
         serving(node) == new.0.id()
     });
@@ -121,11 +110,11 @@ pub fn assert_counted(node: &mut Node, requests: u64, units: u64) {
     let expected = json!({"counts": [requests, requests, units], "report": [requests, units]});
     let mut shown = Value::Null;
     node.wait_for(&format!("the numbers are not {expected}"), START_LIMIT, |node| {
-        let usage = node.admin_ok("GET", "/usage?consumer=ann", &Value::Null);
+        let usage = node.read("/usage?consumer=ann");
         let rows = usage["data"].as_array().unwrap().iter().filter(|row| row["limit"] == PLENTY);
         let mut counts = Vec::from_iter(rows.map(|row| PLENTY - row["remaining"].as_u64().unwrap()));
         counts.sort_unstable();
-        let total = node.admin_ok("GET", "/usage/report?from=0", &Value::Null)["data"][0].clone();
+        let total = node.read("/usage/report?from=0")["data"][0].clone();
 
         let found = json!({"counts": counts, "report": [total["requests"], total["units"]]});
         if found != shown {

@@ -11,10 +11,10 @@ use serde_json::json;
 
 use crate::commands::command::check;
 use crate::commands::hand_over::shop::{
-    LONG_DRAIN, Restarted, assert_counted, configuration, serving, status_at, upload, websocket,
+    LONG_DRAIN, assert_counted, configuration, serving, status_at, upload, websocket,
 };
 use crate::harness::backend::read_head;
-use crate::harness::process::{Node, START_LIMIT, free_address, free_addresses, program};
+use crate::harness::process::{Node, Running, START_LIMIT, free_address, free_addresses, program};
 use crate::harness::signal::{self, Signal};
 use crate::harness::streams::{LineClient, add_route, datagram_service, line_service};
 use crate::harness::time_limits::scaled;
@@ -44,7 +44,7 @@ fn the_first_process_forwards_a_stop_which_waits_for_all_draining_requests() {
     assert_eq!(node.wait_for_exit(START_LIMIT), Some(0));
 
     let node = node.into_ready();
-    assert_eq!(node.admin_ok("GET", "/usage/report?from=0", &json!(null))["data"][0]["units"], 2);
+    assert_eq!(node.read("/usage/report?from=0")["data"][0]["units"], 2);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_service_of_systemd_takes_its_socket_and_starts_successors_itself() {
     node.limits = Some("exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1".to_owned());
     let mut start = node.command("start");
     start.env("NOTIFY_SOCKET", path).stdin(socket).stderr(File::create(node.log_path()).unwrap());
-    let mut service = Restarted(start.spawn().unwrap());
+    let mut service = Running(start.spawn().unwrap());
     node.limits = None;
 
     assert_eq!(status_at(node.proxy, "counted"), 200);
@@ -200,7 +200,7 @@ fn commands_and_signals_during_a_hand_over_reach_the_successor() {
     begin_hand_over(&mut node, 1);
     begin_hand_over(&mut node, 2);
     check(&node, "reload", 0, "reloaded", "");
-    assert_eq!(node.admin_ok("GET", "/", &json!(null))["configuration"]["usage_retention_days"], 13);
+    assert_eq!(node.read("/")["configuration"]["usage_retention_days"], 13);
 
     begin_hand_over(&mut node, 3);
     check(&node, "stop --timeout 600", 0, "stopped", "");
@@ -211,9 +211,9 @@ fn commands_and_signals_during_a_hand_over_reach_the_successor() {
 fn the_first_process_survives_signals_at_any_moment() {
     let mut node = shop().into_ready();
     node.change_setting("real_ip_recursive", "on");
-    let mut reload = Restarted(node.command("reload").spawn().unwrap());
+    let mut reload = Running(node.command("reload").spawn().unwrap());
     let mut signals_after_drain = 0;
-    node.wait_for("the first process does not drain", START_LIMIT, |node| {
+    node.watch("the first process does not drain", START_LIMIT, |node| {
         node.signal(Signal::USR1);
         signals_after_drain += u32::from(node.log().contains("has drained"));
         signals_after_drain == 50

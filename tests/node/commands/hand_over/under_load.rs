@@ -11,11 +11,11 @@ use crate::commands::hand_over::shop::{
     LONG_DRAIN, assert_counted, configuration, restart, status_at, upload, websocket,
 };
 use crate::harness::fleet::Fleet;
+use crate::harness::load::beside;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of};
+use crate::harness::process::{Node, START_LIMIT, settings_of};
 use crate::harness::relay::Link;
 use crate::harness::streams::LineClient;
-use crate::rate_limits::credits::import;
 
 #[derive(Clone, Copy)]
 struct Size {
@@ -29,13 +29,12 @@ const LARGE: Size = Size { restarts: 20, connections_per_s: 200, strict_limit: 5
 /// Number of restarts that a connection outlasts: more than a count book waits before it folds a process.
 const DRAINING_MAX: usize = 5;
 
-/// Opens connections at a steady pace, whether or not earlier ones wait. Returns the route, status and time of each.
-fn load(proxy: SocketAddr, per_s: u32, is_over: &AtomicBool) -> Vec<(&'static str, u16, Duration)> {
+/// Opens connections at a steady pace, whether or not earlier ones wait. Returns the route and status of each.
+fn load(proxy: SocketAddr, per_s: u32, is_over: &AtomicBool) -> Vec<(&'static str, u16)> {
     let began = Instant::now();
     let mut clients = Vec::new();
     for (number, route) in (1..).zip(["counted", "strict"].into_iter().cycle()) {
-        let sent = Instant::now();
-        clients.push(thread::spawn(move || (route, status_at(proxy, route), sent.elapsed())));
+        clients.push(thread::spawn(move || (route, status_at(proxy, route))));
         thread::sleep((Duration::from_secs(1) * number / per_s).saturating_sub(began.elapsed()));
         if is_over.load(Ordering::Relaxed) {
             break;
@@ -52,12 +51,10 @@ fn complete((mut websocket, mut upload): (LineClient, LineClient)) {
 /// Replaces the process by `reload` and `restart` in turn, each time with another number of workers.
 fn replace_under_load(node: &mut Node, size: Size) {
     let proxy = node.proxy;
-    let is_over = AtomicBool::new(false);
     let mut processes = Vec::new();
     let mut held = Vec::new();
-    let answers = thread::scope(|scope| {
-        let end = OnDrop(|| is_over.store(true, Ordering::Relaxed));
-        let clients = scope.spawn(|| load(proxy, size.connections_per_s, &is_over));
+    let clients = |is_over: &AtomicBool| load(proxy, size.connections_per_s, is_over);
+    let (answers, ()) = beside(clients, || {
         for round in 0..size.restarts {
             if held.len() == DRAINING_MAX {
                 complete(held.remove(0));
@@ -72,21 +69,18 @@ fn replace_under_load(node: &mut Node, size: Size) {
             }
             assert_eq!(slow_head.ask("Host: shop\r\n\r"), "HTTP/1.1 200 OK");
         }
-        drop(end);
-        clients.join().unwrap()
     });
     for connections in held {
         complete(connections);
     }
 
-    let count = |route, status| answers.iter().filter(|answer| (answer.0, answer.1) == (route, status)).count();
+    let count = |route, status| answers.iter().filter(|answer| **answer == (route, status)).count();
     assert_eq!(count("counted", 200) + count("strict", 200) + count("strict", 429), answers.len(), "{answers:?}");
     let rest = (0..=size.strict_limit).take_while(|_| status_at(proxy, "strict") == 200).count();
     assert_eq!(count("strict", 200) + rest, size.strict_limit);
 
     let requests = count("counted", 200) + 2 * size.restarts;
     assert_counted(node, requests as u64, (requests + size.restarts) as u64);
-    println!("{} connections; the longest took {:?}", answers.len(), answers.iter().map(|answer| answer.2).max());
 
     check(node, "stop --timeout 600", 0, "stopped", "");
     assert_eq!(node.wait_for_exit(START_LIMIT), Some(0));
@@ -102,7 +96,7 @@ fn alone(store: &str, size: Size) {
     let configuration = configuration(&node, size.strict_limit);
     match store {
         "off" => node.change_setting("declarative_config_string", &configuration),
-        _ => import(&node, &configuration),
+        _ => node.import(&configuration),
     }
     replace_under_load(&mut node.into_ready(), size);
 }
@@ -112,7 +106,7 @@ fn in_a_cluster(size: Size, one_way_ms: u64) {
     let mut fleet = Fleet::new(2, |_| settings_of(&database));
     fleet.relay.set_all(Link::delayed(one_way_ms));
     fleet.nodes[1].change_setting(LONG_DRAIN.0, LONG_DRAIN.1);
-    import(&fleet.nodes[0], &configuration(&fleet.nodes[0], size.strict_limit));
+    fleet.nodes[0].import(&configuration(&fleet.nodes[0], size.strict_limit));
     replace_under_load(&mut fleet.started().nodes[1], size);
 }
 
@@ -132,7 +126,7 @@ fn nothing_is_lost_in_a_cluster_with_postgres() {
 }
 
 #[test]
-#[ignore = "restarts a node 80 times under load"]
+#[ignore = "suite endurance: restarts a node 80 times under load"]
 fn nothing_is_lost_in_twenty_restarts_on_each_store() {
     for store in ["embedded", "off", "postgres"] {
         alone(store, LARGE);

@@ -96,6 +96,6 @@ fn rows_are_read_as_kong_reads_them() {
     node.change_setting("router_flavor", "expressions");
     prints(&node, "migrations deploy", 0, &[]);
     let node = node.into_ready();
-    assert_eq!(["/e?apikey=k1", "/e", "/f"].map(|path| node.get(node.proxy, path).unwrap().status), [200, 401, 404]);
-    assert_eq!(node.admin_ok("GET", "/routes/all", &Value::Null)["priority"], 5);
+    assert_eq!(["/e?apikey=k1", "/e", "/f"].map(|path| node.status_of(path)), [200, 401, 404]);
+    assert_eq!(node.read("/routes/all")["priority"], 5);
 }

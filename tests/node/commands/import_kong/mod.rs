@@ -54,7 +54,7 @@ impl Row {
     /// Returns the imported entity, from the Admin API if that shows the kind, else from the schema `tidegate`.
     fn imported(&self, node: &Node, database: &Database) -> Value {
         match self.path {
-            Some(path) => node.admin_ok("GET", &format!("{path}/{ID}"), &Value::Null),
+            Some(path) => node.read(&format!("{path}/{ID}")),
             None => {
                 let query = format!("SELECT doc FROM tidegate.entities WHERE kind = '{}'", self.table);
                 serde_json::from_str(&database.sql(&query)).unwrap()
@@ -302,7 +302,7 @@ fn one_row_of_each_kind_is_imported_from_kong() {
     }
     let count = database.sql("SELECT count(*) FROM tidegate.entities WHERE kind <> 'history_entries'");
     assert_eq!(count, rows.len().to_string());
-    let entries = node.admin_ok("GET", "/history", &Value::Null)["data"].take();
+    let entries = node.read("/history")["data"].take();
     assert_eq!((entries[1]["action"].as_str(), entries[1]["count"].to_string()), (Some("import-kong"), count));
     // With tidegate's schema in the settings, Kong's tables are found in `public`.
     check(&node, "migrations import-kong --dry-run --replace", 0, &dry_run, "");

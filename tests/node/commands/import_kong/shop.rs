@@ -46,7 +46,7 @@ pub fn key(key: &str) -> String {
 pub fn await_keys(node: &mut Node, expected: &[&str]) {
     node.wait_for(&format!("the keys are not {expected:?}"), START_LIMIT, |node| {
         ["k1", "k2", "k3", "new"].iter().all(|key| {
-            let status = node.get(node.proxy, &format!("/?apikey={key}")).unwrap().status;
+            let status = node.status_of(&format!("/?apikey={key}"));
             status == if expected.contains(key) { 200 } else { 401 }
         })
     });
@@ -54,7 +54,7 @@ pub fn await_keys(node: &mut Node, expected: &[&str]) {
 
 pub fn await_problem(node: &mut Node, code: &str, is_expected: bool) {
     node.wait_for(&format!("{code} is not {is_expected}"), START_LIMIT, |node| {
-        node.admin_ok("GET", "/cluster", &Value::Null)["problems"].to_string().contains(code) == is_expected
+        node.read("/cluster")["problems"].to_string().contains(code) == is_expected
     });
 }
 

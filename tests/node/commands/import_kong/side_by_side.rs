@@ -29,7 +29,7 @@ fn a_second_import_merges_and_names_conflicts() {
     assert!(!prints(&node, &format!("{IMPORT} --dry-run"), 0, &changes).contains("k3"));
     prints(&node, IMPORT, 0, &changes);
     await_keys(&mut node, &["k3", "new"]);
-    let service = node.admin_ok("GET", "/services/shop", &Value::Null);
+    let service = node.read("/services/shop");
     assert_eq!([&service["port"], &service["retries"]], [2, 7]);
     await_problem(&mut node, "kong_changed", false);
 
@@ -95,7 +95,7 @@ fn running_counts_are_imported_and_never_twice() {
     prints(&node, IMPORT, 0, &["Counters with new requests in Kong: 1"]);
     prints(&node, &format!("{IMPORT} --replace"), 0, &[]);
     node.wait_for("the node lacks the new count", START_LIMIT, |node| {
-        node.admin_ok("GET", "/consumers/ann/usage", &Value::Null).to_string().contains("\"used\":99")
+        node.read("/consumers/ann/usage").to_string().contains("\"used\":99")
     });
     assert_eq!(remaining(&node), "200 0 30");
     assert_eq!(remaining(&node), "429 0 -");

@@ -1,6 +1,6 @@
 //! Unusual configs of plugins that call servers, and unusual responses of these servers.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::net::UdpSocket;
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
-use crate::harness::backend::{Backend, read_head};
-use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::backend::{Backend, response};
+use crate::harness::process::Node;
 use crate::harness::time_limits::scaled;
 use crate::plugins::log_receivers::recorder::Recorder;
 use crate::scenario::client::Client;
@@ -30,13 +30,12 @@ fn node_with(plugins: &[(&str, Value)], environment: Option<String>) -> Node {
         ("log_level", "debug"),
     ]);
     node.limits = environment;
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
     node
 }
 
 fn request(node: &Node, path: &str) {
-    assert_eq!(node.get(node.proxy, path).unwrap().status, 200, "{}", node.log());
+    assert_eq!(node.status_of(path), 200, "{}", node.log());
 }
 
 /// Returns the plugins that send a request to `url` for each exchange, with time limits of 0.
@@ -120,17 +119,10 @@ fn zero_sets_no_limit_on_keepalive_and_does_not_end_calls() {
 #[test]
 fn lambda_gets_credentials_from_a_metadata_service_that_withholds_its_token() {
     // As with a hop limit of 1, the request for the token gets no response.
-    let metadata = Backend::with_handler(|stream| {
-        let mut reader = BufReader::new(stream);
-        while let Some(head) = read_head(&mut reader) {
-            let body = match head.text.split(' ').nth(1).unwrap().rsplit('/').next().unwrap() {
-                "token" => continue,
-                "role" => r#"{"AccessKeyId": "INSTANCE", "SecretAccessKey": "s"}"#,
-                _ => "role",
-            };
-            let response = format!("HTTP/1.1 200 -\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-            let _ = reader.get_mut().write_all(response.as_bytes());
-        }
+    let metadata = Backend::answering(|request| match request.target().rsplit('/').next().unwrap() {
+        "token" => String::new(),
+        "role" => response(200, "", r#"{"AccessKeyId": "INSTANCE", "SecretAccessKey": "s"}"#),
+        _ => response(200, "", "role"),
     });
     let function = Recorder::start();
     let config = json!({"aws_region": "eu-west-1", "function_name": "f", "host": "127.0.0.1",

@@ -179,7 +179,7 @@ fn execute(creation: &Creation, node: &Node) -> String {
 
 /// Returns the entities that `GET path` lists, in a form that two nodes can compare: sorted, and without `GENERATED_FIELDS`.
 fn listed(node: &Node, path: &str) -> Vec<String> {
-    let mut page = node.admin_ok("GET", path, &Value::Null);
+    let mut page = node.read(path);
     remove_generated(&mut page);
     let mut entities = Vec::from_iter(page["data"].as_array().unwrap().iter().map(Value::to_string));
     entities.sort();

@@ -1,15 +1,14 @@
 //! docs/reference/metrics.md, from the names, types, help texts and labels that a node of a cluster serves.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use serde_json::json;
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::process::free_address;
+use crate::harness::requests;
 use crate::plugins::reference::{assert_current, code_list, in_repository, row, table_head};
-use crate::scenario::client::Client;
 
 const PAGE: &str = "docs/reference/metrics.md";
 
@@ -242,10 +241,9 @@ fn served_metrics() -> BTreeMap<String, ServedMetric> {
     fleet.until("a metric has no samples; give it some, or add it to WITHOUT_SAMPLES", |_| {
         node.get(node.proxy, "/").unwrap();
         node.get(streams[0], "/").unwrap();
-        let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
         let chat = br#"{"messages": [{"role": "user", "content": "Hello"}]}"#;
-        Client::new(node.proxy, false).request("POST", "/chat", &headers, chat, Duration::from_secs(5)).unwrap();
-        metrics = parse(&node.get(node.status, "/metrics").unwrap().text());
+        requests::send(node.proxy, "POST", "/chat", &[("Content-Type", "application/json")], chat);
+        metrics = parse(&node.metrics());
         ["kong_upstream_latency_ms", "kong_session_duration_ms", "kong_ai_llm_cost_total"]
             .iter()
             .all(|name| metrics.contains_key(*name))

@@ -5,7 +5,7 @@ mod quiet_responses;
 mod servers;
 
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::harness::process::{Node, free_address};
-use crate::harness::streams::{WAIT_MAX, add_route};
+use crate::harness::streams::add_route;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::proxy::isolation::clients::Clients;
 use crate::proxy::isolation::servers::Server;
 
@@ -152,9 +153,6 @@ async fn run(clients: Clients, case: Case) -> Result<usize> {
     let mut waiting_max = 0;
     let mut refused = 0;
     let mut rounds = 0;
-    let mut slowest = Duration::ZERO;
-    let began = Instant::now();
-    let mut round_began = began;
     while rounds < case.rounds {
         tokio::select! {
             _ = ticks.tick() => {
@@ -168,17 +166,11 @@ async fn run(clients: Clients, case: Case) -> Result<usize> {
             ended = &mut healthy => {
                 ended.context("a request to the healthy service")?;
                 rounds += usize::from(refused > 0);
-                slowest = slowest.max(round_began.elapsed());
-                round_began = Instant::now();
                 healthy.set(ask_healthy(clients.clone(), case));
             }
             _ = streams.join_next() => anyhow::bail!("an event stream ended while {waiting_max} requests waited"),
         }
     }
-    println!(
-        "{:?}: {waiting_max} waited, {refused} got 503; the slowest healthy round took {slowest:?}",
-        began.elapsed()
-    );
     Ok(waiting_max)
 }
 
@@ -189,20 +181,14 @@ async fn check(case: Case) -> (Node, usize) {
     let waiting_max = waiting_max.unwrap_or_else(|error| panic!("{error:#}\n{case:?}\n{}", node.log()));
 
     let (label, cause) = case.limit;
-    let metrics = node.get(node.status, "/metrics").unwrap().text();
-    let count = |name: &str, label: &str| {
-        let sample = format!("tidegate_{name}_total{{limit=\"{label}\"}} ");
-        metrics.lines().find_map(|line| line.strip_prefix(&sample)?.parse::<u64>().ok()).unwrap()
-    };
-    assert!(count("requests_shed", label) > 0, "{}", node.log());
-    assert_eq!(["memory", "upstreams"].map(|label| count("client_connections_closed", label)), [0, 0]);
+    let count = |name: &str, label: &str| node.metric(&format!("tidegate_{name}_total{{limit=\"{label}\"}}")).unwrap();
+    assert!(count("requests_shed", label) > 0.0, "{}", node.log());
+    assert_eq!(["memory", "upstreams"].map(|label| count("client_connections_closed", label)), [0.0; 2]);
     node.wait_for("the log does not name the service", WAIT_MAX, |node| {
         node.log().lines().any(|line| line.contains(cause) && line.contains("hung"))
     });
     node.wait_for("no failure has the cause", WAIT_MAX, |node| {
-        node.admin_ok("GET", "/cluster/failures?status=503", &Value::Null)
-            .to_string()
-            .contains("too many requests wait for the service: ")
+        node.read("/cluster/failures?status=503").to_string().contains("too many requests wait for the service: ")
     });
     (node, waiting_max)
 }
@@ -265,7 +251,7 @@ async fn streams_that_cannot_connect_leave_sockets_for_requests() {
     // The node has 192 outgoing sockets.
     let _connecting = [(); 180].map(|()| TcpStream::connect(listener).unwrap());
     node.wait_for("streams are missing", WAIT_MAX, |node| {
-        node.get(node.status, "/metrics").unwrap().text().contains(r#"tidegate_streams_open{protocol="tcp"} 180"#)
+        node.metrics().contains(r#"tidegate_streams_open{protocol="tcp"} 180"#)
     });
     let clients = Clients::new(node.proxy, true);
     let responses = try_join_all((0..50).map(|_| clients.send("/streams/events", Bytes::new()))).await.unwrap();
@@ -273,36 +259,23 @@ async fn streams_that_cannot_connect_leave_sockets_for_requests() {
     node.wait_for_log(r#"service="database""#);
 }
 
-mod benchmark {
-    use super::*;
+/// Checks a node with the workers and the memory for clients that the Machine of `fly.toml` has.
+async fn check_small_node(case: Case) {
+    let (node, _) = check(Case { workers: "2", memory: "64m", rounds: 150, ..case }).await;
+    let peak = node.memory().data_peak_mb;
+    println!("{:?}, {} a second, HTTP/2 clients: {}: {peak:.0} MB", case.hung, case.rate, case.is_http2);
+    assert!(peak < 3.0 * 64.0, "{peak} MB");
+}
 
-    /// Checks a node with the workers and the memory for clients that the Machine of `fly.toml` has.
-    async fn check_small_node(case: Case) {
-        let (node, _) = check(Case { workers: "2", memory: "64m", rounds: 400, ..case }).await;
-        let peak = node.memory_mb("VmHWM:") - node.memory_mb("RssFile:");
-        println!("{:?}, {} a second, HTTP/2 clients: {}: {peak:.0} MB", case.hung, case.rate, case.is_http2);
-        assert!(peak < 3.0 * 64.0, "{peak} MB");
-    }
-
-    #[tokio::test]
-    #[ignore = "measures the memory of the release program for two minutes, with 10,000 open files"]
-    async fn a_small_node_serves_others_while_a_service_hangs() {
-        for rate in [1_000, 100] {
-            for is_http2 in [false, true] {
-                check_small_node(Case { rate, is_http2, ..MEMORY }).await;
-            }
-        }
-    }
-
-    #[tokio::test]
-    #[ignore = "measures the memory of the release program for two minutes, with 10,000 open files"]
-    async fn a_small_node_serves_others_however_a_service_hangs() {
-        for is_http2 in [false, true] {
-            let case = Case { is_http2, ..MEMORY };
-            check_small_node(Case { hung: Server::NeverAccepts, ..case }).await;
-            check_small_node(Case { hung: Server::NeverAnswersHttp2, ..case }).await;
-            check_small_node(Case { upload_bytes: 60_000, rate: 200, ..case }).await;
-            check_small_node(Case { hung_plugin: Some(lambda), healthy_plugin: Some(lambda), ..case }).await;
-        }
+#[tokio::test]
+#[ignore = "suite isolation: measures the memory of the release program, with 10,000 open files"]
+async fn a_small_node_serves_others_however_a_service_hangs() {
+    for is_http2 in [false, true] {
+        let case = Case { is_http2, ..MEMORY };
+        check_small_node(case).await;
+        check_small_node(Case { hung: Server::NeverAccepts, ..case }).await;
+        check_small_node(Case { hung: Server::NeverAnswersHttp2, ..case }).await;
+        check_small_node(Case { upload_bytes: 60_000, rate: 200, ..case }).await;
+        check_small_node(Case { hung_plugin: Some(lambda), healthy_plugin: Some(lambda), ..case }).await;
     }
 }

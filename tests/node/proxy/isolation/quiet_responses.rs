@@ -9,7 +9,7 @@ const RESPONSES: usize = 320;
 const SMALL_NODE: Case = Case { hung: Server::Stalls, ..MEMORY };
 
 fn assert_nothing_was_cut(node: &Node) {
-    let metrics = node.get(node.status, "/metrics").unwrap().text();
+    let metrics = node.metrics();
     let is_loss = |line: &&str| {
         line.starts_with("tidegate_requests_shed_total") || line.starts_with("tidegate_client_connections_closed_total")
     };

@@ -10,13 +10,13 @@ use crate::harness::backend::Backend;
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, free_address, settings_of};
+use crate::harness::process::{Node, free_address, settings_of, start_all};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::plugins::logins;
-use crate::rate_limits::credits::{embedded, import, keyed, run};
+use crate::rate_limits::credits::{embedded, keyed};
 use crate::rate_limits::erasures::search::{await_places, places};
-use crate::rate_limits::lasting::start_all;
-use crate::rate_limits::usage::{WAIT_MAX, admitted, configuration, lines, without_store};
-use crate::scenario::client::Client;
+use crate::rate_limits::usage::{admitted, configuration, lines, without_store};
 
 /// Part of every name that the tests erase, and of nothing else.
 const MARK: &str = "zelda";
@@ -46,14 +46,6 @@ fn shop(backend: &Backend, names: &[&str]) -> Value {
     shop
 }
 
-fn read(node: &Node, path: &str) -> Value {
-    node.admin_ok("GET", path, &Value::Null)
-}
-
-fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
-    node.admin_ok(method, &format!("{path}?wait=all&timeout_ms=30000"), &body)
-}
-
 fn erase(node: &Node, body: Value) -> (u16, Value) {
     let response = node.admin("POST", "/erasures?timeout_ms=1", &body).unwrap();
     (response.status, response.json().unwrap())
@@ -64,7 +56,7 @@ fn credit(node: &Node, consumer: &str, key: &str) {
 }
 
 fn sums(node: &Node) -> Vec<String> {
-    lines(&read(node, "/usage/report"), &["consumer_id", "requests", "refused", "units"])
+    lines(&node.read("/usage/report"), &["consumer_id", "requests", "refused", "units"])
 }
 
 /// Node 2 is killed before the erasures, and node 1 is cut off while it takes writes that have a name.
@@ -72,29 +64,29 @@ fn names_vanish_from_a_cluster(database: Option<&Database>, stored: &[&str]) {
     let backend = Backend::responding_ok();
     let mut fleet = Fleet::new(3, |_| database.map_or_else(embedded, settings_of));
     fleet.clock.reserve(HOUR / 10, HOUR);
-    import(&fleet.nodes[0], &shop(&backend, &["zelda-first", "zelda-deleted", "zelda-by-id"]).to_string());
+    fleet.nodes[0].import(&shop(&backend, &["zelda-first", "zelda-deleted", "zelda-by-id"]).to_string());
     fleet = fleet.started();
     let first = &fleet.nodes[0];
-    let imported = read(first, "/history")["data"][0]["id"].as_str().unwrap().to_owned();
-    let ids = ["first", "deleted", "by-id"].map(|name| read(first, &format!("/consumers/zelda-{name}"))["id"].clone());
+    let imported = first.read("/history")["data"][0]["id"].as_str().unwrap().to_owned();
+    let ids = ["first", "deleted", "by-id"].map(|name| first.read(&format!("/consumers/zelda-{name}"))["id"].clone());
 
     for (node, key) in fleet.nodes.iter().zip(["key-0", "key-1", "key-2"]) {
         assert_eq!((admitted(node, "/a", key, 21), admitted(node, "/a", "bob", 2)), (20, 2));
     }
     credit(first, "zelda-first", "order-1");
     credit(first, "bob", "order-2");
-    write(first, "POST", "/consumers/zelda-deleted/usage/reset", json!({}));
-    write(first, "PATCH", "/consumers/zelda-first", json!({"username": "zelda\"second"}));
-    write(first, "PUT", "/consumers/zelda%22second/hmac-auth/zelda-login", json!({}));
-    write(first, "PATCH", "/hmac-auths/zelda-login", json!({"tags": ["a"]}));
-    write(first, "PATCH", "/consumers/bob", json!({"custom_id": "later"}));
+    first.write_everywhere("POST", "/consumers/zelda-deleted/usage/reset", json!({}));
+    first.write_everywhere("PATCH", "/consumers/zelda-first", json!({"username": "zelda\"second"}));
+    first.write_everywhere("PUT", "/consumers/zelda%22second/hmac-auth/zelda-login", json!({}));
+    first.write_everywhere("PATCH", "/hmac-auths/zelda-login", json!({"tags": ["a"]}));
+    first.write_everywhere("PATCH", "/consumers/bob", json!({"custom_id": "later"}));
     assert_eq!(admitted(first, "/a", "key-0", 1), 1);
-    write(first, "POST", "/rollouts", json!({"name": "next"}));
-    let header = [("Tidegate-Rollout".to_owned(), "next".to_owned())];
-    let staged = Client::new(first.admin, false).request("DELETE", "/consumers/zelda%22second", &header, b"", WAIT_MAX);
-    assert_eq!(staged.unwrap().status, 204);
+    first.write_everywhere("POST", "/rollouts", json!({"name": "next"}));
+    let staged =
+        requests::send(first.admin, "DELETE", "/consumers/zelda%22second", &[("Tidegate-Rollout", "next")], "");
+    assert_eq!(staged.status, 204);
     for name in ["zelda-deleted", "zelda-deleted", "zelda-by-id"] {
-        write(&fleet.nodes[1], "DELETE", &format!("/consumers/{name}"), Value::Null);
+        fleet.nodes[1].write_everywhere("DELETE", &format!("/consumers/{name}"), Value::Null);
     }
     let shown = ["/audit", "/failures", "/limits\n", "/shadow", "/history", "/metrics", "/next", "/credits", "/report"];
     await_places(&fleet.nodes, database, MARK, &[&shown, stored].concat());
@@ -122,16 +114,16 @@ fn names_vanish_from_a_cluster(database: Option<&Database>, stored: &[&str]) {
     credits.sort();
     for node in &fleet.nodes {
         assert_eq!(sums(node), before);
-        assert_eq!(lines(&read(node, "/usage/credits"), &["identifier", "amount"]), credits);
-        assert_eq!(node.get(node.proxy, "/a?apikey=key-0").unwrap().status, 401);
+        assert_eq!(lines(&node.read("/usage/credits"), &["identifier", "amount"]), credits);
+        assert_eq!(node.status_of("/a?apikey=key-0"), 401);
     }
     let first = &fleet.nodes[0];
     await_places(&fleet.nodes[..1], None, "bob", &["/audit", "/shadow", "/history", "/metrics", "/report"]);
-    let audited = lines(&read(first, "/audit"), &["path", "id"]);
+    let audited = lines(&first.read("/audit"), &["path", "id"]);
     assert!(ids.iter().all(|id| audited.contains(&format!("/erasures {}", id.as_str().unwrap()))), "{audited:?}");
 
     first.admin_ok("POST", &format!("/history/{imported}/restore?credentials=true"), &json!({}));
-    assert_eq!(read(first, "/consumers/bob")["custom_id"], Value::Null);
+    assert_eq!(first.read("/consumers/bob")["custom_id"], Value::Null);
     assert_eq!(places(&fleet.nodes, database, MARK), [""; 0]);
 }
 
@@ -147,7 +139,7 @@ fn names_vanish_with_postgres() {
 }
 
 #[test]
-#[ignore = "waits until two nodes have rewritten their files"]
+#[ignore = "suite endurance: waits until two nodes have rewritten their files"]
 fn names_vanish_without_a_store_once_the_configuration_lacks_them() {
     let backend = Backend::responding_ok();
     let mut fleet = Fleet::new(2, |_| without_store(&shop(&backend, &[MARK])));
@@ -167,40 +159,41 @@ fn names_vanish_without_a_store_once_the_configuration_lacks_them() {
     start_all(&mut fleet.nodes[1..]);
     await_places(&fleet.nodes, None, MARK, &[]);
     assert_eq!(sums(&fleet.nodes[1]), before);
-    assert_eq!(lines(&read(&fleet.nodes[1], "/usage/credits"), &["amount", "state"]), ["5 active"]);
+    assert_eq!(lines(&fleet.nodes[1].read("/usage/credits"), &["amount", "state"]), ["5 active"]);
 }
 
 #[test]
-#[ignore = "restores a database, and waits for an erasure"]
+#[ignore = "suite endurance: restores a database, and waits for an erasure"]
 fn a_replaced_configuration_loses_the_customer_and_can_still_be_imported() {
     let database = Server::shared().create_database();
     let node = Node::new(settings_of(&database));
-    import(&node, &shop(&Backend::responding_ok(), &[MARK]).to_string());
+    node.import(&shop(&Backend::responding_ok(), &[MARK]).to_string());
     let node = node.into_ready();
     let dump = database.dump(&["--clean", "--if-exists"]);
-    write(&node, "POST", "/consumers/zelda/hmac-auth", json!({"username": "zelda-login"}));
-    write(&node, "POST", "/consumers", json!({"username": "undone"}));
+    node.write_everywhere("POST", "/consumers/zelda/hmac-auth", json!({"username": "zelda-login"}));
+    node.write_everywhere("POST", "/consumers", json!({"username": "undone"}));
     database.sql(&format!("BEGIN;\n{dump}\nCOMMIT;"));
-    write(&node, "POST", "/consumers", json!({"username": "next"}));
+    node.write_everywhere("POST", "/consumers", json!({"username": "next"}));
     let nodes = slice::from_ref(&node);
     await_places(nodes, None, MARK, &["replaced-"]);
 
-    run(&node, "erase zelda --yes");
+    node.run("erase zelda --yes");
     await_places(nodes, Some(&database), MARK, &[]);
     let file = places(nodes, None, "undone").into_iter().find(|place| place.contains("replaced-")).unwrap();
-    run(&node, &format!("config db_import {}", file.trim_start_matches("0: ")));
+    node.run(&format!("config db_import {}", file.trim_start_matches("0: ")));
     assert_eq!(database.sql("SELECT count(*) FROM consumers WHERE username = 'undone'").trim(), "1");
 }
 
 #[test]
 fn nothing_is_erased_by_mistake() {
     let node = Node::started(embedded());
-    let create = || write(&node, "POST", "/consumers", json!({"username": MARK}))["id"].as_str().unwrap().to_owned();
+    let create =
+        || node.write_everywhere("POST", "/consumers", json!({"username": MARK}))["id"].as_str().unwrap().to_owned();
     let former = create();
     let expected = format!("Would delete the consumer {former}\nWould erase the names of {former}\n");
     assert_eq!(node.command("erase zelda").output().unwrap().status.code(), Some(1), "nobody has confirmed it");
-    assert_eq!(run(&node, "erase zelda --dry-run"), expected);
-    write(&node, "PATCH", "/consumers/zelda", json!({"username": "renamed"}));
+    assert_eq!(node.run("erase zelda --dry-run"), expected);
+    node.write_everywhere("PATCH", "/consumers/zelda", json!({"username": "renamed"}));
     let present = create();
 
     for (body, status) in [
@@ -219,11 +212,11 @@ fn nothing_is_erased_by_mistake() {
         let expected = json!({"erased": [former], "deleted": deleted, "warning": null});
         assert_eq!(erase(&node, json!({"consumer": former})), (200, expected));
     }
-    assert_eq!(lines(&read(&node, "/consumers"), &["username"]), [MARK]);
+    assert_eq!(lines(&node.read("/consumers"), &["username"]), [MARK]);
 
-    write(&node, "DELETE", "/consumers/zelda", Value::Null);
+    node.write_everywhere("DELETE", "/consumers/zelda", Value::Null);
     create();
-    assert_eq!(run(&node, "erase zelda --all --yes").matches("Erased").count(), 2);
+    assert_eq!(node.run("erase zelda --all --yes").matches("Erased").count(), 2);
     await_places(slice::from_ref(&node), None, MARK, &[]);
 }
 
@@ -233,8 +226,12 @@ fn a_user_of_openid_connect_without_a_consumer_is_erased_by_its_sub() {
     let node = Node::started(embedded());
     node.clock.reserve(HOUR / 10, HOUR);
     logins::add_app(&node, &provider);
-    write(&node, "POST", "/plugins", json!({"name": "metering"}));
-    write(&node, "POST", "/plugins", json!({"name": "quota", "config": {"limits": [{"period": "month", "limit": 9}]}}));
+    node.write_everywhere("POST", "/plugins", json!({"name": "metering"}));
+    node.write_everywhere(
+        "POST",
+        "/plugins",
+        json!({"name": "quota", "config": {"limits": [{"period": "month", "limit": 9}]}}),
+    );
     logins::log_in(&node, logins::TOKEN);
     credit(&node, MARK, "order-1");
     await_places(slice::from_ref(&node), None, MARK, &["/report", "/statements"]);
@@ -242,5 +239,5 @@ fn a_user_of_openid_connect_without_a_consumer_is_erased_by_its_sub() {
     assert_eq!(erase(&node, json!({"consumer": MARK})).0, 200);
     logins::log_in(&node, logins::TOKEN);
     await_places(slice::from_ref(&node), None, MARK, &[]);
-    assert_eq!(lines(&read(&node, "/usage/statements"), &["username", "used"]), ["null 2"]);
+    assert_eq!(lines(&node.read("/usage/statements"), &["username", "used"]), ["null 2"]);
 }

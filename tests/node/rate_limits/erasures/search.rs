@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::harness::postgres::Database;
 use crate::harness::process::Node;
-use crate::rate_limits::usage::WAIT_MAX;
+use crate::harness::time_limits::WAIT_MAX;
 
 const ANSWERS: [&str; 15] = [
     "/audit?size=1000",

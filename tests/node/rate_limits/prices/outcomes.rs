@@ -7,8 +7,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde_json::{Value, json};
 
 use crate::harness::process::free_address;
-use crate::rate_limits::prices::shop::{Shop, WAIT_MAX, monthly};
-use crate::scenario::client::Client;
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::prices::shop::{Shop, monthly};
 
 /// Hangs up, and waits until the gateway has noticed that.
 fn leave(mut client: TcpStream) {
@@ -112,8 +113,13 @@ fn statuses_can_be_classes() {
     shop.plan(1_000, json!({}));
     let write = |class: &str| {
         let form = format!("name=metering&config.count_statuses[]={class}&config.count_statuses[]=404");
-        let headers = [("Content-Type".to_owned(), "application/x-www-form-urlencoded".to_owned())];
-        Client::new(shop.node.admin, false).request("POST", "/plugins", &headers, form.as_bytes(), WAIT_MAX).unwrap()
+        requests::send(
+            shop.node.admin,
+            "POST",
+            "/plugins",
+            &[("Content-Type", "application/x-www-form-urlencoded")],
+            form,
+        )
     };
     for wrong in ["6xx", "20x", "600"] {
         assert!(write(wrong).text().contains("or a class such as 2xx"), "{wrong}");
@@ -213,7 +219,7 @@ fn a_cancelled_call_to_a_model_is_invoiced_by_its_estimate_and_not_by_its_reserv
 
     let mut row = Value::Null;
     shop.node.wait_for("no tokens are reported", WAIT_MAX, |node| {
-        row = node.admin_ok("GET", "/usage/report", &Value::Null)["data"][0].take();
+        row = node.read("/usage/report")["data"][0].take();
         row["completion_tokens"] != 0
     });
     let [prompt, completion] = ["prompt_tokens", "completion_tokens"].map(|name| row[name].as_u64().unwrap());

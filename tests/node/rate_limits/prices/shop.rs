@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::HOUR;
 use crate::harness::process::Node;
-use crate::scenario::client::{Client, Response};
-
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::scenario::client::Response;
 
 pub(super) struct Shop {
     pub node: Node,
@@ -74,7 +74,7 @@ impl Shop {
     }
 
     pub fn rows(&self, path: &str) -> Vec<Value> {
-        self.node.admin_ok("GET", path, &Value::Null)["data"].as_array().unwrap().clone()
+        self.node.read(path)["data"].as_array().unwrap().clone()
     }
 
     /// Creates or replaces the plugin of the entity at a path. Returns the warnings.
@@ -91,8 +91,7 @@ impl Shop {
     }
 
     pub fn send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &str) -> Response {
-        let headers = Vec::from_iter(headers.iter().map(|(name, value)| (name.to_string(), value.to_string())));
-        Client::new(self.node.proxy, false).request(method, target, &headers, body.as_bytes(), WAIT_MAX).unwrap()
+        requests::send(self.node.proxy, method, target, headers, body)
     }
 
     pub fn call(&self, target: &str) -> Response {

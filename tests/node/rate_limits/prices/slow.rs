@@ -11,12 +11,13 @@ use serde_json::json;
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
-use crate::rate_limits::prices::shop::{Shop, WAIT_MAX, monthly};
+use crate::harness::requests;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::rate_limits::prices::shop::{Shop, monthly};
 
 /// Sends a request that the service does not answer by itself. `statuses` receives the status of its response.
 fn begin_held(proxy: SocketAddr, statuses: &mpsc::Sender<u16>) {
-    let mut client = TcpStream::connect(proxy).unwrap();
-    client.write_all(b"GET /held HTTP/1.1\r\nHost: a\r\napikey: ann\r\n\r\n").unwrap();
+    let client = requests::begin(proxy, b"GET /held HTTP/1.1\r\nHost: a\r\napikey: ann\r\n\r\n");
 
     let statuses = statuses.clone();
     thread::spawn(move || {

@@ -10,8 +10,9 @@ use serde_json::json;
 use crate::harness::backend::Backend;
 use crate::harness::curl;
 use crate::harness::process::Node;
+use crate::harness::requests;
 use crate::rollouts::on_call::{assert_has, lasting, output_of};
-use crate::rollouts::{TIMEOUT, fill, publish, start};
+use crate::rollouts::{fill, publish, start};
 
 const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
 
@@ -43,9 +44,7 @@ fn endless_backend() -> (Backend, Arc<Mutex<Vec<TcpStream>>>) {
 }
 
 fn open(node: &Node, path: &str, fields: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(node.proxy).unwrap();
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: a.test\r\n{fields}\r\n").as_bytes()).unwrap();
+    let stream = requests::begin(node.proxy, format!("GET {path} HTTP/1.1\r\nHost: a.test\r\n{fields}\r\n"));
     read_up_to(&stream, "first");
     stream
 }

@@ -25,7 +25,7 @@ fn output_of(node: &Node, words: &str) -> String {
 
 /// Returns the entries of the history about the abort of a rollout.
 fn aborts_of(node: &Node, name: &str) -> Vec<Value> {
-    let history = node.admin_ok("GET", "/history", &Value::Null);
+    let history = node.read("/history");
     let entries = history["data"].as_array().unwrap().iter();
     entries.filter(|entry| entry["action"] == format!("abort {name}")).cloned().collect()
 }

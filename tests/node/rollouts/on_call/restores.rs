@@ -43,7 +43,7 @@ fn a_restored_dump_aborts_its_rollout_on_the_same_nodes_and_on_new_ones() {
 }
 
 #[test]
-#[ignore = "starts two servers of its own"]
+#[ignore = "suite endurance: starts two servers of its own"]
 fn a_rollout_outlasts_a_restart_of_postgres_but_not_a_base_backup() {
     let (backend, server) = (Backend::responding_ok(), Server::start());
     let database = server.create_database();
@@ -61,5 +61,5 @@ fn a_rollout_outlasts_a_restart_of_postgres_but_not_a_base_backup() {
     let copy = server.start_from_base_backup();
     let new = Node::started(settings_of(&copy.database(&database.name)));
     assert!(!serves_changes(&new));
-    assert_eq!(new.admin_ok("GET", "/cluster", &Value::Null)["rollout"], Value::Null);
+    assert_eq!(new.read("/cluster")["rollout"], Value::Null);
 }

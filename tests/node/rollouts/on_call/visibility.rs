@@ -84,7 +84,7 @@ fn an_abort_that_two_nodes_store_has_one_entry_which_a_restore_passes() {
     let (backend, fleet) = (Backend::responding_ok(), Fleet::start(2, |_| Vec::new()));
     let node = &fleet.nodes[0];
     publish(node, &backend);
-    let before = node.admin_ok("GET", "/history", &Value::Null)["data"][0]["id"].take();
+    let before = node.read("/history")["data"][0]["id"].take();
     fill(node, "next", &[("PATCH /services/orders", json!({"retries": 1}))]);
     start(node, "next", lasting());
 
@@ -94,21 +94,21 @@ fn an_abort_that_two_nodes_store_has_one_entry_which_a_restore_passes() {
     }
     assert_ne!(aborts_of(node, "next"), aborts_of(&fleet.nodes[1], "next"));
     fleet.relay.heal();
-    let changes = |node: &Node| node.admin_ok("GET", "/history?kind=services", &Value::Null)["data"].take();
+    let changes = |node: &Node| node.read("/history?kind=services")["data"].take();
     fleet.until("the histories differ", |fleet| changes(node) == changes(&fleet.nodes[1]));
 
     assert_eq!(aborts_of(node, "next"), aborts_of(&fleet.nodes[1], "next"));
     let [entry] = aborts_of(node, "next").try_into().unwrap();
     assert_has(entry["reason"].as_str().unwrap(), "services 'orders' was written outside of the rollout");
     node.admin_ok("POST", &format!("/history/{}/restore", before.as_str().unwrap()), &json!({}));
-    assert_eq!(node.admin_ok("GET", "/services/orders", &Value::Null)["retries"], 0);
+    assert_eq!(node.read("/services/orders")["retries"], 0);
 }
 
 mod upgrade {
     use super::*;
 
     #[test]
-    #[ignore = "needs the program of the previous release"]
+    #[ignore = "suite upgrade: needs the program of the last release"]
     fn a_node_of_the_previous_release_reads_an_abort() {
         let released = released_program();
         let (backend, mut fleet) = (Backend::responding_ok(), Fleet::new(2, |_| Vec::new()));

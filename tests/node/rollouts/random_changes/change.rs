@@ -127,7 +127,7 @@ fn only(path: &[String], document: &Value) -> Value {
 
 /// Returns the stored form of an entity, without the time of its last write.
 fn read(entity: &Entity, node: &Node) -> Value {
-    let mut document = node.admin_ok("GET", &path_of(entity), &Value::Null);
+    let mut document = node.read(&path_of(entity));
     if entity.kind == Kind::CONSUMER_GROUPS {
         document = document["consumer_group"].take();
     }
@@ -141,7 +141,7 @@ fn choose_entity<'c>(random: &mut Random, subject: Subject, configuration: &'c C
 }
 
 fn fields_of(subject: Subject, document: &Value, node: &Node) -> Vec<Field> {
-    let fields_at = |path: String| Field::all_of(&node.admin_ok("GET", &path, &Value::Null), document, &[]);
+    let fields_at = |path: String| Field::all_of(&node.read(&path), document, &[]);
     let mut fields = fields_at(format!("/schemas/{}", subject.kind.name));
     if let Some(plugin) = subject.plugin {
         // Another name would select another plugin, with its default addresses.

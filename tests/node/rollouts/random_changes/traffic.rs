@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,8 @@ use tidegate_base::random::{Random, mix};
 
 use crate::chains::choices::Mostly;
 use crate::chains::requests::{self, Protocol, Request};
-use crate::harness::process::{Node, OnDrop, START_LIMIT};
+use crate::harness::load::beside;
+use crate::harness::process::{Node, START_LIMIT};
 use crate::rollouts::random_changes::configuration::{CERTIFICATE, Configuration, SERVER_NAME, Site};
 use crate::scenario::client::Client;
 
@@ -129,14 +130,8 @@ impl Traffic {
 
     /// Sends rounds until `watch` returns.
     pub fn send_during<T>(&self, node: &Node, watch: impl FnOnce() -> T) -> (T, Effect) {
-        let is_watching = AtomicBool::new(true);
-        std::thread::scope(|scope| {
-            let sender = scope.spawn(|| self.send(node, &|_| is_watching.load(Ordering::Relaxed)));
-            let stop = OnDrop(|| is_watching.store(false, Ordering::Relaxed));
-            let result = watch();
-            drop(stop);
-            (result, sender.join().unwrap())
-        })
+        let (effect, result) = beside(|is_over| self.send(node, &|_| !is_over.load(Ordering::Relaxed)), watch);
+        (result, effect)
     }
 
     /// Each connection sends while `continues` holds for the number of its requests. A route has its own connections, so

@@ -84,7 +84,7 @@ impl<'a> FaultyDisk<'a> {
 
         assert_eq!(node.get(node.status, "/status/ready").unwrap().status, 200);
         assert_eq!(node.get(node.status, "/metrics").unwrap().status, 200);
-        assert_eq!(node.get(node.proxy, "/without-route").unwrap().status, 404);
+        assert_eq!(node.status_of("/without-route"), 404);
         self.assert_content_is_kept(node);
     }
 

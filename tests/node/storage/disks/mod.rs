@@ -91,7 +91,7 @@ fn each_file_is_named_and_kept_on_a_full_disk() {
 }
 
 #[test]
-#[ignore = "starts many nodes, and a full disk fails the same writes"]
+#[ignore = "suite endurance: starts many nodes"]
 fn each_file_is_named_and_kept_on_a_read_only_disk() {
     check(Fault::ReadOnly);
 }
@@ -151,7 +151,7 @@ fn a_node_whose_whole_disk_hangs_names_it_and_leaves_on_a_signal() {
     });
 
     let served = || database.sql("select coalesce(sum(requests), 0) from usage").trim().parse::<u64>();
-    (0..200).for_each(|_| assert_eq!(node.get(node.proxy, "/free").unwrap().status, 200));
+    (0..200).for_each(|_| assert_eq!(node.status_of("/free"), 200));
     assert_eq!(node.stop(START_LIMIT), Some(0));
     fleet.until("the usage has not left the node", |_| served().unwrap() > 200);
     fleet.until("the node has not left", |fleet| fleet.member_state(0, 1) == "left");

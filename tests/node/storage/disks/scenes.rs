@@ -1,22 +1,22 @@
 //! Makes nodes write each of their files, first on a healthy disk where that is possible, and then on a failing one.
 
 use std::fs;
-use std::io::{BufReader, Write};
 use std::process::Command;
 
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::commands::hand_over::shop;
-use crate::harness::backend::{Backend, read_head};
+use crate::harness::backend::{Backend, response};
 use crate::harness::curl;
 use crate::harness::fleet::{Fleet, SECRET};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, free_addresses, settings_of};
+use crate::harness::requests;
 use crate::lua::plugin_folder::add_route;
 use crate::rate_limits::usage::{admitted, configuration};
 use crate::rollouts;
-use crate::scenario::client::{Client, Response};
+use crate::scenario::client::Response;
 use crate::storage::disks::faulty_disk::{Fault, FaultyDisk, wait, wait_for_file};
 
 /// Creates an authority, a client certificate that names the CRL `$1`, that CRL, and the next one with the date `$2`,
@@ -58,7 +58,7 @@ pub fn traffic(disk: &mut FaultyDisk<'_>) {
     let status = |cookie: String| send(&node, "GET", "/shop", ("Cookie", &cookie)).status;
     assert_eq!([before, during, live].map(status), [401, 401, 200]);
     for consumer in ["ann", "bob"] {
-        let usage = node.admin_ok("GET", &format!("/usage?consumer={consumer}"), &Value::Null);
+        let usage = node.read(&format!("/usage?consumer={consumer}"));
         assert_eq!(usage["data"][0]["credit"], 3, "{usage}");
     }
 }
@@ -72,7 +72,7 @@ pub fn marked_target(disk: &mut FaultyDisk<'_>) {
     let mut node = started(disk.attach(without_database()));
     node.admin_ok("POST", "/config", &json!({"_format_version": "3.0", "upstreams": [upstream]}));
     wait(&mut node, "the upstream is not in use", |node| {
-        node.admin_ok("GET", "/upstreams/pool/health", &Value::Null)["data"][0]["health"] == "HEALTHY"
+        node.read("/upstreams/pool/health")["data"][0]["health"] == "HEALTHY"
     });
     mark(&node, "healthy");
     disk.wait_for_files(&mut node);
@@ -130,7 +130,7 @@ pub fn change_of_entities(disk: &mut FaultyDisk<'_>) {
     disk.expect_recovery(&mut node);
 
     node.kill();
-    started(node).admin_ok("GET", "/consumers/before", &Value::Null);
+    started(node).read("/consumers/before");
 }
 
 pub fn strict_limit_and_rollout(disk: &mut FaultyDisk<'_>) {
@@ -336,8 +336,7 @@ fn log_in(node: &Node, key: &str) -> String {
 }
 
 fn send(node: &Node, method: &str, path: &str, (name, value): (&str, &str)) -> Response {
-    let headers = [(name.to_owned(), value.to_owned())];
-    Client::new(node.proxy, false).request(method, path, &headers, b"", START_LIMIT).unwrap()
+    requests::send(node.proxy, method, path, &[(name, value)], "")
 }
 
 /// As `Node::into_ready`, with fewer requests, because many nodes start at once.
@@ -349,11 +348,5 @@ fn started(mut node: Node) -> Node {
 }
 
 fn serving(body: impl Fn() -> String + Send + Sync + 'static) -> Backend {
-    Backend::with_handler(move |stream| {
-        if read_head(&mut BufReader::new(stream.try_clone().unwrap())).is_some() {
-            let body = body();
-            let _ =
-                write!(&stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
-        }
-    })
+    Backend::answering(move |_| response(200, "Connection: close\r\n", &body()))
 }

@@ -7,7 +7,6 @@
 //! 5. Each entity has its earlier state afterwards, or the answer names it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
@@ -210,7 +209,6 @@ impl Shop {
 
 fn send(client: &mut Client, line: &str, headers: &[(&str, &str)], body: &str) -> (u16, Value) {
     let (method, target) = line.split_once(' ').unwrap();
-    let headers = Vec::from_iter(headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-    let response = client.request(method, target, &headers, body.as_bytes(), Duration::from_secs(60)).unwrap();
+    let response = client.call(method, target, headers, body);
     (response.status, response.json().unwrap_or_default())
 }

@@ -7,13 +7,8 @@ use serde_json::{Value, json};
 use crate::counterparts::clients::program::certificate;
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::rate_limits::usage::WAIT_MAX;
-use crate::scenario::client::Client;
-use crate::storage::going_back::{get, go_back, newest, protect, run, works, write};
-
-fn status(node: &Node, path: &str) -> u16 {
-    node.get(node.proxy, path).unwrap().status
-}
+use crate::harness::requests;
+use crate::storage::going_back::{go_back, newest, protect, run, works, write};
 
 /// Creates a consumer whose key is its name.
 fn sign_up(node: &Node, name: &str) -> Value {
@@ -56,7 +51,7 @@ fn a_restore_lifts_no_ban_unless_it_is_asked_to() {
     write(&node, "POST", "/consumer_groups/banned/consumers", json!({"consumer": "group"}));
     write(&node, "POST", "/consumers/granted/acls", json!({"group": "paying"}));
 
-    let statuses = || names.map(|name| status(&node, &format!("/guarded?apikey={name}")));
+    let statuses = || names.map(|name| node.status_of(&format!("/guarded?apikey={name}")));
     let left_out = restore(&node, &point, "");
     assert_eq!(statuses(), [403; 5]);
     let member = "ban consumer_group_consumers";
@@ -89,11 +84,11 @@ fn a_restore_revives_no_replaced_secret() {
             write(&node, method, "/plugins/login", body.clone());
         }
         let left_out = restore(&node, &point, "");
-        let plugin = get(&node, "/plugins/login");
+        let plugin = node.read("/plugins/login");
         assert!(plugin["config"]["secret"] == "fresh" && plugin["enabled"] == true, "{changes:?}: {plugin}");
         assert_eq!(left_out, ["secret plugins"], "{changes:?}");
         restore(&node, &point, "credentials=true");
-        assert_eq!(get(&node, "/plugins/login")["config"]["secret"], "leaked");
+        assert_eq!(node.read("/plugins/login")["config"]["secret"], "leaked");
     }
 
     let issue = || {
@@ -103,9 +98,9 @@ fn a_restore_revives_no_replaced_secret() {
     let point = issue();
     write(&node, "DELETE", "/certificates/a.test", Value::Null);
     issue();
-    let renewed = get(&node, "/certificates");
+    let renewed = node.read("/certificates");
     assert_eq!(restore(&node, &point, "")[0], "secret certificates");
-    assert_eq!(get(&node, "/certificates"), renewed);
+    assert_eq!(node.read("/certificates"), renewed);
 }
 
 #[test]
@@ -145,7 +140,7 @@ fn a_restore_keeps_rotations_and_on_request_all_customers() {
         let (has_succeeded, output) = run(&node, &words, "");
         assert!(has_succeeded && output.contains(printed), "{options}: {output}");
     }
-    assert_eq!(["new", "begun", "begun"].map(|key| status(&node, &format!("/guarded?apikey={key}"))), [200; 3]);
+    assert_eq!(["new", "begun", "begun"].map(|key| node.status_of(&format!("/guarded?apikey={key}"))), [200; 3]);
     assert!(newest(&node)["action"].as_str().unwrap().ends_with(" without customers"));
     for way in ["restore?tag=", "restore?tags=a", "restore?kind=thing", "restore?customers=maybe", "revert?tag=a"] {
         assert_eq!(go_back(&node, &point, way).0, 400, "{way}");
@@ -160,12 +155,12 @@ fn a_selection_leaves_no_route_without_its_login() {
     protect(&node, &backend);
     let protected = newest(&node);
     assert_eq!(restore(&node, &empty, "kind=plugins")[0], "dependent plugins");
-    assert_eq!(status(&node, "/guarded"), 401);
+    assert_eq!(node.status_of("/guarded"), 401);
 
     restore(&node, &empty, "");
     for (query, expected) in [("kind=services,routes", 404), ("kind=services,routes&kind=plugins", 401)] {
         restore(&node, &protected, query);
-        assert_eq!(status(&node, "/guarded"), expected, "{query}");
+        assert_eq!(node.status_of("/guarded"), expected, "{query}");
     }
 }
 
@@ -175,9 +170,8 @@ fn a_restore_by_actor_leaves_out_an_entity_whose_name_is_back_with_its_first_own
     let point = write(&node, "POST", "/consumer_groups", json!({"name": "gold"}));
     write(&node, "DELETE", "/consumer_groups/gold", Value::Null);
     write(&node, "POST", "/consumer_groups", json!({"name": "gold"}));
-    let actor = [("X-Consumer-Username".to_owned(), "ci".to_owned())];
-    let deletion = Client::new(node.admin, false).request("DELETE", "/consumer_groups/gold", &actor, b"", WAIT_MAX);
-    assert_eq!(deletion.unwrap().status, 204);
+    let deletion = requests::send(node.admin, "DELETE", "/consumer_groups/gold", &[("X-Consumer-Username", "ci")], "");
+    assert_eq!(deletion.status, 204);
     assert_eq!(restore(&node, &point, ""), [""; 0]);
 
     assert_eq!(restore(&node, &point, "actor=ci"), ["conflict consumer_groups"]);
@@ -191,7 +185,7 @@ fn a_revert_conflicts_only_with_a_change_of_the_same_field() {
     let timeout = write(&node, "PATCH", "/services/orders", json!({"read_timeout": 5}));
     write(&node, "PATCH", "/services/orders", json!({"read_timeout": 6}));
     assert_eq!([&port, &timeout].map(|entry| go_back(&node, entry, "revert").0), [200, 409]);
-    let service = get(&node, "/services/orders");
+    let service = node.read("/services/orders");
     assert_eq!([&service["port"], &service["read_timeout"]], [80, 6]);
 
     write(&node, "PUT", "/plugins/limit", json!({"name": "rate-limiting", "config": {"minute": 50, "hour": 90}}));
@@ -199,7 +193,7 @@ fn a_revert_conflicts_only_with_a_change_of_the_same_field() {
     for (hour, status, minute_after) in [(10, 400, 5), (70, 200, 50)] {
         write(&node, "PATCH", "/plugins/limit", json!({"config": {"hour": hour}}));
         assert_eq!(go_back(&node, &minute, "revert").0, status, "the merged state is validated");
-        let config = get(&node, "/plugins/limit")["config"].take();
+        let config = node.read("/plugins/limit")["config"].take();
         assert_eq!([&config["minute"], &config["hour"]], [minute_after, hour]);
     }
 }

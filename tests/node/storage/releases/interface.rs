@@ -1,8 +1,8 @@
 //! The public interface, read from the program and from running nodes, compared with `tests/releases/interface.txt`.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::manual;
-use crate::harness::process::{Node, START_LIMIT};
-use crate::scenario::client::Client;
+use crate::harness::process::Node;
+use crate::harness::requests;
 
 /// Environment variable that makes the test add new entries to the file.
 const RECORD: &str = "RECORD_INTERFACE";
@@ -104,7 +104,7 @@ impl Interface {
 
     /// Adds the settings, and the other members of `GET /`.
     fn add_settings(&mut self, node: &Node) {
-        let mut root = node.admin_ok("GET", "/", &Value::Null);
+        let mut root = node.read("/");
         let settings = root["configuration"].take();
         self.0.extend(settings.as_object().unwrap().keys().map(|name| format!("setting {name}")));
         let plugins = root["plugins"]["available_on_server"].take();
@@ -114,7 +114,7 @@ impl Interface {
 
     /// Adds the paths of both listeners with the methods that they allow.
     fn add_routes(&mut self, node: &Node) {
-        let endpoints = node.admin_ok("GET", "/endpoints", &Value::Null);
+        let endpoints = node.read("/endpoints");
         let admin =
             endpoints["data"].as_array().unwrap().iter().map(|path| ("admin", node.admin, path.as_str().unwrap()));
         for (listener, address, path) in admin.chain(STATUS_PATHS.iter().map(|path| ("status", node.status, *path))) {
@@ -158,18 +158,16 @@ impl Interface {
         self.add_members("admin POST /erasures", &erased);
         let token = json!({ "name": "ci", "role": "write", "scope": { "tags": ["a"] } });
         self.add_members("admin POST /admin_tokens", &node.admin_ok("POST", "/admin_tokens", &token));
-        self.add_members("admin GET /admin_tokens", &node.admin_ok("GET", "/admin_tokens", &Value::Null));
+        self.add_members("admin GET /admin_tokens", &node.read("/admin_tokens"));
     }
 
     /// Sends requests to the proxy until `/cluster/tail` reports one.
     fn add_tail(&mut self, node: &Node) {
-        let mut stream = TcpStream::connect(node.admin).unwrap();
-        stream.set_read_timeout(Some(START_LIMIT)).unwrap();
-        write!(stream, "GET /cluster/tail HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        let stream = requests::begin(node.admin, "GET /cluster/tail HTTP/1.1\r\nHost: localhost\r\n\r\n");
         let mut lines = BufReader::new(stream).lines().map_while(Result::ok).take(100);
         let reader = thread::spawn(move || lines.find_map(|line| Some(line.strip_prefix("data: ")?.to_owned())));
         while !reader.is_finished() {
-            assert_eq!(node.get(node.proxy, "/orders").unwrap().status, 200);
+            assert_eq!(node.status_of("/orders"), 200);
             thread::sleep(Duration::from_millis(20));
         }
         let event = reader.join().unwrap().expect("an event");
@@ -195,7 +193,7 @@ impl Interface {
     }
 
     fn add_metrics(&mut self, node: &Node) {
-        let page = node.get(node.status, "/metrics").unwrap().text();
+        let page = node.metrics();
         let names = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
         // The generated reference also has the metrics that appear only with certain traffic.
         let reference = manual::read("docs/reference/metrics.md");
@@ -219,7 +217,7 @@ impl Interface {
         });
         fleet.relay.heal();
         fleet.until("the node reports no conflicts", |fleet| {
-            let found = fleet.nodes[0].admin_ok("GET", "/cluster/conflicts", &Value::Null);
+            let found = fleet.nodes[0].read("/cluster/conflicts");
             let is_complete = found["conflicts"][0].is_object() && found["dangling"][0].is_object();
             self.add_members("admin GET /cluster/conflicts", &found);
             is_complete
@@ -248,7 +246,7 @@ impl Interface {
 
     /// Adds the members that responses have only in certain states.
     fn add_described_members(&mut self, node: &Node) {
-        let description = node.admin_ok("GET", "/openapi.json", &Value::Null);
+        let description = node.read("/openapi.json");
         let paths = description["paths"].as_object().unwrap().iter();
         for (path, methods) in paths.filter(|(path, _)| DESCRIBED_PATHS.iter().any(|start| path.starts_with(start))) {
             let schema = &methods["get"]["responses"]["200"]["content"]["application/json"]["schema"];
@@ -315,6 +313,6 @@ fn options(help: &str) -> impl Iterator<Item = &str> {
 }
 
 fn allowed_methods(address: SocketAddr, path: &str) -> String {
-    let response = Client::new(address, false).request("OPTIONS", path, &[], b"", START_LIMIT).unwrap();
+    let response = requests::send(address, "OPTIONS", path, &[], "");
     response.header("allow").unwrap_or_default().to_owned()
 }

@@ -122,7 +122,7 @@ fn a_ttl_in_a_file_is_remaining_seconds_or_a_time() {
     run(&node, &["config", "db_import", file.to_str().unwrap()]);
     start(&mut node);
     for (key, ttl_s) in [("hour", 3_600), ("largest", 100_000_000), ("time", 7_200)] {
-        let listed_s = node.admin_ok("GET", &format!("/key-auths/{key}"), &Value::Null)["ttl"].as_i64().unwrap();
+        let listed_s = node.read(&format!("/key-auths/{key}"))["ttl"].as_i64().unwrap();
         assert!((ttl_s - (now_s() - before_s) - 1..=ttl_s).contains(&listed_s), "{key}: {listed_s}");
     }
     for key in ["past", "zero"] {
@@ -196,7 +196,7 @@ impl Listing {
     fn check_list(&self, node: &Node, path: &str, recorded: &[Value]) {
         let place = format!("{} {path}", self.name);
         let before_s = now_s();
-        let page = node.admin_ok("GET", path, &Value::Null);
+        let page = node.read(path);
         let (listed, after_s) = (page["data"].as_array().unwrap(), now_s());
         let recorded: Vec<&Value> = recorded.iter().filter(|entity| !self.has_expired(entity)).collect();
         assert_eq!(listed.len(), recorded.len(), "{place}: {page}");
@@ -271,8 +271,7 @@ fn bind_recorded(address: (&str, u16)) -> TcpListener {
 }
 
 fn start(node: &mut Node) {
-    node.start();
-    node.wait_ready(START_LIMIT);
+    node.start_ready();
 }
 
 fn run(node: &Node, words: &[&str]) {

@@ -114,8 +114,8 @@ fn check(sample: &Release, mut node: Node, has_prefix: bool) {
 /// Waits until a node on a new disk has fetched what it reads from the database in the background.
 fn wait_for_usage(node: &mut Node) {
     node.wait_for("the usage and the uses of keys do not arrive", START_LIMIT, |node| {
-        let keys = node.admin_ok("GET", "/key-auths", &Value::Null);
-        let report = node.admin_ok("GET", "/usage/report", &Value::Null);
+        let keys = node.read("/key-auths");
+        let report = node.read("/usage/report");
         keys["data"].as_array().unwrap().iter().any(|key| key["last_used_at"].is_number())
             && report["data"][0]["units"] == RECORDED_UNITS
     });
