@@ -10,6 +10,7 @@ fn plugin_scenarios_pass_over_http2() {
 }
 
 #[test]
+#[ignore = "suite endurance: plays all scenarios again, and moves the clock"]
 fn scenarios_pass_on_postgres() {
     let server = Server::shared();
     play_all("postgres", &|| settings_of(&server.create_database()), Protocol::Http1);

@@ -141,45 +141,48 @@ fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
     }
 }
 
-#[test]
-fn reads_of_the_history_and_of_a_rollout_do_not_copy_all_plugins() {
-    let plugins =
-        ["key-auth", "cors", "correlation-id", "bot-detection"].map(|it| json!({"name": it, "tags": ["shop"]}));
-    let route = |number| json!({"paths": [format!("/{number}/")], "tags": ["shop"], "plugins": plugins});
-    let mut node = Node::new([("database", "embedded"), ("admin_token", TOKEN)]);
-    let routes = Vec::from_iter((0..2_000).map(route));
-    node.import(&json!({"_format_version": "3.0", "routes": routes}).to_string());
-    node.return_freed_memory();
-    node.start();
-    node.wait_ready(RESPONSE_LIMIT);
-
-    let call = |token: &str, method: &str, path: &str, body: &str| {
-        let headers = [("Content-Type", JSON), ("Kong-Admin-Token", token)].map(|(a, b)| (a.to_owned(), b.to_owned()));
-        let mut client = Client::new(node.admin, false);
-        let response = client.request(method, path, &headers, body.as_bytes(), RESPONSE_LIMIT).unwrap();
-        assert!(response.status < 300, "{path}: {}", response.text());
-        response.json().unwrap()
-    };
-    let import = call(TOKEN, "GET", "/history", "")["data"][0]["id"].take();
-    let team = call(TOKEN, "POST", "/admin_tokens", r#"{"name": "shop", "role": "read", "scope": {"tags": ["shop"]}}"#);
-    call(TOKEN, "POST", "/rollouts", r#"{"name": "next"}"#);
-
-    for (token, path, mb_max) in [
-        (team["token"].as_str().unwrap(), format!("/history/{}?size=1", import.as_str().unwrap()), 2.0),
-        (TOKEN, "/debug/match?url=/7/&rollout=next".to_owned(), 3.0),
-    ] {
-        gauges::reset_peak(node.pid());
-        // The code that the first call loads does not count.
-        let before = node.memory().data_peak_mb;
-        call(token, "GET", &path, "");
-        let taken = node.memory().data_peak_mb - before;
-        println!("{taken:.1} MB for {path}");
-        assert!(taken <= mb_max, "{taken} MB for {path}");
-    }
-}
-
 mod capacity {
     use super::*;
+
+    #[test]
+    #[ignore = "suite capacity: measures the memory of the release program"]
+    fn reads_of_the_history_and_of_a_rollout_do_not_copy_all_plugins() {
+        let plugins =
+            ["key-auth", "cors", "correlation-id", "bot-detection"].map(|it| json!({"name": it, "tags": ["shop"]}));
+        let route = |number| json!({"paths": [format!("/{number}/")], "tags": ["shop"], "plugins": plugins});
+        let mut node = Node::new([("database", "embedded"), ("admin_token", TOKEN)]);
+        let routes = Vec::from_iter((0..2_000).map(route));
+        node.import(&json!({"_format_version": "3.0", "routes": routes}).to_string());
+        node.return_freed_memory();
+        node.start();
+        node.wait_ready(RESPONSE_LIMIT);
+
+        let call = |token: &str, method: &str, path: &str, body: &str| {
+            let headers =
+                [("Content-Type", JSON), ("Kong-Admin-Token", token)].map(|(a, b)| (a.to_owned(), b.to_owned()));
+            let mut client = Client::new(node.admin, false);
+            let response = client.request(method, path, &headers, body.as_bytes(), RESPONSE_LIMIT).unwrap();
+            assert!(response.status < 300, "{path}: {}", response.text());
+            response.json().unwrap()
+        };
+        let import = call(TOKEN, "GET", "/history", "")["data"][0]["id"].take();
+        let team =
+            call(TOKEN, "POST", "/admin_tokens", r#"{"name": "shop", "role": "read", "scope": {"tags": ["shop"]}}"#);
+        call(TOKEN, "POST", "/rollouts", r#"{"name": "next"}"#);
+
+        for (token, path, mb_max) in [
+            (team["token"].as_str().unwrap(), format!("/history/{}?size=1", import.as_str().unwrap()), 2.0),
+            (TOKEN, "/debug/match?url=/7/&rollout=next".to_owned(), 3.0),
+        ] {
+            gauges::reset_peak(node.pid());
+            // The code that the first call loads does not count.
+            let before = node.memory().data_peak_mb;
+            call(token, "GET", &path, "");
+            let taken = node.memory().data_peak_mb - before;
+            println!("{taken:.1} MB for {path}");
+            assert!(taken <= mb_max, "{taken} MB for {path}");
+        }
+    }
 
     #[test]
     #[ignore = "suite capacity: measures the memory of the release program"]

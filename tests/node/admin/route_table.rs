@@ -232,28 +232,6 @@ fn the_check_passes_only_if_each_open_route_is_meant_and_has_no_hole() {
 }
 
 #[test]
-fn a_page_takes_no_memory_for_the_routes_that_it_does_not_show() {
-    let plugins = json!([{"name": "key-auth"}, {"name": "rate-limiting", "config": {"minute": 5, "policy": "local"}}]);
-    let route =
-        |number: usize| json!({"name": format!("r{number}"), "paths": [format!("/{number}/")], "plugins": plugins});
-    let routes = Vec::from_iter((0..2_000).map(route));
-    let mut node = Node::new([("database", "off")]);
-    node.declare(&json!({"_format_version": "3.0", "services": [{"host": "a.test", "routes": routes}]}));
-    // Otherwise the allocator would keep the memory of the start for a moment, and a page could use that unnoticed.
-    node.return_freed_memory();
-    node.start();
-    node.wait_ready(10 * TIMEOUT);
-
-    gauges::reset_peak(node.pid());
-    // Code that runs for the first time becomes resident too.
-    let peak_of_data = || node.memory().data_peak_mb;
-    let before = peak_of_data();
-    assert_eq!(node.read("/debug/routes?size=10")["total"], 2_000);
-    let growth = peak_of_data() - before;
-    assert!(growth < 5.0, "{growth} MB");
-}
-
-#[test]
 fn a_team_sees_its_own_routes_and_no_foreign_name() {
     let node = guarded_node();
     let root = TokenClient::of(&node, ROOT);
@@ -288,5 +266,33 @@ fn a_team_sees_its_own_routes_and_no_foreign_name() {
     assert!(page.contains("0 of 1 route is open") && page.contains("5/minute") && !page.contains("<b>"), "{page}");
     for foreign in ["alien", "ip-restriction", "203.0.113", "hmac-auth"] {
         assert!(!page.contains(foreign) && !table.to_string().contains(foreign), "{foreign}\n{table:#}\n{page}");
+    }
+}
+
+mod capacity {
+    use super::*;
+
+    #[test]
+    #[ignore = "suite capacity: measures the memory of the release program"]
+    fn a_page_takes_no_memory_for_the_routes_that_it_does_not_show() {
+        let plugins =
+            json!([{"name": "key-auth"}, {"name": "rate-limiting", "config": {"minute": 5, "policy": "local"}}]);
+        let route =
+            |number: usize| json!({"name": format!("r{number}"), "paths": [format!("/{number}/")], "plugins": plugins});
+        let routes = Vec::from_iter((0..2_000).map(route));
+        let mut node = Node::new([("database", "off")]);
+        node.declare(&json!({"_format_version": "3.0", "services": [{"host": "a.test", "routes": routes}]}));
+        // Otherwise the allocator would keep the memory of the start for a moment, and a page could use that unnoticed.
+        node.return_freed_memory();
+        node.start();
+        node.wait_ready(10 * TIMEOUT);
+
+        gauges::reset_peak(node.pid());
+        // Code that runs for the first time becomes resident too.
+        let peak_of_data = || node.memory().data_peak_mb;
+        let before = peak_of_data();
+        assert_eq!(node.read("/debug/routes?size=10")["total"], 2_000);
+        let growth = peak_of_data() - before;
+        assert!(growth < 5.0, "{growth} MB");
     }
 }

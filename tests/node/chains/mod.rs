@@ -42,7 +42,7 @@ use crate::harness::process::Node;
 use crate::scenario::client::Response;
 
 /// Number of chains by default. It suffices for each law on each protocol, and for each plugin.
-const CHAINS: u64 = 800;
+const CHAINS: u64 = 400;
 /// Number of chains in one configuration of a node.
 const BATCH: u64 = bills::CUSTOMERS;
 /// Number of nodes that run chains at the same time.

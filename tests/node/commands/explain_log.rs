@@ -241,6 +241,7 @@ mod capacity {
     #[ignore = "suite capacity: measures the memory of the release program"]
     fn a_million_lines_take_at_most_64_mb() {
         let memory_mb = check_long_log(1_000_000, 100 << 20);
+        // Twice the baseline of 32 MB.
         assert!(memory_mb <= 64.0, "{memory_mb} MB");
     }
 }

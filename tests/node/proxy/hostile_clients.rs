@@ -224,6 +224,7 @@ fn attack_http2(address: SocketAddr, connections: usize, attack: &Http2Attack) -
 }
 
 #[test]
+#[ignore = "suite isolation: a debug build is slow to read so much"]
 fn http2_attacks_exhaust_no_memory() {
     let mut edge = Edge::start("ulimit -v 524288");
     for attack in HTTP2_ATTACKS {
@@ -243,6 +244,7 @@ fn http2_attacks_exhaust_no_memory() {
 /// The connections have sent usual requests, so the node reads them without delay. It is paused while they attack, and so
 /// finds input on all of them at once.
 #[test]
+#[ignore = "suite isolation: a debug build is slow to read so much"]
 fn ordinary_http2_connections_that_attack_at_once_stay_within_the_borrowed_memory() {
     const USUAL_REQUESTS: u32 = 20;
     let mut edge = Edge::start("ulimit -m 262144");
@@ -347,6 +349,7 @@ fn unfinished_head(method: &str, count: usize, length: usize) -> String {
 }
 
 #[test]
+#[ignore = "suite isolation: a debug build is slow to read so much"]
 fn unfinished_heads_stay_within_the_memory_limit() {
     let large = unfinished_head("GET", 60, 990);
     check_peak_memory("large heads", &large, Transmission::Plain);

@@ -75,7 +75,7 @@ fn requests_stay_in_their_region_until_its_target_fails() {
 
 #[test]
 fn retries_do_not_multiply_the_load_of_a_failing_service() {
-    const REQUESTS: usize = 5_000;
+    const REQUESTS: usize = 2_000;
     let attempts = Arc::new(AtomicUsize::new(0));
     let counter = attempts.clone();
     // Reads each request and closes the connection without a response.

@@ -353,6 +353,7 @@ mod capacity {
         }
         let growth_mb = node.memory().peak_mb - before_mb;
         println!("the peak has grown by {growth_mb:.0} MB");
-        assert!(growth_mb <= 64.0);
+        // The baseline of 28 MB, and as much again for what the allocator has not yet returned.
+        assert!(growth_mb <= 56.0);
     }
 }

@@ -14,7 +14,7 @@ mod capacity {
     const LIMIT: u64 = 1_000;
     /// Number of requests that are sent together.
     const BATCH: u64 = 100;
-    /// Maximum size in bytes of the file, and of the table.
+    /// Maximum size in bytes of the file, and of the table. The table has a baseline of 37 MB, and grows between merges.
     const STORED_LEN_MAX: u64 = 150_000_000;
 
     /// Sends one request for each counter, and checks that it is the `nth` one.

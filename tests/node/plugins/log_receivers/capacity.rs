@@ -15,7 +15,8 @@ use crate::harness::time_limits::WAIT_MAX;
 const REQUESTS: usize = 50_000;
 /// Maximum size in bytes of the entries that wait in the queue.
 const QUEUE_BYTES: usize = 4 << 20;
-const GROWTH_MB_MAX: f64 = 30.0;
+/// The baseline of 12 MB, which includes the queue, and a margin of a half.
+const GROWTH_MB_MAX: f64 = 18.0;
 
 fn send(node: &Node, path: &str, count: usize) {
     Load::new([node.proxy; 4], 5_000)
