@@ -39,10 +39,5 @@ pub fn sleep(pause: Duration) -> BenchResult<()> {
         std::thread::sleep(part);
         remaining -= part;
     }
-    check()
-}
-
-/// Returns an error if a signal has arrived.
-pub fn check() -> BenchResult<()> {
     if INTERRUPTED.load(Ordering::Relaxed) { Err("interrupted".into()) } else { Ok(()) }
 }

@@ -1,18 +1,21 @@
-//! Code shared by the benchmark programs: other gateways, load generator and backend, an HTTP client, CPU time,
-//! counts of instructions and their baselines, medians, deterministic permutations, and signals.
+//! Code shared by the benchmark programs. `harness` and `scenario` are the kit of the tests; the other modules add loads,
+//! other gateways, and counts of instructions.
 
 pub mod baseline;
-pub mod client;
-pub mod cpu;
+pub mod cluster;
+pub mod cores;
+pub mod customer;
 pub mod event_loop;
 pub mod gateway;
+pub mod harness;
 pub mod interrupt;
 pub mod load;
-pub mod message;
+mod message;
 pub mod random;
+pub mod scenario;
 pub mod summary;
 pub mod valgrind;
 pub mod workload;
 
 /// The result of a benchmark function. Errors end the program and are printed.
-pub type BenchResult<T> = Result<T, Box<dyn std::error::Error>>;
+pub type BenchResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;

@@ -1,29 +1,46 @@
 //! The description of a load, and its result.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use rustls::ClientConfig;
 
-/// The requests that each gateway receives, and their pace.
-#[derive(Clone, Copy)]
-pub struct Load<'l> {
-    /// The requests of HTTP/1, sent in turn.
-    pub requests: &'l [Vec<u8>],
+use crate::workload::Workload;
+
+/// The requests that each gateway receives.
+pub struct Load {
+    /// The requests of HTTP/1, sent in turn or by a schedule.
+    pub requests: Vec<Vec<u8>>,
     /// Expected length of each response body in bytes.
     pub response_len: usize,
-    /// Number of connections to each gateway.
+    /// Number of connections to each gateway. With a schedule, the maximum of busy ones to all gateways.
     pub connections: usize,
     /// Whether each request has its own connection. The request is complete when the gateway has closed the connection.
     pub connection_per_request: bool,
-    /// Whether a connection is reused only after a response with `Connection: keep-alive`, as HTTP/1.0 clients do.
-    pub requires_keep_alive_header: bool,
-    pub pace: LoadPace,
-    pub duration: Duration,
-    /// Ends the load before its duration is over, when it becomes true.
-    pub stop: Option<&'l AtomicBool>,
+}
+
+impl Load {
+    pub fn of(workload: Workload) -> Self {
+        Self {
+            requests: vec![workload.request()],
+            response_len: workload.response_len(),
+            connections: workload.connections(),
+            connection_per_request: workload == Workload::Connect,
+        }
+    }
+}
+
+/// An entry of a schedule.
+pub struct Arrival {
+    /// Time since the start of the schedule.
+    pub due: Duration,
+    /// Index in the destinations.
+    pub destination: usize,
+    /// Index in the requests of the load.
+    pub request: usize,
 }
 
 /// When the next request is due.
@@ -60,18 +77,18 @@ pub struct LoadResult {
     pub succeeded: usize,
     /// Number of requests without a valid response of status 200 and the expected body length.
     pub failed: usize,
+    /// The statuses other than 200.
+    pub refusals: BTreeSet<u16>,
     pub seconds: f64,
-    /// Latencies in microseconds, sorted. Each is measured from the time at which the request was due.
-    pub latencies_us: Vec<u32>,
+    /// Each is measured from the time at which the request was due.
+    pub latencies_ms: Vec<f64>,
 }
 
-impl LoadResult {
-    /// Returns the latency that the given fraction of the requests does not exceed, or NaN if there were no requests.
-    pub fn percentile_us(&self, share: f64) -> f64 {
-        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a position in a list")]
-        let at = (self.latencies_us.len() as f64 * share) as usize;
-        self.latencies_us.get(at).or(self.latencies_us.last()).copied().map_or(f64::NAN, f64::from)
-    }
+/// Allows this process and its children as many connections as the hard limit of open files does.
+pub fn raise_file_limit() -> std::io::Result<()> {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    Ok(setrlimit(Resource::Nofile, limit)?)
 }
 
 /// Returns the order in which `count` gateways receive the volley with this number. Over `2 * count` volleys, each

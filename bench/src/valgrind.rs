@@ -16,10 +16,10 @@ impl InstructionCounter {
         Ok(Self { output: NamedTempFile::new()? })
     }
 
-    /// Returns a command that runs and counts `command`.
-    pub fn wrap(&self, command: &Command) -> Command {
+    /// Returns the words that go before the counted command.
+    pub fn tool(&self) -> Vec<String> {
         let output = format!("--cachegrind-out-file={}", self.output.path().display());
-        under(command, &["--tool=cachegrind", "--cache-sim=no", "--quiet", &output])
+        tool(&["--tool=cachegrind", "--cache-sim=no", "--quiet", &output])
     }
 
     /// Returns the count, after the process has ended.
@@ -37,18 +37,18 @@ pub fn version() -> BenchResult<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Returns a command that runs `command` under valgrind. Its environment has only the variables of `command` and `PATH`,
-/// because the size of the environment changes stack addresses, and the seeds of hash tables depend on addresses.
-pub fn under(command: &Command, options: &[&str]) -> Command {
-    let mut under = Command::new("env");
-    under.arg("-i").arg(format!("PATH={}", std::env::var("PATH").unwrap_or_default()));
-    for (name, value) in command.get_envs() {
-        if let Some(value) = value {
-            under.arg(format!("{}={}", name.to_string_lossy(), value.to_string_lossy()));
+/// Returns the words that run a command under valgrind. The command inherits only `PATH` and settings, because the size
+/// of the environment changes stack addresses, and the seeds of hash tables depend on addresses.
+pub fn tool(options: &[&str]) -> Vec<String> {
+    let mut words = vec!["env".to_owned()];
+    for (name, _) in std::env::vars() {
+        if name != "PATH" && !name.starts_with("TIDEGATE_") {
+            words.push(format!("--unset={name}"));
         }
     }
-    under.arg("valgrind").args(options).arg(command.get_program()).args(command.get_args());
-    under
+    words.push("valgrind".to_owned());
+    words.extend(options.iter().map(ToString::to_string));
+    words
 }
 
 fn summary(text: &str) -> Option<u64> {

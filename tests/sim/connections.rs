@@ -183,9 +183,6 @@ impl World {
         }
         let rtt_ms = self.network.rtt_us(me, peer) as f64 / 1e3;
         self.notice(me, Notice::Connected(peer, hello.incarnation));
-        if !self.has_members {
-            return;
-        }
         self.on_member_event(me, MemberEvent::Connected(hello));
         self.on_member_event(me, MemberEvent::Rtt { node_id: name.clone(), rtt_ms });
         self.on_replica_input(me, ReplicaInput::Connected { peer: name });

@@ -2,7 +2,7 @@
 //! network, and faults determined by a seed.
 //!
 //! `SEED=7 cargo test --test sim NAME -- --include-ignored` repeats a run that a failure named. Tests with `random` in
-//! their path are searches, whose seeds [`random`] selects. Slow tests are ignored: the suite `sim-large` runs those in
+//! their path are searches, whose seeds [`random`] selects. Slow tests are ignored: the suite `accuracy` runs those in
 //! modules named `large`, and the suite `sim` runs the others.
 //!
 //! After each step the simulation checks that the applied revisions of each node never decrease, that each frame comes

@@ -107,9 +107,6 @@ pub struct World {
     pub commits: Vec<TimedWrite>,
     /// Whether all bytes are counted, and not only those of the limits.
     pub count_frames: bool,
-    /// Whether nodes run their members and replicas. Without these, only the limits use the connections, and no node
-    /// detects a fault.
-    pub has_members: bool,
     /// Peers that a node disconnected because of a violation of the protocol: (node, peer, reason).
     pub disconnected: Vec<(usize, String, &'static str)>,
     /// Number of requests for missing changes.
@@ -139,7 +136,7 @@ pub struct World {
 impl World {
     pub fn new(count: usize, seed: u64, postgres: bool) -> Self {
         let mut world = Self {
-            network: Network::new(count, Delays::Regions { stretch: 1 }, seed),
+            network: Network::new(count, Delays::Regions, seed),
             connections: Connections::default(),
             calls: CallLog::default(),
             nodes: (0..count).map(|index| Node::new(index, postgres)).collect(),
@@ -147,7 +144,6 @@ impl World {
             oracle: BTreeMap::new(),
             commits: Vec::new(),
             count_frames: false,
-            has_members: true,
             disconnected: Vec::new(),
             pulls: 0,
             full_copies: 0,
@@ -168,9 +164,6 @@ impl World {
     pub fn start(&mut self, index: usize) {
         self.nodes[index].start(self.network.now_us);
         self.open_call_table(index);
-        if !self.has_members {
-            return;
-        }
         let offset = self.network.random.between(0, TICK_US);
         self.after(index, offset, Timer::Tick);
         self.after(index, offset * 9, Timer::Gossip);

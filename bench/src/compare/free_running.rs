@@ -1,19 +1,24 @@
 //! Load without a common pace: each gateway has a process of wrk, which sends a request as soon as it has a response.
 
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use tidegate_bench::BenchResult;
 use tidegate_bench::event_loop::EventLoop;
-use tidegate_bench::load::{Load, LoadDestination, LoadResult};
+use tidegate_bench::load::{LoadDestination, LoadResult};
+use tidegate_bench::workload::Workload;
 
 /// Runs a load on several gateways at once, and serves the backend at the same time. The results have no latencies.
-pub fn send_to_all(
+pub fn send(
     destinations: &[LoadDestination],
-    load: &Load<'_>,
+    workload: Workload,
+    duration: Duration,
     event_loop: &mut EventLoop,
 ) -> BenchResult<Vec<LoadResult>> {
-    let mut clients =
-        destinations.iter().map(|destination| start(destination, load)).collect::<BenchResult<Vec<_>>>()?;
+    let mut clients = destinations
+        .iter()
+        .map(|destination| start(destination, workload, duration))
+        .collect::<BenchResult<Vec<_>>>()?;
     event_loop.serve_until(|| clients.iter_mut().try_fold(true, |all, it| Ok(all && it.try_wait()?.is_some())))?;
     let result = |client: Child| {
         let report = String::from_utf8(client.wait_with_output()?.stdout)?;
@@ -22,20 +27,17 @@ pub fn send_to_all(
     clients.into_iter().map(result).collect()
 }
 
-fn start(destination: &LoadDestination, load: &Load<'_>) -> BenchResult<Child> {
-    let is_plain = destination.http2.is_none() && !load.connection_per_request;
-    let head = match load.requests {
-        [request] if is_plain => str::from_utf8(request)?.strip_suffix("\r\n\r\n"),
-        _ => None,
-    };
-    let mut lines = head.unwrap_or_default().lines();
-    let path = lines.next().and_then(|line| line.strip_prefix("GET ")?.strip_suffix(" HTTP/1.1"));
-    let path =
-        path.ok_or("--free-running needs a workload with one GET of HTTP/1.1, such as plain, limited or typical")?;
+fn start(destination: &LoadDestination, workload: Workload, duration: Duration) -> BenchResult<Child> {
+    if matches!(workload, Workload::H2 | Workload::Upload | Workload::Connect) {
+        return Err("--free-running needs GET requests on lasting connections of HTTP/1.1, as in plain".into());
+    }
     let mut wrk = Command::new("wrk");
-    wrk.args(["--threads=1", &format!("--connections={}", load.connections)]);
-    wrk.arg(format!("--duration={:.0}", load.duration.as_secs_f64().ceil()));
-    wrk.args(lines.flat_map(|line| ["--header", line])).arg(format!("http://{}{path}", destination.address));
+    wrk.args(["--threads=1", &format!("--connections={}", workload.connections())]);
+    wrk.arg(format!("--duration={:.0}", duration.as_secs_f64().ceil()));
+    for (name, value) in workload.headers() {
+        wrk.arg("--header").arg(format!("{name}: {value}"));
+    }
+    wrk.arg(format!("http://{}{}", destination.address, workload.path()));
     let started = wrk.stdout(Stdio::piped()).spawn();
     Ok(started.map_err(|error| format!("cannot run wrk: {error}: install it with `apt-get install wrk`"))?)
 }

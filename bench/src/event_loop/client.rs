@@ -12,9 +12,9 @@ pub trait LoadClient: Send {
     fn batch_len(&self) -> usize;
 
     /// Sends requests that were due at `due`, on an idle connection. An error is reported by a later event.
-    fn start(&mut self, load: &Load<'_>, request: usize, due: Instant);
+    fn start(&mut self, load: &Load, request: usize, due: Instant);
 
-    fn handle(&mut self, event: &Event, load: &Load<'_>, buffer: &mut [u8]) -> EventResult;
+    fn handle(&mut self, event: &Event, load: &Load, buffer: &mut [u8]) -> EventResult;
 }
 
 /// Result of handling an event on a connection of the load.
@@ -24,6 +24,8 @@ pub enum EventResult {
         due: Instant,
         reusable: bool,
     },
+    /// The response has this status instead of 200.
+    Refused(u16),
     Failed,
     /// The gateway has closed an idle connection, or sent data on it.
     Closed,

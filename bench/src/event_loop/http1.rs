@@ -36,13 +36,13 @@ impl LoadClient for Http1LoadClient {
         1
     }
 
-    fn start(&mut self, load: &Load<'_>, request: usize, due: Instant) {
+    fn start(&mut self, load: &Load, request: usize, due: Instant) {
         self.state = RequestState::Busy { request, written: 0, due };
         self.response = MessageReader::default();
         let _ = self.write(load);
     }
 
-    fn handle(&mut self, event: &Event, load: &Load<'_>, buffer: &mut [u8]) -> EventResult {
+    fn handle(&mut self, event: &Event, load: &Load, buffer: &mut [u8]) -> EventResult {
         if event.is_writable() && self.write(load).is_err() {
             return EventResult::Failed;
         }
@@ -67,13 +67,7 @@ impl LoadClient for Http1LoadClient {
                     continue;
                 }
                 self.state = RequestState::Idle;
-                let head = self.response.head;
-                let reusable = !head.closes && (head.keeps_alive || !load.requires_keep_alive_header);
-                return if self.is_expected_response(load) {
-                    EventResult::Answered { due, reusable }
-                } else {
-                    EventResult::Failed
-                };
+                return self.outcome(load, due, !self.response.head.closes);
             }
             if len < buffer.len() && !event.is_read_closed() {
                 return EventResult::Unchanged;
@@ -88,21 +82,24 @@ impl Http1LoadClient {
     }
 
     /// Handles the end of a connection that the gateway has closed.
-    fn on_closed(&self, load: &Load<'_>) -> EventResult {
+    fn on_closed(&self, load: &Load) -> EventResult {
         match self.state {
-            RequestState::Closing { due } if self.is_expected_response(load) => {
-                EventResult::Answered { due, reusable: false }
-            }
-            RequestState::Closing { .. } | RequestState::Busy { .. } => EventResult::Failed,
+            RequestState::Closing { due } => self.outcome(load, due, false),
+            RequestState::Busy { .. } => EventResult::Failed,
             RequestState::Idle => EventResult::Closed,
         }
     }
 
-    fn is_expected_response(&self, load: &Load<'_>) -> bool {
-        self.response.head.status == 200 && self.response.body_len == load.response_len
+    /// Judges a complete response.
+    fn outcome(&self, load: &Load, due: Instant, reusable: bool) -> EventResult {
+        match self.response.head.status {
+            200 if self.response.head.body_len == load.response_len => EventResult::Answered { due, reusable },
+            200 => EventResult::Failed,
+            status => EventResult::Refused(status),
+        }
     }
 
-    fn write(&mut self, load: &Load<'_>) -> io::Result<()> {
+    fn write(&mut self, load: &Load) -> io::Result<()> {
         let RequestState::Busy { request, written, .. } = &mut self.state else { return Ok(()) };
         let bytes = &load.requests[*request];
         while *written < bytes.len() {

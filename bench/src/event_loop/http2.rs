@@ -71,13 +71,13 @@ impl LoadClient for Http2LoadClient {
         STREAMS
     }
 
-    fn start(&mut self, _: &Load<'_>, _: usize, due: Instant) {
+    fn start(&mut self, _: &Load, _: usize, due: Instant) {
         self.due = Some(due);
         self.session.request();
         let _ = self.write();
     }
 
-    fn handle(&mut self, _: &Event, load: &Load<'_>, _: &mut [u8]) -> EventResult {
+    fn handle(&mut self, _: &Event, load: &Load, _: &mut [u8]) -> EventResult {
         let is_open = self.read().and_then(|()| self.write()).is_ok();
         match self.due {
             None if is_open => EventResult::Unchanged,

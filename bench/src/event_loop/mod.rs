@@ -3,9 +3,6 @@
 //! Both run on the core that no gateway uses. In one event loop, a request costs them four system calls and no switch
 //! between threads, so the gateways limit the rate, and not the load. A load with a fixed rate polls for events without
 //! sleeping, because it has the core for itself.
-//!
-//! A load that another thread ends shares its core with that thread, and yields whenever there is nothing to do.
-//! Otherwise the other thread would get whole time slices, and responses that arrive in the meantime would look late.
 
 mod backend;
 mod client;
@@ -16,20 +13,19 @@ mod socket;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 use socket2::SockRef;
 
-use crate::BenchResult;
 use crate::event_loop::backend::BackendConnection;
 use crate::event_loop::client::{EventResult, LoadClient};
 use crate::event_loop::http1::Http1LoadClient;
 use crate::event_loop::http2::Http2LoadClient;
-use crate::load::{Load, LoadDestination, LoadPace, LoadResult, volley_order};
-use crate::message;
+use crate::load::{Arrival, Load, LoadDestination, LoadPace, LoadResult, volley_order};
+use crate::summary::percentile;
+use crate::{BenchResult, interrupt};
 
 /// One thread that plays both the clients of the gateways and the backend behind them.
 pub struct EventLoop {
@@ -37,7 +33,7 @@ pub struct EventLoop {
     events: Events,
     listener: TcpListener,
     pub backend: SocketAddr,
-    pub(crate) response: Vec<u8>,
+    response: Vec<u8>,
     slots: Vec<ConnectionSlot>,
     free_slots: Vec<usize>,
     lanes: Vec<Lane>,
@@ -65,13 +61,24 @@ struct Lane {
 const LISTENER: Token = Token(usize::MAX);
 /// Backlog of the backend. All gateways open their connections during the first volley, while none is accepted.
 const BACKLOG: i32 = 4096;
-/// Maximum time to wait for responses after the end of the load.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time to wait for responses.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest wait for events without a look at the clock.
+const POLL_TIMEOUT: Duration = Duration::from_millis(10);
 /// Number of failed requests of one gateway after which a load ends.
 const FAILED_MAX: usize = 10_000;
 
+/// Starts a backend in a thread that runs until the program ends, for clients that block or sleep. Returns its address.
+pub fn spawn_backend(response_len: usize) -> io::Result<SocketAddr> {
+    let mut event_loop = EventLoop::open(response_len)?;
+    let address = event_loop.backend;
+    // After an error, the requests fail.
+    std::thread::spawn(move || while event_loop.handle_events(Duration::from_secs(60), None).is_ok() {});
+    Ok(address)
+}
+
 impl EventLoop {
-    /// Starts the backend. At first its responses have bodies of `response_len` bytes.
+    /// Starts the backend. Its responses have bodies of `response_len` bytes.
     pub fn open(response_len: usize) -> io::Result<EventLoop> {
         let poll = Poll::new()?;
         let listener = std::net::TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0)))?;
@@ -80,82 +87,88 @@ impl EventLoop {
         let mut listener = TcpListener::from_std(listener);
         let backend = listener.local_addr()?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
-        let mut event_loop = EventLoop {
+        let head = format!("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: {response_len}\r\n\r\n");
+        Ok(EventLoop {
             poll,
             events: Events::with_capacity(256),
             listener,
             backend,
-            response: Vec::new(),
+            response: (head + &"x".repeat(response_len)).into_bytes(),
             slots: Vec::new(),
             free_slots: Vec::new(),
             lanes: Vec::new(),
             buffer: vec![0; 256 * 1024].into(),
-        };
-        event_loop.respond_with(response_len);
-        Ok(event_loop)
-    }
-
-    /// Sets the response of the backend to all requests.
-    pub fn respond_with(&mut self, body_len: usize) {
-        let head = format!("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: {body_len}\r\n\r\n");
-        self.response = head.into_bytes();
-        self.response.resize(self.response.len() + body_len, b'x');
-    }
-
-    /// Sets the response of the backend to a chunked body of `body_len` bytes in chunks of `chunk_len` bytes.
-    pub fn respond_in_chunks(&mut self, body_len: usize, chunk_len: usize) {
-        let head = "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n";
-        self.response = head.as_bytes().to_vec();
-        message::push_chunked(&mut self.response, body_len, chunk_len);
+        })
     }
 
     /// Serves the backend until `is_ended` returns true. Calls `is_ended` after each batch of events, at least every 10
     /// ms.
     pub fn serve_until(&mut self, mut is_ended: impl FnMut() -> io::Result<bool>) -> BenchResult<()> {
         while !is_ended()? {
-            self.handle_events(Duration::from_millis(10), None)?;
+            self.handle_events(POLL_TIMEOUT, None)?;
         }
         Ok(())
     }
 
-    /// Runs a load on new connections to one gateway, and serves the backend at the same time.
-    pub fn send(&mut self, destination: impl Into<LoadDestination>, load: &Load<'_>) -> BenchResult<LoadResult> {
-        let results = self.send_to_all(&[destination.into()], load);
-        self.close_clients();
-        Ok(results?.pop().unwrap_or_default())
-    }
-
     /// Runs a load on several gateways at once, and serves the backend at the same time. Returns the result of each.
     /// The connections stay open for the next load, until [`EventLoop::close_clients`].
-    pub fn send_to_all(&mut self, destinations: &[LoadDestination], load: &Load<'_>) -> BenchResult<Vec<LoadResult>> {
+    pub fn send(
+        &mut self,
+        destinations: &[LoadDestination],
+        load: &Load,
+        pace: LoadPace,
+        duration: Duration,
+    ) -> BenchResult<Vec<LoadResult>> {
         let lanes: Vec<usize> = destinations.iter().map(|destination| self.begin_lane(destination)).collect();
-        let wait = if matches!(load.pace, LoadPace::Rate(_)) { Duration::ZERO } else { Duration::from_millis(10) };
+        let wait = if matches!(pace, LoadPace::Rate(_)) { Duration::ZERO } else { POLL_TIMEOUT };
         let start = Instant::now();
-        let (mut end, mut turn) = (start + load.duration, 0);
-        loop {
-            let now = Instant::now();
-            let is_stopped = load.stop.is_some_and(|stop| stop.load(Ordering::Relaxed));
-            if is_stopped || self.lanes.iter().any(|lane| lane.result.failed > FAILED_MAX) {
-                end = end.min(now);
-            }
-            let is_busy = self.lanes.iter().any(|lane| lane.busy > 0);
-            if now >= end && (!is_busy || now > end + RESPONSE_TIMEOUT) {
-                break;
-            }
-            if now < end && !(is_busy && load.pace == LoadPace::Volleys) {
-                volley_order(turn, lanes.len()).try_for_each(|at| self.start_due(lanes[at], load, start, now))?;
+        let mut turn = 0;
+        while start.elapsed() < duration && self.lanes.iter().all(|lane| lane.result.failed <= FAILED_MAX) {
+            if pace != LoadPace::Volleys || self.busy() == 0 {
+                for at in volley_order(turn, lanes.len()) {
+                    self.start_due(lanes[at], load, pace, start)?;
+                }
                 turn += 1;
             }
-            if self.handle_events(wait, Some(load))? == 0 && load.stop.is_some() {
-                std::thread::yield_now();
+            self.handle_events(wait, Some(load))?;
+        }
+        self.wait_until_at_most(0, load)?;
+
+        let seconds = start.elapsed().as_secs_f64();
+        Ok(lanes.iter().map(|lane| self.lanes[*lane].take_result(seconds)).collect())
+    }
+
+    /// Sends each request when it is due, whether or not the earlier ones have responses, and sleeps in between. All
+    /// must succeed. Returns the 99th percentile of the delays with which they were sent, in ms.
+    pub fn send_scheduled(
+        &mut self,
+        destinations: &[LoadDestination],
+        load: &Load,
+        arrivals: &[Arrival],
+    ) -> BenchResult<f64> {
+        let lanes: Vec<usize> = destinations.iter().map(|destination| self.begin_lane(destination)).collect();
+        let mut delays_ms = Vec::with_capacity(arrivals.len());
+        let start = Instant::now();
+        for arrival in arrivals {
+            let due = start + arrival.due;
+            // Not the timeout of epoll, whose whole milliseconds would send the requests in bursts.
+            interrupt::sleep(due.saturating_duration_since(Instant::now()))?;
+            self.handle_events(Duration::ZERO, Some(load))?;
+            self.wait_until_at_most(load.connections - 1, load)?;
+
+            let lane = lanes[arrival.destination];
+            let last_used = self.lanes[lane].idle.pop_back();
+            self.start_request(lane, last_used, load, arrival.request, due)?;
+            delays_ms.push(due.elapsed().as_secs_f64() * 1e3);
+        }
+        self.wait_until_at_most(0, load)?;
+
+        for Lane { result: LoadResult { failed, refusals, .. }, .. } in &self.lanes {
+            if *failed > 0 {
+                return Err(format!("{failed} requests to a node have failed, with the statuses {refusals:?}").into());
             }
         }
-        let seconds = start.elapsed().as_secs_f64();
-        let results = lanes.iter().map(|lane| self.lanes[*lane].take_result(seconds)).collect();
-        if self.lanes.iter().any(|lane| lane.busy > 0) {
-            self.close_clients();
-        }
-        Ok(results)
+        Ok(percentile(delays_ms, 99))
     }
 
     /// Closes all connections of the load.
@@ -168,6 +181,22 @@ impl EventLoop {
         self.lanes.clear();
     }
 
+    /// Returns the number of connections with a running request.
+    fn busy(&self) -> usize {
+        self.lanes.iter().map(|lane| lane.busy).sum()
+    }
+
+    fn wait_until_at_most(&mut self, busy: usize, load: &Load) -> BenchResult<()> {
+        let start = Instant::now();
+        while self.busy() > busy {
+            if start.elapsed() > RESPONSE_TIMEOUT {
+                return Err(format!("{} requests have no response after {RESPONSE_TIMEOUT:?}", self.busy()).into());
+            }
+            self.handle_events(POLL_TIMEOUT, Some(load))?;
+        }
+        Ok(())
+    }
+
     /// Prepares the lane of a gateway for a load, and returns its index.
     fn begin_lane(&mut self, destination: &LoadDestination) -> usize {
         let known = self.lanes.iter().position(|lane| lane.destination.address == destination.address);
@@ -176,31 +205,45 @@ impl EventLoop {
             self.lanes.push(Lane { destination, idle: VecDeque::new(), busy: 0, started: 0, result });
             self.lanes.len() - 1
         });
-        self.lanes[at].result.latencies_us.reserve(1 << 18);
+        self.lanes[at].result.latencies_ms.reserve(1 << 18);
         at
     }
 
     /// Opens the connections that a lane lacks, and sends all requests that are due and have a free connection.
-    fn start_due(&mut self, at: usize, load: &Load<'_>, start: Instant, now: Instant) -> BenchResult<()> {
+    fn start_due(&mut self, at: usize, load: &Load, pace: LoadPace, start: Instant) -> BenchResult<()> {
+        let now = Instant::now();
         while !load.connection_per_request && self.lanes[at].idle.len() + self.lanes[at].busy < load.connections {
             let slot = self.connect(at)?;
             self.lanes[at].idle.push_back(slot);
         }
         while self.lanes[at].busy < load.connections {
-            let due = match load.pace {
+            let due = match pace {
                 LoadPace::Rate(rate) => start + Duration::from_secs_f64(self.lanes[at].started as f64 / rate),
                 LoadPace::Closed | LoadPace::Volleys => now,
             };
             if due > now {
                 break;
             }
-            let slot = self.lanes[at].idle.pop_front().map_or_else(|| self.connect(at), Ok)?;
-            if let ConnectionSlot::Load { client, .. } = &mut self.slots[slot] {
-                let lane = &mut self.lanes[at];
-                client.start(load, lane.started % load.requests.len(), due);
-                lane.started += client.batch_len();
-                lane.busy += 1;
-            }
+            let idle = self.lanes[at].idle.pop_front();
+            self.start_request(at, idle, load, self.lanes[at].started % load.requests.len(), due)?;
+        }
+        Ok(())
+    }
+
+    /// Sends a request on the connection in the slot `idle`, or on a new one.
+    fn start_request(
+        &mut self,
+        lane: usize,
+        idle: Option<usize>,
+        load: &Load,
+        request: usize,
+        due: Instant,
+    ) -> BenchResult<()> {
+        let slot = idle.map_or_else(|| self.connect(lane), Ok)?;
+        if let ConnectionSlot::Load { client, .. } = &mut self.slots[slot] {
+            client.start(load, request, due);
+            self.lanes[lane].started += client.batch_len();
+            self.lanes[lane].busy += 1;
         }
         Ok(())
     }
@@ -228,8 +271,8 @@ impl EventLoop {
         Ok(at)
     }
 
-    /// Waits for events once, and handles them. Returns their number.
-    fn handle_events(&mut self, wait: Duration, load: Option<&Load<'_>>) -> BenchResult<usize> {
+    /// Waits for events once, and handles them.
+    fn handle_events(&mut self, wait: Duration, load: Option<&Load>) -> BenchResult<()> {
         let mut events = std::mem::replace(&mut self.events, Events::with_capacity(0));
         match self.poll.poll(&mut events, Some(wait)) {
             Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error.into()),
@@ -254,7 +297,7 @@ impl EventLoop {
             }
         }
         self.events = events;
-        Ok(self.events.iter().count())
+        Ok(())
     }
 
     fn accept(&mut self) -> io::Result<()> {
@@ -285,9 +328,13 @@ impl Lane {
             EventResult::Answered { due, reusable } => {
                 self.busy -= 1;
                 self.result.succeeded += requests;
-                self.result.latencies_us.push(u32::try_from(due.elapsed().as_micros()).unwrap_or(u32::MAX));
+                self.result.latencies_ms.push(due.elapsed().as_secs_f64() * 1e3);
                 self.idle.extend(reusable.then_some(slot));
                 reusable
+            }
+            EventResult::Refused(status) => {
+                self.result.refusals.insert(status);
+                self.record(slot, &EventResult::Failed, requests)
             }
             EventResult::Failed => {
                 self.busy -= 1;
@@ -301,11 +348,9 @@ impl Lane {
         }
     }
 
-    /// Returns the result of a load that has ended. Requests that are still running count as failed.
+    /// Returns the result of a load that has ended.
     fn take_result(&mut self, seconds: f64) -> LoadResult {
-        let mut result = std::mem::take(&mut self.result);
-        result.failed = std::mem::take(&mut self.started) - result.succeeded;
-        result.latencies_us.sort_unstable();
-        LoadResult { seconds, ..result }
+        self.started = 0;
+        LoadResult { seconds, ..std::mem::take(&mut self.result) }
     }
 }

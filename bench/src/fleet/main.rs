@@ -1,66 +1,62 @@
 //! `tidegate-bench-fleet`: starts a cluster of many nodes on this machine, and measures how long it takes to form, what
-//! it costs while idle, how fast changes spread, and how it recovers from failures.
+//! it costs while idle, how fast changes spread, and how soon it notices a failure.
 //!
 //! Each node is a process of its own with the embedded store, so its CPU time is exact. The fleet is that of the tests,
 //! whose relay delays all packets between nodes. The relay and the requests of this program use the same cores as the
 //! nodes.
 #![allow(clippy::print_stdout)]
 
-mod churn;
-mod cpu_limit;
-mod fleet;
-mod harness;
 mod measurements;
-mod options;
-mod scenario;
 
-use std::process::ExitCode;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::builder::RangedU64ValueParser;
+use clap::{Parser, ValueEnum};
 use tidegate_bench::gateway::tidegate;
+use tidegate_bench::harness::fleet::Fleet;
 use tidegate_bench::{BenchResult, interrupt};
 
-use crate::harness::fleet::{Fleet, node_name};
-use crate::options::FleetOptions;
+const ROUND_TRIP: Duration = Duration::from_millis(100);
 
-fn main() -> BenchResult<ExitCode> {
-    let options = FleetOptions::parse();
-    interrupt::listen()?;
-    let mut fleet = prepare(&options)?;
-    measurements::form(&mut fleet, options.cpu_percent.map(|percent| percent / 100.0))?;
-    if options.includes("idle") {
-        measurements::idle(&fleet)?;
-    }
-    if options.includes("writes") {
-        measurements::writes(&fleet)?;
-    }
-    if let Some(churn_s) = options.churn_s {
-        churn::measure(&fleet, Duration::from_secs(churn_s))?;
-    }
-    if options.includes("cut") {
-        measurements::cut(&fleet, Duration::from_secs(options.cut_s))?;
-    }
-    if options.includes("kill") {
-        measurements::kill(&mut fleet)?;
-    }
-    Ok(ExitCode::SUCCESS)
+/// Starts a cluster of many nodes on this machine, and measures its start, idle cost, replication and failure detection
+#[derive(Parser)]
+#[command(name = "tidegate-bench-fleet")]
+struct Options {
+    /// Number of nodes, 2 to 250
+    #[arg(long, value_name = "N", default_value = "35")]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(2..=250))]
+    nodes: usize,
+    /// Measurements after the start
+    #[arg(long, value_name = "PARTS", value_delimiter = ',', default_value = "idle,writes,kill")]
+    only: Vec<Part>,
+    /// The program to measure [default: tidegate in the folder of this program]
+    #[arg(long, value_name = "PROGRAM")]
+    tidegate: Option<PathBuf>,
 }
 
-/// Prepares the nodes without starting them.
-fn prepare(options: &FleetOptions) -> BenchResult<Fleet> {
-    let program = tidegate::program(options.tidegate.clone())?;
-    let mut fleet = Fleet::for_measurements(&program, options.nodes, Duration::from_millis(options.rtt_ms));
-    for (number, node) in fleet.nodes.iter_mut().enumerate() {
-        if let Some(tombstones) = options.tombstones {
-            node.change_setting("tombstones_max", &tombstones.to_string());
-        }
-        if let Some(folder) = &options.logs {
-            std::fs::create_dir_all(folder)?;
-            let log = folder.canonicalize()?.join(format!("{}.log", node_name(number)));
-            std::fs::write(&log, "")?;
-            std::os::unix::fs::symlink(log, node.log_path())?;
-        }
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+enum Part {
+    Idle,
+    Writes,
+    Kill,
+}
+
+fn main() -> BenchResult<()> {
+    let options = Options::parse();
+    interrupt::listen()?;
+    let program = tidegate::program(options.tidegate.as_deref())?;
+    let mut fleet = Fleet::for_measurements(&program, options.nodes, ROUND_TRIP);
+
+    measurements::form(&mut fleet)?;
+    if options.only.contains(&Part::Idle) {
+        measurements::idle(&fleet)?;
     }
-    Ok(fleet)
+    if options.only.contains(&Part::Writes) {
+        measurements::writes(&fleet)?;
+    }
+    if options.only.contains(&Part::Kill) {
+        measurements::kill(&mut fleet)?;
+    }
+    Ok(())
 }

@@ -4,16 +4,14 @@ use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use tidegate_bench::client;
-use tidegate_bench::random;
-use tidegate_bench::{BenchResult, cpu, interrupt};
+use tidegate_bench::gateway::tidegate;
+use tidegate_bench::harness::fleet::{Fleet, node_name};
+use tidegate_bench::harness::gauges;
+use tidegate_bench::harness::process::Node;
+use tidegate_bench::scenario::client::Client;
+use tidegate_bench::summary::percentile;
+use tidegate_bench::{BenchResult, interrupt, random};
 
-use crate::cpu_limit::CpuLimit;
-use crate::harness::fleet::{Fleet, node_name};
-use crate::harness::process::Node;
-
-/// Maximum time until the cluster has formed, or has recovered from a failure.
-const COMPLETE_MAX: Duration = Duration::from_secs(300);
 /// Time between the last event and the measurement of an idle cluster.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 const IDLE_TIME: Duration = Duration::from_secs(30);
@@ -24,131 +22,51 @@ const WRITE_PAUSE: Duration = Duration::from_millis(200);
 /// Number of nodes that are observed per change. With more of them, the requests of the observers would use most of the
 /// CPU time.
 const OBSERVERS: usize = 4;
-/// Interval at which an observer sends requests.
-const OBSERVER_INTERVAL: Duration = Duration::from_millis(2);
-/// Number of nodes that get a write while all links are cut.
-const CUT_WRITERS: usize = 3;
-/// Maximum time for a change to reach all nodes.
-const WRITE_MAX: Duration = Duration::from_secs(20);
 
-/// Starts all nodes at once, and measures the time until each of them sees all others. `cpu_share`: maximum share of a
-/// core for each node meanwhile.
-pub fn form(fleet: &mut Fleet, cpu_share: Option<f64>) -> BenchResult<()> {
+/// Starts all nodes at once, and measures the time until each of them sees all others.
+pub fn form(fleet: &mut Fleet) -> BenchResult<()> {
     let start = Instant::now();
     fleet.nodes.iter_mut().for_each(Node::start);
-    let limit = cpu_share.map(|share| CpuLimit::start(fleet.nodes.iter().map(Node::pid).collect(), share));
-    fleet.until_complete(COMPLETE_MAX)?;
-    let taken = start.elapsed();
-    drop(limit);
-    print("formed", &format!("{:.1} s, {:.1} s CPU time of all nodes", taken.as_secs_f64(), cpu_s(fleet)));
+    fleet.until_complete()?;
+    println!("formed: {:.1} s, {:.1} s CPU time of all nodes", start.elapsed().as_secs_f64(), cpu_s(fleet));
     Ok(())
 }
 
 /// Measures CPU time and traffic while nothing happens.
 pub fn idle(fleet: &Fleet) -> BenchResult<()> {
     interrupt::sleep(SETTLE_TIME)?;
-    let read =
-        || (Instant::now(), cpu_s(fleet), cpu::ticks_us(std::process::id()) / 1e6, fleet.relay.forwarded_in_total());
-    let (start, cpu_before, own_before, (packets_before, bytes_before)) = read();
+    let start = Instant::now();
+    let cpu_before_s = cpu_s(fleet);
+    let (_, bytes_before) = fleet.relay.forwarded_in_total();
     interrupt::sleep(IDLE_TIME)?;
-    let (end, cpu_after, own_after, (packets_after, bytes_after)) = read();
-    let (seconds, nodes) = ((end - start).as_secs_f64(), fleet.nodes.len() as f64);
+
+    let node_seconds = start.elapsed().as_secs_f64() * fleet.nodes.len() as f64;
+    let cpu_percent = (cpu_s(fleet) - cpu_before_s) / node_seconds * 100.0;
+    let (_, bytes) = fleet.relay.forwarded_in_total();
     // Each packet counts at its sender and at its receiver.
-    let per_node = |before: u64, after: u64| 2.0 * (after - before) as f64 / seconds / nodes;
-    print(
-        "idle, per node",
-        &format!(
-            "{:.2} % of a core, {:.1} kB/s and {:.0} packets/s in both directions (relay: {:.0} % of a core)",
-            (cpu_after - cpu_before) / seconds / nodes * 100.0,
-            per_node(bytes_before, bytes_after) / 1e3,
-            per_node(packets_before, packets_after),
-            (own_after - own_before) / seconds * 100.0,
-        ),
-    );
+    let kb_per_s = 2.0 * (bytes - bytes_before) as f64 / node_seconds / 1e3;
+    println!("idle, per node: {cpu_percent:.2} % of a core, {kb_per_s:.1} kB/s in both directions");
     Ok(())
 }
 
 /// Measures the time from the request that adds a route until the proxies of other nodes use the route.
 pub fn writes(fleet: &Fleet) -> BenchResult<()> {
-    let writer = &fleet.nodes[0];
-    writer.admin_ok("POST", "/services?wait=all", &json!({"name": "fleet", "url": "http://127.0.0.1:1"}));
+    let first = &fleet.nodes[0];
+    first.admin_ok("POST", "/services?wait=all", &json!({"name": "fleet", "url": "http://127.0.0.1:1"}));
     let termination = json!({"name": "request-termination", "config": {"status_code": 200}});
-    writer.admin_ok("POST", "/services/fleet/plugins?wait=all", &termination);
-    write_series(fleet, "write to effect", WRITE_PAUSE)?;
-    write_series(fleet, "the same without pauses", Duration::ZERO)
-}
+    first.admin_ok("POST", "/services/fleet/plugins?wait=all", &termination);
 
-/// Adds `WRITES` routes at random nodes, with `pause` after each, and prints the times until they were in use.
-fn write_series(fleet: &Fleet, label: &str, pause: Duration) -> BenchResult<()> {
-    let mut times = Vec::new();
+    let mut nodes: Vec<&Node> = fleet.nodes.iter().collect();
+    random::shuffle(&mut nodes);
+    let mut times_ms = Vec::new();
     for write in 0..WRITES {
-        let mut order = random::order(fleet.nodes.len());
-        let shift = write % order.len();
-        order.rotate_left(shift);
-        times.extend(write_time(fleet, &format!("/write-{}-{write}/", pause.as_millis()), order[0], &order[1..])?);
-        interrupt::sleep(pause)?;
+        let observed = &nodes[1..nodes.len().min(1 + OBSERVERS)];
+        times_ms.extend(write_times_ms(&format!("/write-{write}/"), nodes[0], observed)?);
+        nodes.rotate_left(1);
+        interrupt::sleep(WRITE_PAUSE)?;
     }
-    times.sort();
-    let ms = |share: f64| times[((times.len() - 1) as f64 * share).round() as usize].as_secs_f64() * 1e3;
-    print(label, &format!("p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms", ms(0.5), ms(0.99), ms(1.0)));
-    Ok(())
-}
-
-/// Adds a route at the node `writer`. Returns the times until the first nodes of `others` used it.
-fn write_time(fleet: &Fleet, path: &str, writer: usize, others: &[usize]) -> BenchResult<Vec<Duration>> {
-    let observers = &others[..others.len().min(OBSERVERS)];
-    let ready = Barrier::new(observers.len() + 1);
-    std::thread::scope(|scope| {
-        let observe = |node: &usize| {
-            let (node, ready) = (&fleet.nodes[*node], &ready);
-            scope.spawn(move || observe(node, path, ready).map_err(|error| error.to_string()))
-        };
-        let observers: Vec<_> = observers.iter().map(observe).collect();
-        ready.wait();
-        let start = Instant::now();
-        fleet.nodes[writer].admin_ok("POST", "/services/fleet/routes", &json!({"paths": [path]}));
-        let mut times = Vec::new();
-        for observer in observers {
-            let used = observer.join().map_err(|_| "an observer panicked")??;
-            times.push(used - start);
-        }
-        Ok(times)
-    })
-}
-
-/// Sends requests to the proxy of a node until it uses the route. Returns the time of the first such response.
-fn observe(node: &Node, path: &str, ready: &Barrier) -> BenchResult<Instant> {
-    let connected = client::connect(node.proxy);
-    ready.wait();
-    let (start, mut stream) = (Instant::now(), connected?);
-    while start.elapsed() < WRITE_MAX {
-        if client::send_request(&mut stream, "GET", path, b"")?.status == 200 {
-            return Ok(Instant::now());
-        }
-        std::thread::sleep(OBSERVER_INTERVAL);
-    }
-    Err(format!("the proxy at {} does not use the route {path}", node.proxy).into())
-}
-
-/// Cuts all links for a while, and writes on some nodes meanwhile. Measures the time from the end of the cut until
-/// all nodes are connected again and have the same configuration.
-pub fn cut(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
-    (0..fleet.nodes.len()).for_each(|from| (0..fleet.nodes.len()).for_each(|to| fleet.relay.cut_one_way(from, to)));
-    for (number, node) in fleet.nodes.iter().enumerate().take(CUT_WRITERS) {
-        node.admin_ok("POST", "/consumers", &json!({"username": node_name(number)}));
-    }
-    interrupt::sleep(duration)?;
-    let cpu_before = cpu_s(fleet);
-    fleet.relay.heal();
-    let taken = fleet.until_complete(COMPLETE_MAX)?;
-    print(
-        &format!("all links cut for {} s", duration.as_secs()),
-        &format!(
-            "recovered {:.1} s after the end, {:.1} s CPU time of all nodes",
-            taken.as_secs_f64(),
-            cpu_s(fleet) - cpu_before
-        ),
-    );
+    let [p50, p99, max] = [50, 99, 100].map(|percent| percentile(times_ms.iter().copied(), percent));
+    println!("write to effect: p50 {p50:.0} ms, p99 {p99:.0} ms, max {max:.0} ms");
     Ok(())
 }
 
@@ -156,18 +74,35 @@ pub fn cut(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
 pub fn kill(fleet: &mut Fleet) -> BenchResult<()> {
     drop(fleet.nodes.pop());
     let killed = node_name(fleet.nodes.len());
-    let taken = fleet.until_all("have noticed the end of a node", COMPLETE_MAX, |_, members| {
+    let taken = fleet.until_all("have noticed the end of a node", |_, members| {
         !members.iter().any(|member| member["node_id"] == *killed && member["state"] == "alive")
     })?;
-    print("killed node", &format!("noticed by all others after {:.1} s", taken.as_secs_f64()));
+    println!("killed node: noticed by all others after {:.1} s", taken.as_secs_f64());
     Ok(())
 }
 
-/// Returns the CPU time of all nodes in seconds.
-fn cpu_s(fleet: &Fleet) -> f64 {
-    fleet.nodes.iter().map(Node::pid).map(cpu::spent_us).sum::<f64>() / 1e6
+/// Adds a route at `writer`. Returns the time until each observed node used it.
+fn write_times_ms(path: &str, writer: &Node, observed: &[&Node]) -> BenchResult<Vec<f64>> {
+    let ready = Barrier::new(observed.len() + 1);
+    let observe = |node: &Node| {
+        ready.wait();
+        tidegate::wait_for_route(&mut Client::new(node.proxy, false), path, 200).map(|()| Instant::now())
+    };
+    std::thread::scope(|scope| {
+        let observers: Vec<_> = observed.iter().map(|node| scope.spawn(|| observe(node))).collect();
+        ready.wait();
+        let start = Instant::now();
+        writer.admin_ok("POST", "/services/fleet/routes", &json!({"paths": [path]}));
+
+        let mut times_ms = Vec::new();
+        for observer in observers {
+            let used = observer.join().map_err(|_| "an observer panicked")??;
+            times_ms.push((used - start).as_secs_f64() * 1e3);
+        }
+        Ok(times_ms)
+    })
 }
 
-fn print(label: &str, result: &str) {
-    println!("{label:<24} {result}");
+fn cpu_s(fleet: &Fleet) -> f64 {
+    fleet.nodes.iter().map(|node| gauges::cpu_time(node.pid()).as_secs_f64()).sum()
 }

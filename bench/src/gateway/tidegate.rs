@@ -1,209 +1,163 @@
-//! Tidegate, built from this workspace, or any other build of it.
+//! A single node of any build, with one worker and all its threads on the core of the gateways.
 
-use std::fmt::Write;
-use std::net::SocketAddr;
+use std::fs::File;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::BenchResult;
-use crate::gateway::{GatewayOptions, GatewayProgram, TlsFiles, free_address, version};
-use crate::workload::{KEY, ROUTES, SHARED_PATHS, TARGETS, WorkloadKind, prefix, tenant};
+use crate::cores::GATEWAY_CORE;
+use crate::gateway::certificates;
+use crate::harness::fleet::SECRET;
+use crate::harness::gauges::{self, Memory};
+use crate::harness::process::{Node, free_address};
+use crate::harness::signal::Signal;
+use crate::scenario::client::Client;
+use crate::workload::{KEY, Workload};
 
-/// Secret of a cluster. It has the form of 32 random bytes; from other secrets, each node would derive its keys with a
-/// password hash that takes 0.2 s and tens of megabytes.
-const CLUSTER_SECRET: &str = "3d1f86c0a97be25448d0f7136cbe92a05f7c3e81d4b60a9927e5c81f46ad70b3";
-
-/// Plugins in Lua: the name, the fields of the config, and the code of the phase `access`.
-const CUSTOM_PLUGINS: [(&str, &str, &str); 2] = [
-    (
-        "copy-header",
-        "{ from = { type = 'string', default = 'y' } }, { to = { type = 'string', default = 'x' } }",
-        "kong.service.request.set_header(config.to, kong.request.get_header(config.from))",
-    ),
-    (
-        "call-http",
-        "{ url = { type = 'string' } }",
-        "assert(assert(require('resty.http').new():request_uri(config.url)).status == 200)",
-    ),
-];
-
-/// Returns the build at `program`, or by default the one in the folder of this benchmark program.
-pub fn find(name: &str, program: Option<PathBuf>) -> BenchResult<GatewayProgram> {
-    let program = self::program(program)?;
-    Ok(GatewayProgram { name: name.to_owned(), version: version(&program, "version"), program, prepare })
-}
+/// Maximum time for a start or a response; enough for 100,000 entities or valgrind on a busy machine.
+pub const WAIT_MAX: Duration = Duration::from_secs(900);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Returns `named`, or by default the `tidegate` program in the folder of this benchmark program.
-pub fn program(named: Option<PathBuf>) -> BenchResult<PathBuf> {
-    let beside = || std::env::current_exe().map(|path| path.with_file_name("tidegate"));
-    let program = named.map_or_else(beside, Ok)?;
-    if program.is_file() {
-        Ok(program)
-    } else {
-        Err(format!("no program {}: build it with `cargo build --profile dist --workspace`", program.display()).into())
-    }
+pub fn program(named: Option<&Path>) -> BenchResult<PathBuf> {
+    let beside = std::env::current_exe()?.with_file_name("tidegate");
+    let program = named.unwrap_or(&beside);
+    let missing = |_| format!("no program {}: build it with `cargo build --release --workspace`", program.display());
+    Ok(program.canonicalize().map_err(missing)?)
 }
 
-fn prepare(program: &Path, setup: &GatewayOptions<'_>) -> BenchResult<Command> {
-    let mut command = node(program, setup.folder, setup.address, setup.tls, &configuration(setup))?;
-    if setup.workload.is_limited() {
-        command.env("TIDEGATE_CLUSTER_SECRET", CLUSTER_SECRET);
-        command.env("TIDEGATE_CLUSTER_LISTEN", free_address()?.to_string());
-    }
-    if setup.workload.kind == WorkloadKind::Typical {
-        command.env("TIDEGATE_PROXY_ACCESS_LOG", setup.folder.join("access.log"));
-    }
-    if setup.workload.name == "opentelemetry" {
-        command.env("TIDEGATE_TRACING_INSTRUMENTATIONS", "all");
-    }
-    if setup.workload.name == "custom-plugin" {
-        install_plugins(&mut command, setup.folder)?;
-    }
-    if setup.workload.is_balanced() {
-        let hosts = setup.folder.join("hosts");
-        let lines = (0..TARGETS).map(|number| format!("{} {}\n", setup.backend.ip(), target_host(number)));
-        std::fs::write(&hosts, lines.collect::<String>())?;
-        command.env("TIDEGATE_DNS_HOSTSFILE", hosts);
-    }
-    Ok(command)
+/// Prepares a node without a store.
+pub fn declarative(program: &Path, configuration: &Value) -> BenchResult<Node> {
+    let (mut node, file) = node_with_file(program, configuration)?;
+    node.change_setting("database", "off");
+    node.change_setting("declarative_config", &file.to_string_lossy());
+    Ok(node)
 }
 
-/// Returns the command for a node with one worker and `configuration` as its declarative configuration, without a
-/// store.
-pub fn node(
-    program: &Path,
-    folder: &Path,
-    address: SocketAddr,
-    tls: Option<&TlsFiles>,
-    configuration: &str,
-) -> BenchResult<Command> {
-    let file = folder.join("tidegate.json");
-    std::fs::write(&file, configuration)?;
-    let mut listen = format!("{address} reuseport backlog=16384");
-    let mut command = Command::new(program);
-    if let Some(tls) = tls {
-        write!(listen, ", {} http2 ssl reuseport backlog=16384", tls.address)?;
-        command.env("TIDEGATE_SSL_CERT", &tls.certificate).env("TIDEGATE_SSL_CERT_KEY", &tls.key);
+/// Prepares a node with the embedded store. Also returns the peak memory of `config db_import` in MB.
+pub fn imported(program: &Path, configuration: &Value) -> BenchResult<(Node, f64)> {
+    let (mut node, file) = node_with_file(program, configuration)?;
+    node.change_setting("database", "embedded");
+    let log = File::create(node.log_path())?;
+    let mut import = node.command("config db_import").arg(file).stdout(log.try_clone()?).stderr(log).spawn()?;
+
+    let mut peak_mb = 0.0;
+    while let Some(memory) = gauges::memory(import.id()) {
+        peak_mb = memory.peak_mb;
+        std::thread::sleep(POLL_INTERVAL);
     }
-    let settings = [
-        ("PREFIX", folder.join("data").display().to_string()),
-        ("DATABASE", "off".to_owned()),
-        ("DECLARATIVE_CONFIG", file.display().to_string()),
-        ("PROXY_LISTEN", listen),
-        ("ADMIN_LISTEN", "off".to_owned()),
-        ("STATUS_LISTEN", free_address()?.to_string()),
-        ("NGINX_WORKER_PROCESSES", "1".to_owned()),
-        ("PROXY_ACCESS_LOG", "off".to_owned()),
-        ("ADMIN_ACCESS_LOG", "off".to_owned()),
-        ("NGINX_HTTP_KEEPALIVE_REQUESTS", "100000000".to_owned()),
-        ("UPSTREAM_KEEPALIVE_MAX_REQUESTS", "100000000".to_owned()),
-    ];
-    command.arg("start").envs(settings.map(|(name, value)| (format!("TIDEGATE_{name}"), value)));
-    Ok(command)
-}
-
-/// Writes the plugins of `CUSTOM_PLUGINS` to `folder`, and makes the node load them.
-pub fn install_plugins(command: &mut Command, folder: &Path) -> BenchResult<()> {
-    let mut names = "bundled".to_owned();
-    for (name, fields, access) in CUSTOM_PLUGINS {
-        let plugin = folder.join("kong/plugins").join(name);
-        std::fs::create_dir_all(&plugin)?;
-        let config = format!("{{ config = {{ type = 'record', fields = {{ {fields} }} }} }}");
-        std::fs::write(plugin.join("schema.lua"), format!("return {{ name = '{name}', fields = {{ {config} }} }}"))?;
-        let handler = format!("return {{ PRIORITY = 1, VERSION = '1.0', access = function(_, config) {access} end }}");
-        std::fs::write(plugin.join("handler.lua"), handler)?;
-        write!(names, ",{name}")?;
+    if !import.wait()?.success() {
+        return Err(format!("config db_import has failed: {}", node.log()).into());
     }
-    command.env("TIDEGATE_PLUGINS", names).env("TIDEGATE_LUA_PACKAGE_PATH", folder.join("?.lua"));
-    Ok(())
+    Ok((node, peak_mb))
 }
 
-/// Returns the host name of a target in the workload `balanced`.
-fn target_host(number: usize) -> String {
-    format!("target-{number}.bench")
-}
-
-fn configuration(setup: &GatewayOptions<'_>) -> String {
-    let plain = json!({"name": "plain", "paths": ["/plain"]});
-    let limited = json!({"name": "limited", "paths": ["/limited"]});
-    let key_auth = json!({"name": "key-auth"});
-    let limit = json!({"name": "rate-limiting", "config": {"minute": 1_000_000_000, "policy": "cluster"}});
-    let (routes, plugins) = match setup.workload.kind {
-        WorkloadKind::Limited | WorkloadKind::Hot => (vec![limited], json!([key_auth, limit])),
-        WorkloadKind::Typical => {
-            let cors = json!({"name": "cors", "config": {"origins": ["https://web.test"]}});
-            let metrics = json!({"status_code_metrics": true, "latency_metrics": true, "bandwidth_metrics": true});
-            let prometheus = json!({"name": "prometheus", "config": metrics});
-            (vec![limited], json!([key_auth, limit, cors, {"name": "correlation-id"}, prometheus]))
-        }
-        WorkloadKind::Routes => ((0..ROUTES).map(route).collect(), json!([key_auth, limit])),
-        WorkloadKind::Plugins(setup) => (vec![plain], serde_json::from_str(setup.plugins).unwrap_or_default()),
-        WorkloadKind::Prompt(_) => {
-            let options = json!({"upstream_url": format!("http://{}", setup.backend)});
-            let config = json!({
-                "route_type": "llm/v1/chat",
-                "auth": {"header_name": "authorization", "header_value": KEY},
-                "model": {"provider": "openai", "name": "m", "options": options},
-            });
-            (vec![plain], json!([{"name": "ai-proxy", "config": config}]))
-        }
-        WorkloadKind::Plain
-        | WorkloadKind::Balanced
-        | WorkloadKind::Http2
-        | WorkloadKind::Upload(_)
-        | WorkloadKind::ChunkedUpload(_)
-        | WorkloadKind::ChunkedAnswer
-        | WorkloadKind::ConnectionPerRequest
-        | WorkloadKind::Http10
-        | WorkloadKind::Http10KeepAlive => (vec![plain], json!([])),
-    };
-    let (url, upstreams) = if setup.workload.is_balanced() {
-        let target = |number| json!({"target": format!("{}:{}", target_host(number), setup.backend.port())});
-        let targets: Vec<_> = (0..TARGETS).map(target).collect();
-        ("http://balanced".to_owned(), json!([{"name": "balanced", "targets": targets}]))
-    } else {
-        (format!("http://{}", setup.backend), json!([]))
-    };
-    // The other workloads also run on releases without hashed keys.
-    let hashed = (setup.workload.name == "hashed-key").then(|| json!({"key": "other-key", "hash_key": true}));
-    let keys: Vec<_> = [json!({"key": KEY})].into_iter().chain(hashed).collect();
-    let mut document = json!({
+/// Prepares a node for a workload. The baselines of instructions depend on these entities and settings.
+pub fn for_workload(program: &Path, workload: Workload, backend: SocketAddr) -> BenchResult<Node> {
+    let route = json!({"name": workload.route(), "paths": [format!("/{}", workload.route())]});
+    let configuration = json!({
         "_format_version": "3.0",
-        "services": [{"name": "s", "url": url, "routes": routes, "plugins": plugins}],
-        "upstreams": upstreams,
+        "services": [{"name": "s", "url": format!("http://{backend}"), "routes": [route], "plugins": workload.plugins()}],
         "consumers": [{
             "username": "bench",
-            "keyauth_credentials": keys,
+            "keyauth_credentials": [{"key": KEY}],
             "jwt_secrets": [{"key": "bench", "secret": "bench-secret"}],
             "acls": [{"group": "bench"}],
         }],
     });
-    if setup.workload.name.ends_with("-blocks") {
-        document["blocks"] = (1..10_000).map(block).collect();
-        document["consumers"] = json!([document["consumers"][0], {"username": "blocked", "blocks": [{"reason": "a"}]}]);
+
+    let mut node = declarative(program, &configuration)?;
+    node.change_setting("admin_listen", "off");
+    if workload.is_limited() {
+        node.change_setting("cluster_secret", SECRET);
+        node.change_setting("cluster_listen", &free_address().to_string());
     }
-    document.to_string()
+    if workload == Workload::Typical {
+        node.change_setting("proxy_access_log", &node.prefix().join("access.log").to_string_lossy());
+    }
+    if workload == Workload::H2 {
+        add_tls(&mut node)?;
+    }
+    Ok(node)
 }
 
-/// Returns the block `n`: of a user, or of a range that lacks the client's address.
-fn block(n: u16) -> serde_json::Value {
-    let [high, low] = n.to_be_bytes();
-    match n % 8 {
-        0 => json!({"subject": format!("user-{n}")}),
-        1 => json!({"subject": format!("user-{n}"), "issuer": "https://id.test"}),
-        2 | 3 => json!({"ip": format!("2001:db8:{n:x}::/{}", 48 + n % 81)}),
-        _ => json!({"ip": format!("{}.{high}.{low}.1/{}", 10 + n % 3 * 95, 16 + n % 17)}),
+/// Adds the listener for TLS and HTTP/2, with a certificate in the node's prefix.
+pub fn add_tls(node: &mut Node) -> BenchResult<()> {
+    let pem = certificates::create(node.prefix())?;
+    node.change_setting("ssl_cert", &pem.to_string_lossy());
+    node.change_setting("ssl_cert_key", &pem.to_string_lossy());
+    let options = "reuseport backlog=16384";
+    node.change_setting("proxy_listen", &format!("{} {options}, {} http2 ssl {options}", node.proxy, node.proxytls));
+    Ok(())
+}
+
+/// Puts the words of `tool` before the node's command line.
+pub fn run_under(node: &mut Node, tool: &[String]) {
+    let quoted: String = tool.iter().map(|word| format!("'{}' ", word.replace('\'', r"'\''"))).collect();
+    node.limits = Some(format!(r#"exec taskset -c {GATEWAY_CORE} {quoted}"$0" "$@""#));
+}
+
+/// Starts a node, and returns the time until its proxy is open.
+pub fn start(node: &mut Node) -> BenchResult<Duration> {
+    let start = Instant::now();
+    node.start();
+    wait_until_it_listens(node.pid(), node.proxy).map_err(|error| format!("{error}; its log:\n{}", node.log()))?;
+    Ok(start.elapsed())
+}
+
+/// Ends a node by a signal that it does not handle. After SIGKILL, valgrind could not write its counts or delete its pipes.
+pub fn abort(mut node: Node) {
+    node.signal(Signal::VTALARM);
+    node.wait_for_exit(WAIT_MAX);
+}
+
+/// Waits until a process accepts connections. Not `Node::wait_ready`, whose requests would add to the cost of a start.
+pub fn wait_until_it_listens(pid: u32, address: SocketAddr) -> BenchResult<()> {
+    let start = Instant::now();
+    while TcpStream::connect(address).is_err() {
+        if start.elapsed() > WAIT_MAX || gauges::memory(pid).is_none() {
+            return Err("the gateway does not accept connections".into());
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Returns the memory of a node, or an error with its log if it has ended.
+pub fn memory(node: &Node) -> BenchResult<Memory> {
+    Ok(gauges::memory(node.pid()).ok_or_else(|| format!("the node has ended; its log:\n{}", node.log()))?)
+}
+
+/// Sends requests until the proxy has a route for `path`. The route must respond with the status `expected`.
+pub fn wait_for_route(client: &mut Client, path: &str, expected: u16) -> BenchResult<()> {
+    let start = Instant::now();
+    loop {
+        let status = client.request("GET", path, &[], b"", WAIT_MAX).map_err(|error| error.text)?.status;
+        if status == expected {
+            return Ok(());
+        }
+        if status != 404 || start.elapsed() > WAIT_MAX {
+            return Err(format!("GET {path} has the status {status} instead of {expected}").into());
+        }
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Returns the route `n`. Even ones are distinguished by their path, odd ones by a header.
-pub fn route(n: usize) -> serde_json::Value {
-    if n.is_multiple_of(2) {
-        json!({"name": format!("r{n}"), "paths": [prefix(n)]})
-    } else {
-        let path = format!("/shared-{}", n % SHARED_PATHS);
-        json!({"name": format!("r{n}"), "paths": [path], "headers": {"x-tenant": [tenant(n)]}})
-    }
+/// Returns a node, and the path of a file with `configuration` in its prefix.
+fn node_with_file(program: &Path, configuration: &Value) -> BenchResult<(Node, PathBuf)> {
+    let mut node = Node::new([
+        ("nginx_worker_processes", "1"),
+        ("nginx_http_keepalive_requests", "100000000"),
+        ("upstream_keepalive_max_requests", "100000000"),
+    ]);
+    node.program = Some(program.into());
+    node.change_setting("proxy_listen", &format!("{} reuseport backlog=16384", node.proxy));
+    run_under(&mut node, &[]);
+
+    let file = node.prefix().join("bench.json");
+    std::fs::write(&file, configuration.to_string())?;
+    Ok((node, file))
 }

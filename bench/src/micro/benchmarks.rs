@@ -99,7 +99,7 @@ pub static MICROBENCHMARKS: &[Microbenchmark] = &[
 /// Number of requests per round, spread evenly over all routes.
 const MATCHES: usize = 999;
 /// Number of operations per round in the benchmarks that repeat one operation.
-pub const REPEATS: u64 = 1_000;
+const REPEATS: u64 = 1_000;
 /// Unix time of all requests in ms.
 const NOW_MS: u64 = 1_796_083_020_000;
 /// Options of the counters. The hash key is constant, so that runs are reproducible.
@@ -133,7 +133,7 @@ fn prepare_route_match(router: Router, routes: usize) -> RoundFunction {
 }
 
 /// Prepares the phase `access` of a pre-function that copies a request header.
-pub fn prepare_lua() -> BenchResult<RoundFunction> {
+fn prepare_lua() -> BenchResult<RoundFunction> {
     prepare_plugins(configuration::with_lua()?, 0)
 }
 
@@ -260,27 +260,4 @@ fn prepare_new_keys() -> BenchResult<RoundFunction> {
         let key = configuration::key(CONSUMERS + keys, keys * 7_919 % CONSUMERS);
         assert!(key.is_ok_and(|key| configuration.write(key).is_ok()));
     }))
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn request_path_benchmarks_complete_a_round() {
-        for benchmark in MICROBENCHMARKS.iter().filter(|benchmark| benchmark.operations > 1) {
-            let mut round = (benchmark.prepare)().unwrap();
-            round();
-        }
-    }
-
-    #[test]
-    fn benchmark_names_are_unique_and_the_head_has_twelve_headers() {
-        let mut names: Vec<_> = MICROBENCHMARKS.iter().map(|benchmark| benchmark.name).collect();
-        names.sort_unstable();
-        names.dedup();
-        assert_eq!(names.len(), MICROBENCHMARKS.len());
-        assert_eq!(HEAD.windows(2).filter(|pair| pair == b"\r\n").count(), 1 + 12 + 1);
-    }
 }

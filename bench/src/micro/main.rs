@@ -2,20 +2,16 @@
 //! in the repository. Instruction counts are reproducible, unlike times.
 //!
 //! Each benchmark runs in its own process under valgrind, once with some rounds and once with twice as
-//! many. The difference contains the rounds only, without the preparation. Two requirements concern time, so the
-//! program also measures some times without valgrind.
+//! many. The difference contains the rounds only, without the preparation.
 //!
 //! Marking the measured region by client requests of valgrind would need `unsafe`, and selecting it by function name
 //! would need a build without inlining.
 #![allow(clippy::print_stdout)]
 
 mod benchmarks;
-mod choices;
 mod configuration;
 mod requests;
 mod rounds;
-mod shapes;
-mod times;
 
 use std::process::ExitCode;
 
@@ -25,11 +21,10 @@ use tidegate_bench::{BenchResult, valgrind};
 
 use crate::benchmarks::{MICROBENCHMARKS, Microbenchmark};
 
-/// Maximum increase over the baseline in percent.
-const INCREASE_MAX: f64 = 5.0;
+const BASELINE: Baseline = Baseline::of_instructions("micro-baseline.json", 5.0);
 /// The first benchmark of each row takes at most this many times the instructions of the second.
 const RATIOS: [(&str, &str, f64); 2] = [
-    (benchmarks::MATCH_MANY, benchmarks::MATCH_FEW, times::SCALE_MAX),
+    (benchmarks::MATCH_MANY, benchmarks::MATCH_FEW, 3.0),
     (benchmarks::MATCH_EXPRESSIONS, benchmarks::MATCH_THOUSANDS, 2.0),
 ];
 
@@ -43,13 +38,9 @@ struct MicroOptions {
     /// Save the counts as the new baseline
     #[arg(long)]
     save: bool,
-    /// Run only benchmarks with this word in their name; --save then changes only their counts. `times` runs the
-    /// measurements of time, and `shapes` the time of the router by kind and number of routes
+    /// Run only benchmarks with this word in their name; --save then changes only their counts
     #[arg(long, value_name = "WORD")]
     only: Option<String>,
-    /// Omit the measurements of time
-    #[arg(long)]
-    no_times: bool,
     #[command(subcommand)]
     internal: Option<InternalCommand>,
 }
@@ -62,40 +53,25 @@ enum InternalCommand {
 }
 
 fn main() -> BenchResult<ExitCode> {
-    let MicroOptions { save, only, no_times, internal } = MicroOptions::parse();
+    let MicroOptions { save, only, internal } = MicroOptions::parse();
     if let Some(InternalCommand::Rounds { name, rounds }) = internal {
         return rounds::run(&name, rounds);
     }
     let only = only.unwrap_or_default();
-    if only == "shapes" {
-        return shapes::measure().map(|()| ExitCode::SUCCESS);
-    }
     let benchmarks: Vec<&Microbenchmark> =
         MICROBENCHMARKS.iter().filter(|benchmark| benchmark.name.contains(&only)).collect();
-    let mut is_within_limits = only == "times" || instructions(&benchmarks, save)?;
-    if !no_times && (only.is_empty() || only == "times") {
-        is_within_limits &= times::measure()?;
-    }
-    Ok(ExitCode::from(u8::from(!is_within_limits)))
-}
-
-/// Counts the instructions and compares them with the baseline. Returns whether all benchmarks are within their limits.
-fn instructions(benchmarks: &[&Microbenchmark], save: bool) -> BenchResult<bool> {
     if benchmarks.is_empty() {
         return Err("no benchmark has the word of --only in its name".into());
     }
     println!("instructions per operation, {}", valgrind::version()?);
-    let baseline = Baseline::read("micro-baseline.json")?;
     let mut counted = Vec::new();
     for benchmark in benchmarks {
         counted.push((benchmark.name, rounds::count(benchmark)?));
     }
 
-    let agrees = baseline.compare(&counted, INCREASE_MAX);
-    if save {
-        baseline.save(&counted)?;
-    }
-    Ok(print_ratios(&counted) && (agrees || save))
+    let agrees = BASELINE.check(&counted, save)?;
+    let scales = print_ratios(&counted);
+    Ok(if agrees && scales { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Prints the [`RATIOS`] whose benchmarks were counted. Returns whether all are within their limits.

@@ -13,9 +13,13 @@ pub const ROUNDS: &str = "rounds";
 
 /// Returns the number of instructions per operation.
 pub fn count(benchmark: &Microbenchmark) -> BenchResult<f64> {
-    let once = total(benchmark, benchmark.rounds)?;
-    let twice = total(benchmark, 2 * benchmark.rounds)?;
-    let more = twice.checked_sub(once).ok_or("invalid count: twice the rounds took fewer instructions")?;
+    let (once, twice) = std::thread::scope(|scope| {
+        let once = scope.spawn(|| total(benchmark, benchmark.rounds));
+        let twice = total(benchmark, 2 * benchmark.rounds);
+        (once.join(), twice)
+    });
+    let once = once.map_err(|_| "a counting thread panicked")??;
+    let more = twice?.checked_sub(once).ok_or("invalid count: twice the rounds took fewer instructions")?;
     Ok(more as f64 / (benchmark.rounds * benchmark.operations) as f64)
 }
 
@@ -30,11 +34,11 @@ pub fn run(name: &str, rounds: u64) -> BenchResult<ExitCode> {
 }
 
 fn total(benchmark: &Microbenchmark, rounds: u64) -> BenchResult<u64> {
-    let mut command = Command::new(std::env::current_exe()?);
-    command.args([ROUNDS, benchmark.name, &rounds.to_string()]);
-
     let counter = InstructionCounter::new()?;
-    let output = counter.wrap(&command).output()?;
+    let tool = counter.tool();
+    let mut command = Command::new(&tool[0]);
+    command.args(&tool[1..]).arg(std::env::current_exe()?);
+    let output = command.args([ROUNDS, benchmark.name, &rounds.to_string()]).output()?;
     if !output.status.success() {
         return Err(format!("{}: {}", benchmark.name, String::from_utf8_lossy(&output.stderr)).into());
     }

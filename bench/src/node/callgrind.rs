@@ -21,10 +21,10 @@ pub struct InstructionCounts {
     threads: BTreeMap<u32, u64>,
 }
 
-/// Returns a command that runs `command` under callgrind.
-pub fn under(command: &Command, prefix: &Path) -> Command {
+/// Returns the words that run a command under callgrind.
+pub fn tool(prefix: &Path) -> Vec<String> {
     let output = format!("--callgrind-out-file={}", prefix.display());
-    valgrind::under(command, &["--tool=callgrind", "--separate-threads=yes", &output])
+    valgrind::tool(&["--tool=callgrind", "--separate-threads=yes", &output])
 }
 
 impl Callgrind {

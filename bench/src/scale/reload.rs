@@ -1,104 +1,70 @@
-//! Measures latencies while a large configuration is replaced, and while one of its routes changes.
-//!
-//! Requests are sent at a fixed rate far below the node's maximum. Latencies are measured from the time at which a
-//! request was due. The measurement ends as soon as requests see the change, so that no time without a change affects
-//! the percentiles.
+//! Sends requests while a large configuration is replaced, and while one of its routes changes.
 
-use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::json;
 use tidegate_bench::BenchResult;
-use tidegate_bench::client;
-use tidegate_bench::event_loop::EventLoop;
-use tidegate_bench::load::{LoadPace, LoadResult};
+use tidegate_bench::event_loop::{self, EventLoop};
+use tidegate_bench::gateway::tidegate;
+use tidegate_bench::harness::process::Node;
+use tidegate_bench::load::{Load, LoadPace};
+use tidegate_bench::scenario::client::Client;
+use tidegate_bench::workload::{RESPONSE_LEN, Workload};
 
-use crate::node::{self, ConfigurationSize, MeasuredNode, NodeStore};
-use crate::table::ReloadResult;
+use crate::configuration::{self, ConfigurationSize};
 
-/// Requests per second.
-pub const RATE: f64 = 2_000.0;
-/// Number of changes in a measurement of single changes. During one change, only about a hundred requests are sent,
-/// which are too few for a 99th percentile.
+const ROUTES: usize = 10_000;
+/// Number of changes of a single route.
 const CHANGES: usize = 20;
-/// Duration of the load before the changes, and of that after them.
-const QUIET: Duration = Duration::from_secs(5);
-/// Maximum time until the proxy applies a change.
-const CHANGED_MAX: Duration = Duration::from_secs(120);
+/// Far below the node's maximum, because it builds configurations at a low priority.
+const PACE: LoadPace = LoadPace::Rate(2_000.0);
+/// Duration of the load between two checks for the end of the changes.
+const SLICE: Duration = Duration::from_millis(500);
 
-/// Replaces the whole configuration with `POST /config`, with one changed route.
-pub fn replace_configuration(program: &Path, routes: usize) -> BenchResult<ReloadResult> {
-    let size = ConfigurationSize { routes, ..ConfigurationSize::default() };
-    let mut event_loop = EventLoop::open(node::RESPONSE_LEN)?;
-    let (node, _) =
-        MeasuredNode::start(program, NodeStore::Off, false, &node::configuration(size, event_loop.backend, "a"))?;
-    let next = node::configuration(size, event_loop.backend, "b").to_string();
-    measure_phases(&node, &mut event_loop, 1, || {
-        match client::send_request(&mut client::connect(node.admin)?, "POST", "/config", next.as_bytes())?.status {
-            201 => wait_until_served(node.gateway.address, "b"),
-            status => Err(format!("unexpected status {status} for POST /config").into()),
-        }
-    })
-}
+pub fn fails_no_request(program: &Path) -> BenchResult<bool> {
+    let backend = event_loop::spawn_backend(RESPONSE_LEN)?;
+    let [old, new] = ["/old", "/new"].map(|path| ConfigurationSize::routes(ROUTES).generate(backend, path));
 
-/// Changes one route [`CHANGES`] times through the Admin API.
-pub fn change_routes(program: &Path, routes: usize) -> BenchResult<ReloadResult> {
-    let size = ConfigurationSize { routes, ..ConfigurationSize::default() };
-    let mut event_loop = EventLoop::open(node::RESPONSE_LEN)?;
-    let (node, _) =
-        MeasuredNode::start(program, NodeStore::Embedded, false, &node::configuration(size, event_loop.backend, "a"))?;
-    measure_phases(&node, &mut event_loop, CHANGES, || {
-        let mut admin = client::connect(node.admin)?;
+    let failed_in_post = failed_during("POST /config", tidegate::declarative(program, &old)?, |node| {
+        configuration::write(node, "POST", "/config", &new)?;
+        tidegate::wait_for_route(&mut Client::new(node.proxy, false), "/new", 200)
+    })?;
+
+    let (imported, _) = tidegate::imported(program, &old)?;
+    let failed_in_patches = failed_during("changes of a route", imported, |node| {
         for change in 0..CHANGES {
-            let body = json!({"paths": [format!("/changed-{change}")]}).to_string();
-            match client::send_request(&mut admin, "PATCH", "/routes/changed", body.as_bytes())?.status {
-                200 => wait_until_served(node.gateway.address, &change.to_string())?,
-                status => return Err(format!("unexpected status {status} for PATCH /routes/changed").into()),
-            }
+            let path = format!("/new-{change}/");
+            configuration::write(node, "PATCH", "/routes/changed", &json!({"paths": [path]}))?;
+            tidegate::wait_for_route(&mut Client::new(node.proxy, false), &path, 200)?;
         }
         Ok(())
-    })
-}
-
-fn measure_phases(
-    node: &MeasuredNode,
-    event_loop: &mut EventLoop,
-    changes: usize,
-    change: impl Fn() -> BenchResult<()> + Send + Sync,
-) -> BenchResult<ReloadResult> {
-    node.warm_up(event_loop)?;
-    let requests = [node::request("/plain/x")];
-    let quiet = node::load(&requests, LoadPace::Rate(RATE), QUIET);
-    let before = event_loop.send(node.gateway.address, &quiet)?;
-    let is_over = AtomicBool::new(false);
-    let (during, took) = std::thread::scope(|scope| {
-        let changing = scope.spawn(|| {
-            let start = Instant::now();
-            let changed = change().map_err(|error| error.to_string());
-            is_over.store(true, Ordering::Relaxed);
-            changed.map(|()| start.elapsed())
-        });
-        let mut load = node::load(&requests, LoadPace::Rate(RATE), CHANGED_MAX);
-        load.stop = Some(&is_over);
-        let during = event_loop.send(node.gateway.address, &load);
-        let took = changing.join().map_err(|_| "the thread that changes the configuration panicked")??;
-        Ok::<(LoadResult, Duration), Box<dyn std::error::Error>>((during?, took))
     })?;
-    let after = event_loop.send(node.gateway.address, &quiet)?;
-    Ok(ReloadResult { before, during, after, took_each: took / u32::try_from(changes)? })
+    Ok(failed_in_post + failed_in_patches == 0)
 }
 
-/// Waits until the proxy serves the changed route at its new path.
-fn wait_until_served(address: SocketAddr, changed: &str) -> BenchResult<()> {
-    let start = Instant::now();
-    let mut stream = client::connect(address)?;
-    loop {
-        match client::send_request(&mut stream, "GET", &format!("/changed-{changed}/x"), &[])?.status {
-            200 => return Ok(()),
-            404 if start.elapsed() < CHANGED_MAX => std::thread::sleep(Duration::from_millis(2)),
-            status => return Err(format!("unexpected status {status} for the changed route").into()),
+/// Returns the number of requests that fail before, during and after a change, on the same connections.
+fn failed_during(name: &str, mut node: Node, change: impl Fn(&Node) -> BenchResult<()> + Sync) -> BenchResult<usize> {
+    tidegate::start(&mut node)?;
+    let load = Load::of(Workload::Plain);
+    let mut clients = EventLoop::open(RESPONSE_LEN)?;
+    let mut send = || clients.send(&[node.proxy.into()], &load, PACE, SLICE);
+
+    let mut results = send()?;
+    std::thread::scope(|scope| {
+        let changing = scope.spawn(|| change(&node));
+        while !changing.is_finished() {
+            results.extend(send()?);
         }
-    }
+        changing.join().map_err(|_| "the thread that changes the configuration panicked")?
+    })?;
+    results.extend(send()?);
+
+    let succeeded: usize = results.iter().map(|result| result.succeeded).sum();
+    let failed = results.iter().map(|result| result.failed).sum();
+    println!(
+        "requests around {name}: {succeeded} succeeded, {failed} failed: {}",
+        if failed == 0 { "ok" } else { "FAILED" }
+    );
+    Ok(failed)
 }

@@ -1,14 +1,9 @@
-//! Checks the accuracy of rate limits in selected scenarios of the table, with fewer windows: `cargo test --release
-//! --test sim limits_accuracy -- --include-ignored`.
+//! Checks the required accuracy of each scenario of the table, mostly with fewer windows.
 
 use crate::limits::scenario::{Scenario, TrafficPattern};
-use crate::limits::table::scenarios;
+use crate::limits::table::{scenario, scenarios};
 use crate::limits::traffic::Distribution;
 use crate::random::Seeds;
-
-fn scenario(name: &str) -> Scenario {
-    scenarios().into_iter().find(|scenario| scenario.name == name).expect("a scenario of the table")
-}
 
 fn check(name: &str, windows: u64) {
     check_scenario(&Scenario { windows, ..scenario(name) });
@@ -19,13 +14,13 @@ fn check_scenario(scenario: &Scenario) {
     for seed in Seeds::fixed(1) {
         let result = scenario.run(seed);
         println!(
-            "{name}: {windows} windows, overshoot {:.2} % in the mean and {:.2} % in the worst window, {:.2} % of the limit used, {:.0} bytes/s per node, in {:.1} s",
+            "{name}: {windows} windows, overshoot {:.2} % in the mean and {:.2} % in the worst window, {:.2} % of the limit used, {:.0} bytes/s per node",
             result.mean_overshoot() * 100.0,
             result.worst_overshoot() * 100.0,
             result.mean_utilization() * 100.0,
             result.bytes_per_s,
-            result.real_s,
         );
+        assert!(!result.overshoot.is_empty(), "{name}: no window was measured");
         let broken = result.violations(&scenario.required);
         assert!(broken.is_empty(), "{name}: {}", broken.join("; "));
     }
@@ -62,8 +57,29 @@ mod large {
 
     #[test]
     #[ignore = "a large simulation"]
-    fn requests_of_ten_times_the_limit_exceed_it_only_slightly() {
-        check("zipf-10x", 6);
+    fn requests_far_above_the_limit_exceed_it_only_slightly() {
+        for name in ["zipf-10x", "even-10x", "zipf-2x", "far-zipf-10x"] {
+            check(name, 6);
+        }
+    }
+
+    #[test]
+    #[ignore = "a large simulation"]
+    fn a_limit_per_minute_is_nearly_exact() {
+        check("minute-zipf-10x", 1);
+        check("minute-zipf-1.1x", 1);
+    }
+
+    #[test]
+    #[ignore = "a large simulation"]
+    fn a_rolling_deploy_causes_at_most_10_percent_of_overshoot() {
+        check("deploy-5x", 36);
+    }
+
+    #[test]
+    #[ignore = "a large simulation"]
+    fn two_hundred_nodes_exceed_the_limit_only_slightly() {
+        check("200-nodes-10x", 2);
     }
 
     #[test]
@@ -75,7 +91,9 @@ mod large {
     #[test]
     #[ignore = "a large simulation"]
     fn requests_slightly_above_the_limit_use_nearly_all_of_it() {
-        check("zipf-1.1x", 4);
+        for name in ["zipf-1.1x", "moving-1.1x", "far-zipf-1.1x"] {
+            check(name, 4);
+        }
     }
 
     #[test]
@@ -87,17 +105,17 @@ mod large {
     #[test]
     #[ignore = "a large simulation"]
     fn the_end_of_a_partition_gives_waiting_requests_no_room_that_the_other_side_has_used() {
-        let result = scenario("partition-10x").run(1);
-        let [mean, worst] = [result.mean_overshoot(), result.worst_overshoot()];
-        println!("overshoot {mean:.4} in the mean and {worst:.4} at worst, {:.4} used", result.mean_utilization());
-        assert!(worst <= 0.268, "{:?}", result.overshoot);
+        check("partition-10x", 60);
     }
 
     /// The bound is the overshoot of a cluster in which no request waits for reports.
     #[test]
     #[ignore = "a large simulation"]
     fn waiting_requests_add_no_overshoot_to_the_windows_of_flash_crowds() {
-        let sums = Scenario { windows: 15, ..scenario("flash-zipf") }.run(1).summed_overshoot;
+        let crowds = Scenario { windows: 15, ..scenario("flash-zipf") };
+        let result = crowds.run(1);
+        assert_eq!(result.violations(&crowds.required), [""; 0]);
+        let sums = result.summed_overshoot;
         assert!(sums.iter().sum::<f64>() / 15.0 <= 0.0876, "{sums:?}");
     }
 }

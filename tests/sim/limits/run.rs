@@ -22,8 +22,6 @@ use crate::world::{Packet, Timer};
 
 /// Unix time in ms at the start of a simulation: the first second of a day.
 pub const START_MS: u64 = 1_767_225_600_000;
-/// Maximum number of nodes that run their members and replicas, whose memory grows with the square of this number.
-const MEMBERS_MAX: usize = 200;
 
 /// A rate limit with its traffic.
 #[derive(Debug)]
@@ -69,12 +67,12 @@ pub struct TrafficRun {
 impl TrafficRun {
     /// Starts nodes in the regions.
     pub fn new(nodes: usize, seed: u64) -> Self {
-        Self::with_delays(nodes, seed, Delays::Regions { stretch: 1 })
+        Self::with_delays(nodes, seed, Delays::Regions)
     }
 
     pub fn with_delays(nodes: usize, seed: u64, delays: Delays) -> Self {
         let mut cluster = LimitCluster::unstarted(nodes, seed ^ 0x6e65_7477, false, START_MS);
-        (cluster.world.network.delays, cluster.world.has_members) = (delays, nodes <= MEMBERS_MAX);
+        cluster.world.network.delays = delays;
         cluster.world.seeds.clear();
         cluster.options.strict_limits = Some(vec![BTreeSet::new(); nodes]);
         cluster.frame_log = Some(FrameLog::default());

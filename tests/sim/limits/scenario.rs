@@ -7,8 +7,6 @@
 //! Scenarios with flash crowds have many of them in one run, each with its own key and starting at a random time within
 //! a window. Each is judged by its worst window.
 
-use std::time::Instant;
-
 use tidegate_limits::counter::Period;
 
 use crate::limits::run::TrafficRun;
@@ -44,8 +42,6 @@ pub enum Disturbance {
     Partition,
     /// Each clock differs from the true time by up to this many ms.
     Skew(u64),
-    /// One node receives at most 10 kB per second.
-    Slow,
 }
 
 /// Required accuracy as fractions of the limit: maximum mean and worst overshoot, minimum utilization. `None`: not
@@ -84,17 +80,6 @@ pub struct ScenarioResult {
     pub utilization: Vec<f64>,
     /// UDP payload in bytes that a node sent per second: mean of all nodes.
     pub bytes_per_s: f64,
-    /// UDP payload in bytes per second of the node that sent most.
-    pub bytes_per_s_max: f64,
-    pub frames_per_s: f64,
-    #[cfg_attr(test, allow(dead_code, reason = "the bench prints it"))]
-    pub requests: u64,
-    /// Admitted requests of killed processes that were not sent to all peers.
-    pub unsent: u64,
-    /// Virtual duration of the run.
-    pub simulated_s: f64,
-    /// Real time that the run took.
-    pub real_s: f64,
 }
 
 /// Time after which all nodes have measured the differences between their clocks.
@@ -106,7 +91,7 @@ impl Scenario {
         Self {
             name,
             nodes: 35,
-            delays: Delays::Regions { stretch: 1 },
+            delays: Delays::Regions,
             period: Period::Second,
             limit: 1_000.0,
             factor: 10.0,
@@ -129,7 +114,6 @@ impl Scenario {
     }
 
     pub fn run(&self, seed: u64) -> ScenarioResult {
-        let began = Instant::now();
         let mut world = TrafficRun::with_delays(self.nodes, seed, self.delays);
         world.network().faults.loss = self.loss;
         if let Disturbance::Skew(most_ms) = self.disturbance {
@@ -137,9 +121,6 @@ impl Scenario {
                 let skew_ms = world.random.between(0, 2 * most_ms) as i64 - most_ms as i64;
                 world.set_clock(index, skew_ms);
             }
-        }
-        if self.disturbance == Disturbance::Slow {
-            world.network().receive_rates[self.nodes / 2] = Some(10_000);
         }
         let windows = match self.pattern {
             TrafficPattern::Flash(_) => WINDOWS_BEFORE_FLASH + FLASH_INTERVAL * (self.windows + 1),
@@ -161,14 +142,9 @@ impl Scenario {
             // Slightly beyond the end of the window, for nodes with slow clocks.
             let rest_ms = (end_us + 5_000).saturating_sub(world.now_us()) / 1_000;
             trace::run(&mut world, rest_ms);
-            if began.elapsed().as_secs() >= 60 {
-                eprintln!("{}: {} of {windows} windows after {:.0?}", self.name, window + 1, began.elapsed());
-            }
         }
-        let mut result = self.measure(&world);
-        result.real_s = began.elapsed().as_secs_f64();
         trace::print(self, &world);
-        result
+        self.measure(&world)
     }
 
     /// Returns the traffic of each key.
@@ -227,14 +203,13 @@ impl Scenario {
     }
 
     fn measure(&self, world: &TrafficRun) -> ScenarioResult {
-        let mut result = ScenarioResult { requests: world.oracle.decisions, ..ScenarioResult::default() };
+        let mut result = ScenarioResult::default();
         let flash = matches!(self.pattern, TrafficPattern::Flash(_));
         let began = world.first_window(self.period) as u64;
         let ended = u64::from(world.window(0).number);
         for key in 0..world.keys.len() {
             let (mut worst, mut sum, mut is_flash_crowd) = (0.0f64, 0.0, false);
             for (window, totals) in world.oracle.windows(key as u16) {
-                result.unsent += totals.unsent;
                 let window = u64::from(window);
                 if window < began + self.warm_up() || window >= ended {
                     continue;
@@ -258,10 +233,7 @@ impl Scenario {
         }
         let seconds = world.now_us() as f64 / 1e6;
         let nodes = self.nodes as f64;
-        result.simulated_s = seconds;
         result.bytes_per_s = world.cluster.world.network.bytes.iter().sum::<u64>() as f64 / nodes / seconds;
-        result.bytes_per_s_max = world.cluster.world.network.bytes.iter().copied().max().unwrap_or(0) as f64 / seconds;
-        result.frames_per_s = world.cluster.frames_sent as f64 / nodes / seconds;
         result
     }
 }

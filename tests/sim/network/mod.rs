@@ -57,8 +57,8 @@ pub enum Event<M, T> {
 /// Round-trip times between nodes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Delays {
-    /// Nodes are assigned to the regions in turn. The round trips between regions are multiplied by `stretch`.
-    Regions { stretch: u64 },
+    /// Nodes are assigned to the regions in turn.
+    Regions,
     /// Up to five nodes on different continents, with round trips of 90 to 250 ms.
     Distant,
     /// All round trips are equal.
@@ -146,7 +146,7 @@ impl<M: Clone, T> Network<M, T> {
 
     pub fn rtt_us(&self, a: usize, b: usize) -> u64 {
         match self.delays {
-            Delays::Regions { stretch } => regions::rtt_us(a, b) * stretch,
+            Delays::Regions => regions::rtt_us(a, b),
             Delays::Distant => regions::DISTANT_RTT_MS[a][b] * 1_000,
             Delays::Fixed { rtt_us } => rtt_us,
             Delays::Random { rtt_ms } => rtt_ms * 1_000,
@@ -173,7 +173,7 @@ impl<M: Clone, T> Network<M, T> {
     fn packet_delay_us(&mut self, from: usize, to: usize) -> u64 {
         match self.delays {
             Delays::Random { rtt_ms } => self.random.between(0, rtt_ms * 1_000),
-            Delays::Regions { .. } | Delays::Distant | Delays::Fixed { .. } => {
+            Delays::Regions | Delays::Distant | Delays::Fixed { .. } => {
                 self.rtt_us(from, to) / 2 + self.random.between(0, JITTER_US)
             }
         }

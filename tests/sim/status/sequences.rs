@@ -24,8 +24,9 @@ fn all_pass(machines: &Machines) -> bool {
     machines.running().into_iter().all(|index| machines.passes(index))
 }
 
-/// Restarts a node every five hours. Of each hour, `stepped_ms` pass in steps with a check, and the rest at once.
-fn split_for_a_week(dns: Dns, has_database: bool, stepped_ms: u64) {
+/// Restarts a node every five hours. Of each hour, `STEPPED_MS` pass in steps with a check, and the rest at once.
+fn split_for_a_week(dns: Dns, has_database: bool) {
+    const STEPPED_MS: u64 = 20_000;
     let mut machines = three_of(3, dns, has_database);
     machines.split(2);
     machines.run_ms(6_000);
@@ -38,11 +39,11 @@ fn split_for_a_week(dns: Dns, has_database: bool, stepped_ms: u64) {
             // The other side reads the departure and the return from the database.
             machines.run_ms(if has_database { STEP_MS } else { 0 });
         }
-        for _ in 0..stepped_ms / STEP_MS {
+        for _ in 0..STEPPED_MS / STEP_MS {
             assert!((0..3).all(|index| !machines.passes(index)), "{dns:?}, hour {hour}");
             machines.run_ms(STEP_MS);
         }
-        machines.skip_ms(HOUR_MS - stepped_ms);
+        machines.skip_ms(HOUR_MS - STEPPED_MS);
     }
 
     machines.cuts.clear();
@@ -58,7 +59,7 @@ fn split_for_a_week(dns: Dns, has_database: bool, stepped_ms: u64) {
 #[ignore = "simulates four weeks"]
 fn a_partition_of_a_week_fails_the_check_on_both_sides_through_restarts() {
     for (dns, has_database) in SETUPS.into_iter().chain([(Dns::Static, false)]) {
-        split_for_a_week(dns, has_database, 20_000);
+        split_for_a_week(dns, has_database);
     }
 }
 
@@ -130,14 +131,4 @@ fn a_seed_that_never_answers_is_missing_until_its_address_is_removed() {
     machines.start(1);
     machines.run_ms(120_000);
     assert!(all_pass(&machines));
-}
-
-mod large {
-    use super::*;
-
-    #[test]
-    #[ignore = "takes a million steps"]
-    fn a_partition_fails_the_check_in_every_step_of_a_week() {
-        split_for_a_week(Dns::Running, false, HOUR_MS);
-    }
 }

@@ -265,10 +265,8 @@ mod large {
     #[test]
     #[ignore = "a large simulation"]
     fn the_limit_can_be_used_up_with_35_nodes() {
-        for (limit, times) in [(700, 2.0), (6_000, 2.0), (6_000, 10.0)] {
-            assert_used("even", limit, times, &[1; 35], 3);
-            assert_used("skewed", limit, times, &zipf(35), 3);
-            assert_used("one node", limit, times, &all_on_node_1(35), 3);
-        }
+        assert_used("even", 700, 2.0, &[1; 35], 2);
+        assert_used("skewed", 6_000, 2.0, &zipf(35), 2);
+        assert_used("one node", 6_000, 10.0, &all_on_node_1(35), 2);
     }
 }

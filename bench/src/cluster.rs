@@ -4,11 +4,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tidegate_bench::{BenchResult, interrupt};
 
 use crate::harness::fleet::Fleet;
 use crate::harness::relay::Link;
+use crate::{BenchResult, interrupt};
 
+/// Maximum time until the cluster has formed, or has noticed a failure.
+const COMPLETE_MAX: Duration = Duration::from_secs(300);
 /// Pause between two rounds of queries.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The kernel kills a node if this program ends without stopping it. Nodes have a lower priority than the relay, which
@@ -30,8 +32,8 @@ impl Fleet {
     }
 
     /// Waits until every node is connected to all others, and all have the same configuration. Returns the time taken.
-    pub fn until_complete(&self, limit: Duration) -> BenchResult<Duration> {
-        self.until_all("see all nodes connected and equal", limit, |view, members| {
+    pub fn until_complete(&self) -> BenchResult<Duration> {
+        self.until_all("see all nodes connected and equal", |view, members| {
             let is_connected = |member: &Value| member["reachable"] == "direct" || member["node_id"] == view["self"];
             let complete = members.iter().filter(|member| member["state"] == "alive" && is_connected(member));
             complete.count() == self.nodes.len() && view["converged"] == true
@@ -39,13 +41,7 @@ impl Fleet {
     }
 
     /// Waits until each node's view of the cluster and the members in it satisfy `condition`. Returns the time taken.
-    /// The error after `limit` says how many nodes did.
-    pub fn until_all(
-        &self,
-        description: &str,
-        limit: Duration,
-        condition: impl Fn(&Value, &[Value]) -> bool,
-    ) -> BenchResult<Duration> {
+    pub fn until_all(&self, description: &str, condition: impl Fn(&Value, &[Value]) -> bool) -> BenchResult<Duration> {
         let (start, count) = (Instant::now(), self.nodes.len());
         let is_ready = |node: &usize| {
             let view = self.cluster_view(*node);
@@ -63,7 +59,7 @@ impl Fleet {
                     return Ok(taken);
                 }
             }
-            if taken > limit {
+            if taken > COMPLETE_MAX {
                 let ready = (0..count).filter(is_ready).count();
                 return Err(format!("after {taken:.0?}, only {ready} of {count} nodes {description}").into());
             }
