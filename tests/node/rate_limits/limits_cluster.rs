@@ -67,11 +67,14 @@ pub fn limit_by_header(period: &str, limit: u64) -> Value {
 /// Sends `per_s` requests per second to each of these nodes until `end`, with this value of `X-Who`. Returns the number of
 /// admitted ones.
 fn admitted_of_load(fleet: &Fleet, nodes: &[usize], who: &str, per_s: u32, end: Instant) -> usize {
-    let load = Load::new(nodes.iter().map(|node| fleet.nodes[*node].proxy), per_s * nodes.len() as u32);
+    // A request near the limit may wait for other nodes, so one client for each node would fall behind.
+    let proxies = Vec::from_iter(nodes.iter().map(|node| fleet.nodes[*node].proxy)).repeat(per_s as usize / 20);
+    let load = Load::new(proxies, per_s * nodes.len() as u32);
     let statuses = load.until(end, |client, _| client.call("GET", "/", &[("X-Who", who)], "").status);
     assert!(statuses.iter().all(|status| matches!(status, 200 | 429)), "{statuses:?}");
     let admitted = statuses.iter().filter(|status| **status == 200).count();
     println!("{admitted} of {} requests were admitted", statuses.len());
+    assert!(admitted < statuses.len(), "the load has not reached the limit");
     admitted
 }
 
