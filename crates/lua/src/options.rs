@@ -54,8 +54,7 @@ impl Default for LuaOptions {
         Self {
             package_path: String::new(),
             policy: Arc::default(),
-            // The limit counts wall-clock time, so unit tests get a longer one: on a busy machine they exceed 1 s.
-            run_time_max: Duration::from_secs(if cfg!(test) { 60 } else { 1 }),
+            run_time_max: Duration::from_secs(1),
             memory_bytes_max: 128 << 20,
             socket_pool_size: 256,
             trusted_certificates: Vec::new(),

@@ -1,8 +1,9 @@
 //! Runs Lua code in unit tests, with the globals of a custom plugin.
 
 use std::rc::Rc;
+use std::time::Duration;
 
-use mlua::Function;
+use mlua::{Function, Lua};
 use serde_json::Value;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::plugin::{PluginDefinition, Step};
@@ -12,10 +13,22 @@ use uuid::Uuid;
 
 use crate::engine::current::{Origin, Phase};
 use crate::engine::errors::{self, TRACEBACK};
+use crate::options::{self, LuaOptions};
 use crate::pdk::json::to_json;
 use crate::{phase, worker};
 
 pub(crate) const ORIGIN: Origin = Origin { plugin: "test", instance: Uuid::nil() };
+
+/// Returns options whose time limit a busy machine does not reach. The limit counts wall-clock time.
+pub(crate) fn patient_options() -> LuaOptions {
+    LuaOptions { run_time_max: Duration::from_secs(60), ..LuaOptions::default() }
+}
+
+/// Returns the Lua state of this thread. It has `patient_options`, unless the test has replaced it.
+pub(crate) fn lua_state(tools: &Tools) -> Result<Lua, String> {
+    options::install(patient_options());
+    worker::state(tools)
+}
 
 /// Returns a request with headers, a query and a JSON body.
 pub(crate) fn request() -> ExchangeFixture {
@@ -95,7 +108,7 @@ async fn run(
     fixture: &mut ExchangeFixture,
     code: &str,
 ) -> Result<(Step, Result<Value, String>), String> {
-    let lua = worker::state_for(tools, &fixture.exchange())?;
+    let lua = worker::pinned(&fixture.exchange()).unwrap_or_else(|| lua_state(tools))?;
     let code = lua.load(code).set_name("@test.lua").into_function().map_err(|error| errors::describe(&error))?;
     let keep = lua.load("local code, kept = ... kept[1] = code()").set_name("=tidegate/test");
     let (keep, kept): (Function, _) = (keep.into_function().unwrap(), lua.create_table().unwrap());

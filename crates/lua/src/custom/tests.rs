@@ -14,8 +14,7 @@ use uuid::Uuid;
 use super::*;
 use crate::custom::report::PluginFinding;
 use crate::options::LuaOptions;
-use crate::testing::describe;
-use crate::testing::request;
+use crate::testing::{describe, patient_options, request};
 use crate::worker;
 
 const HANDLER: &str = "return { PRIORITY = 1, VERSION = '1.0.0' }";
@@ -321,7 +320,7 @@ fn surveyed(code: &str, files: &[(&str, &str)]) -> Vec<String> {
     for (name, text) in [("handler.lua", &*handler), ("schema.lua", &*schema)].iter().chain(files) {
         fs::write(folder.join(name), text).unwrap();
     }
-    worker::replace(LuaOptions::default()).unwrap();
+    worker::replace(patient_options()).unwrap();
     let text = |finding| match finding {
         PluginFinding::Works(_) => None,
         PluginFinding::Missing(text) => Some(format!("error {text}")),

@@ -15,7 +15,8 @@ use crate::engine::{modules, run};
 use crate::options::LuaOptions;
 use crate::testing::describe;
 use crate::testing::{
-    ORIGIN, block_on, check, check_error, evaluate, evaluate_in, last_step, request, step_in, without_traceback,
+    ORIGIN, block_on, check, check_error, evaluate, evaluate_in, last_step, lua_state, patient_options, request,
+    step_in, without_traceback,
 };
 use crate::{phase, worker};
 
@@ -26,7 +27,7 @@ fn with_low_limits() {
 }
 
 fn with_little_memory() {
-    worker::replace(LuaOptions { memory_bytes_max: 16 << 20, ..LuaOptions::default() }).unwrap();
+    worker::replace(LuaOptions { memory_bytes_max: 16 << 20, ..patient_options() }).unwrap();
 }
 
 #[track_caller]
@@ -35,7 +36,7 @@ fn check_code(code: &str, expected: serde_json::Value) {
 }
 
 fn call_in(phase: Phase, code: &str) -> Result<(), String> {
-    let lua = worker::state(&Tools::none())?;
+    let lua = lua_state(&Tools::none())?;
     run::call(&lua, phase, ORIGIN, &lua.load(code).set_name("@test.lua").into_function().unwrap(), ()).map(drop)
 }
 
@@ -55,7 +56,7 @@ fn code_waits_inside_protected_calls_and_coroutines() {
 fn many_requests_wait_at_the_same_time_and_keep_their_own_data() {
     // More than a state has handles. No request ends before the last one has begun.
     const COUNT: usize = 10_000;
-    let (lua, mut fixture) = (worker::state(&Tools::none()).unwrap(), request());
+    let (lua, mut fixture) = (lua_state(&Tools::none()).unwrap(), request());
     let code = "local all, begun = require('ngx.semaphore').new(), 0
         return function(count) begun = begun + 1 if begun == count then all:post(count) end assert(all:wait(600)) end";
     let code = lua.load(code).eval().unwrap();
@@ -229,7 +230,7 @@ fn a_call_holds_a_bounded_number_of_things_and_releases_them() {
     }
 
     with_little_memory();
-    let (lua, released) = (worker::state(&Tools::none()).unwrap(), Rc::new(Cell::new(0_usize)));
+    let (lua, released) = (lua_state(&Tools::none()).unwrap(), Rc::new(Cell::new(0_usize)));
     let counted = Rc::clone(&released);
     let open = lua.create_function(move |_, ()| hold(Rc::new(Counted(Rc::clone(&counted)))));
     lua.globals().set("open", open.unwrap()).unwrap();
@@ -263,7 +264,7 @@ fn semaphores_count_resources_and_waiters() {
 
 #[test]
 fn timers_run_apart_from_the_request() {
-    worker::replace(LuaOptions { run_time_max: Duration::from_secs(1), ..LuaOptions::default() }).unwrap();
+    worker::replace(LuaOptions::default()).unwrap();
     let code = "local done, seen = require('ngx.semaphore').new(), nil
         ngx.timer.at(0, function() while true do end end)
         ngx.timer.at(0, function(...) ngx.sleep(0)
@@ -299,13 +300,13 @@ fn modules_are_loaded_once_from_the_search_path() {
         fs::write(folder.path().join(file), source).unwrap();
     }
     let package_path = format!("{}/?.lua;;", folder.path().display());
-    worker::replace(LuaOptions { package_path, ..LuaOptions::default() }).unwrap();
+    worker::replace(LuaOptions { package_path, ..patient_options() }).unwrap();
     check("{require('a.b').name, require('a.b') == package.loaded['a.b'], loads}", json!(["a.b", true, 1]));
     check("{require('old').value, value}", json!(["number"]));
     check("(pcall(require, 'none'))", json!(false));
     check_error("require 'none'", "module 'none' not found");
     check_error("require 'loop'", "loop.lua:1: loop or previous error loading module 'loop'");
-    let lua = worker::state(&Tools::none()).unwrap();
+    let lua = lua_state(&Tools::none()).unwrap();
     for (name, part) in [("broken", "broken.lua:2: '<name>' expected"), ("failing", "failing.lua:3: boom")] {
         let error = modules::require(&lua, ORIGIN, name).unwrap_err();
         assert!(error.contains(part), "{error}");

@@ -7,10 +7,12 @@ use serde_json::{Value, json};
 use tidegate_core::plugin::PluginResponse;
 
 use super::*;
+use crate::options;
 use crate::testing::log::proxied_entry;
-use crate::testing::{ExchangeFixture, build_validated, describe};
+use crate::testing::{ExchangeFixture, build_validated, describe, patient_options};
 
 fn plugin(config: Value) -> Box<dyn Plugin> {
+    options::install(patient_options());
     build_validated("pre-function", config).unwrap()
 }
 

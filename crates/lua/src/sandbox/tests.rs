@@ -6,7 +6,7 @@ use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 
 use super::*;
 use crate::options::LuaOptions;
-use crate::testing::{self, block_on, last_step, request};
+use crate::testing::{self, block_on, last_step, patient_options, request};
 
 fn sandbox(requires: &[&str], globals: &[&str]) -> LuaPolicy {
     let list = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
@@ -18,7 +18,7 @@ fn on() -> LuaPolicy {
 }
 
 fn configure(policy: LuaPolicy) {
-    worker::replace(LuaOptions { policy: policy.into(), ..LuaOptions::default() }).unwrap();
+    worker::replace(LuaOptions { policy: policy.into(), ..patient_options() }).unwrap();
 }
 
 fn in_access<R>(run: impl FnOnce(&mut LuaCall<'_, '_>) -> R) -> R {

@@ -18,7 +18,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::engine::current::Phase;
 use crate::engine::run;
 use crate::options::LuaOptions;
-use crate::testing::{ORIGIN, block_on, check_error, evaluate, request};
+use crate::testing::{ORIGIN, block_on, check_error, evaluate, lua_state, patient_options, request};
 use crate::{phase, worker};
 
 /// A server on the loopback interface.
@@ -152,7 +152,7 @@ fn sockets_close_with_their_call() {
     server.wait_until_open(0);
     server.check("return select(2, kept:send('a'))", json!("closed"));
     // The client leaves while the code waits.
-    let (lua, mut fixture) = (worker::state(&Tools::none()).unwrap(), request());
+    let (lua, mut fixture) = (lua_state(&Tools::none()).unwrap(), request());
     let code = lua.load(server.code("kept = s s:send('\\n') s:receive() is_open = true s:receive()")).into_function();
     block_on(async {
         let mut step = phase::step(&lua, Phase::Access, ORIGIN, &code.unwrap(), (), &mut fixture.exchange());
@@ -167,7 +167,7 @@ fn sockets_close_with_their_call() {
 
 #[test]
 fn an_endless_response_is_not_buffered() {
-    worker::replace(LuaOptions { memory_bytes_max: 8 << 20, ..LuaOptions::default() }).unwrap();
+    worker::replace(LuaOptions { memory_bytes_max: 8 << 20, ..patient_options() }).unwrap();
     let server =
         Server::start(|mut stream| async move { tokio::io::copy(&mut tokio::io::repeat(0), &mut stream).await });
     let problem = "no memory: the sockets of a worker buffer at most 4194304 bytes";
@@ -208,7 +208,7 @@ fn tls_verifies_the_server_and_presents_a_client_certificate() {
 
     let bundle = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&bundle, own.cert.pem()).unwrap();
-    worker::replace(LuaOptions { trusted_certificates: vec![bundle.path().into()], ..LuaOptions::default() }).unwrap();
+    worker::replace(LuaOptions { trusted_certificates: vec![bundle.path().into()], ..patient_options() }).unwrap();
     server.check(&greeting("nil, 'server.test', true"), json!("server.test false"));
     server.check(&greeting("nil, 'other.test', true"), json!("certificate host mismatch"));
     let (certificate, key) = (client.cert.pem(), client.signing_key.serialize_pem());
@@ -261,7 +261,7 @@ fn luasocket_works_in_the_phases_that_cannot_wait() {
             (&stream).write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").unwrap();
         }
     });
-    let lua = worker::state(&Tools::none()).unwrap();
+    let lua = lua_state(&Tools::none()).unwrap();
     let (code, mut received) = (lua.load(code).into_function().unwrap(), [0; 5]);
     for phase in phases {
         block_on(async { run::call(&lua, phase, ORIGIN, &code, ()) }).unwrap();

@@ -1,7 +1,5 @@
 //! The functions that need no request.
 
-use std::time::Duration;
-
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -125,7 +123,7 @@ fn invalid_patterns_are_results_and_unsupported_ones_are_errors() {
 
 #[test]
 fn a_search_ends_at_the_time_limit() {
-    worker::replace(LuaOptions { run_time_max: Duration::from_secs(1), ..LuaOptions::default() }).unwrap();
+    worker::replace(LuaOptions::default()).unwrap();
     check_error("ngx.re.match(('1'):rep(2e5), '1[01]{600}x')", "split the pattern, or raise lua_time_limit");
 }
 

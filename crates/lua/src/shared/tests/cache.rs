@@ -10,11 +10,11 @@ use tidegate_entity::Kind;
 use tidegate_entity::catalog::Catalog;
 
 use crate::call::{LuaCall, LuaPhase};
+use crate::engine;
 use crate::engine::current::Phase;
 use crate::node::events::LuaClusterEvent;
 use crate::shared::tests::{TestNode, check_all, entity, id, run};
-use crate::testing::{ORIGIN, block_on, check_error, evaluate_in, request};
-use crate::{engine, worker};
+use crate::testing::{ORIGIN, block_on, check_error, evaluate_in, lua_state, request};
 
 /// `give` is a callback that returns its arguments.
 fn start() -> TestNode {
@@ -114,7 +114,7 @@ fn another_call_takes_over_when_the_client_of_the_first_leaves() {
         assert!(leader.as_mut().now_or_never().is_none() && follower.as_mut().now_or_never().is_none());
 
         // A phase that cannot wait runs its own callback.
-        let lua = worker::state(&tools).unwrap();
+        let lua = lua_state(&tools).unwrap();
         let code = lua.load("return show(c:get('k', nil, give, 'log'))").into_function().unwrap();
         let results = engine::run::call(&lua, Phase::Log, ORIGIN, &code, ()).unwrap();
         assert_eq!(results[0].to_string().unwrap(), "log nil 3");
