@@ -7,7 +7,9 @@
 //! reload still costs requests.
 //!
 //! The threads are not in the scheduler's idle class, because under full load a change would then never take effect.
-//! Other threads keep their priority, so that messages between nodes about rate limits do not wait for other programs.
+//! They belong to the blocking pool of the caller's runtime, and keep the low priority until they end. So any other
+//! `spawn_blocking` of that runtime may run at low priority too. The threads that run asynchronous tasks keep their
+//! priority, so that messages between nodes about rate limits do not wait for other programs.
 
 use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, Read, Write};
