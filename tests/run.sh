@@ -15,7 +15,7 @@ usage='usage: tests/run.sh SUITE...            runs these suites, and first inst
 
 table=tests/suites/table.txt
 # In a run of several suites, these use the processors while the tests of nodes wait.
-in_background='lints sim day'
+in_background='lints sim'
 # Ends a suite that hangs. Twice the time that a suite may take on two cores.
 time_limit=1h
 
@@ -90,20 +90,10 @@ run_suites() {
     report "$@"
 }
 
-# Leaves out the suites for which this user lacks the rights, and names them.
 run_usual_suites() {
-    local suite suites=() left_out=()
-    for suite in $(names push); do
-        if [[ $(id -u) != 0 && " $(needs_of "$suite")" =~ \ (root|tun)\  ]]; then
-            left_out+=("$suite")
-        else
-            suites+=("$suite")
-        fi
-    done
+    local suites
+    mapfile -t suites < <(names push)
     run_suites "${suites[@]}"
-    for suite in "${left_out[@]}"; do
-        printf '%-13s NOT RUN: it needs more rights; try tests/run.sh %s\n' "$suite" "$suite"
-    done
 }
 
 run_all_suites() {

@@ -307,7 +307,7 @@ mod large {
     use super::*;
 
     #[test]
-    #[ignore = "simulates 35 nodes on four graphs"]
+    #[ignore = "suite accuracy: simulates 35 nodes on four graphs"]
     fn all_that_35_nodes_share_converges_over_sparse_graphs() {
         for shape in [Shape::Star, Shape::Tree, Shape::Web, Shape::Dumbbell] {
             check_graph(shape, 35, 1);

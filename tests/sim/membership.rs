@@ -122,7 +122,7 @@ fn two_sides_of_a_partition_converge_within_1_s() {
 }
 
 #[test]
-#[ignore = "simulates seven nodes for ten minutes"]
+#[ignore = "suite sim: simulates seven nodes for ten minutes"]
 fn three_sides_of_a_partition_converge_within_1_s() {
     for seed in Seeds::fixed(10) {
         let mut world = connected_cluster(7, seed, seed % 2 == 0);

@@ -15,7 +15,7 @@ fn simulated_round_trip_times_equal_measured_ones() {
 }
 
 #[test]
-#[ignore = "simulates 35 nodes"]
+#[ignore = "suite sim: simulates 35 nodes"]
 fn idle_nodes_send_at_most_16_kib_per_second() {
     let mut world = connected_cluster(COUNT, 1, false);
     for number in 0..35u8 {
@@ -87,13 +87,13 @@ mod large {
     use super::*;
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn a_write_reaches_35_nodes_within_250_ms_at_1_percent_loss() {
         assert_writes_arrive_within_250_ms(COUNT, 0.01);
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn nodes_converge_within_1_s_after_a_partition_of_60_s() {
         for seed in Seeds::fixed(1) {
             let mut world = connected_cluster(COUNT, seed, false);
@@ -111,7 +111,7 @@ mod large {
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn a_joining_node_has_all_entities_within_3_s() {
         assert_join_takes_at_most_3_s(COUNT, 30);
     }

@@ -22,7 +22,7 @@ declare -A debian_packages=(
     [ip]=iproute2 [jq]=jq [luacheck]=lua-check [make]=make [mvn]=maven [nginx]=nginx [npm]=npm [openssl]=openssl
     [pebble]=pebble [pgbouncer]=pgbouncer [postgres]=postgresql [prometheus]=prometheus [python3]=python3
     [redis-server]=redis-server [shellcheck]=shellcheck [slapd]=slapd [systemd-analyze]=systemd [valgrind]=valgrind
-    [varnishd]=varnish [venv]=python3-venv
+    [venv]=python3-venv
 )
 
 # The files that list the packages of Python and npm.
@@ -31,7 +31,7 @@ declare -A manifests=(
     [python-clients]=tests/counterparts/requirements.txt
     [python-manual]=tests/manual/requirements.txt
     [python-providers]=tests/counterparts/clients/ai/requirements.txt
-    [python-servers]=bench/distance/requirements.txt
+    [python-servers]=tests/fly/requirements.txt
     [npm-lints]=tests/lints/package.json
     [npm-clients]=tests/counterparts/package.json
 )
@@ -48,6 +48,7 @@ tools_of() {
                 tools_of dig dnsmasq h2load haproxy nginx pebble pgbouncer prometheus redis-server slapd
                 tools_of go oauth2-proxy python-clients npm-clients
                 ;;
+            machines) tools_of python3 ip tun postgres pgbouncer openssl ;;
             deck) tools_of go ;;
             python-*) echo venv "$need" ;;
             npm-*) echo npm "$need" ;;
@@ -122,8 +123,8 @@ install_debian_packages() (
         echo 'slapd slapd/no_configuration boolean true' | "${sudo[@]}" debconf-set-selections
     fi
     # A masked service is not enabled for the next boot.
-    for service in haproxy nginx pgbouncer prometheus redis-server slapd varnish varnishncsa; do
-        if [[ " $* " == *" ${service%ncsa} "* && ! -e /etc/systemd/system/$service.service ]]; then
+    for service in haproxy nginx pgbouncer prometheus redis-server slapd; do
+        if [[ " $* " == *" $service "* && ! -e /etc/systemd/system/$service.service ]]; then
             temporary+=("/etc/systemd/system/$service.service")
             "${sudo[@]}" mkdir -p /etc/systemd/system
             "${sudo[@]}" ln -sf /dev/null "${temporary[-1]}"

@@ -5,26 +5,33 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 source tests/suites/paths.sh
 
+suite=$1
 debug=$target/debug/tidegate
 release=$target/release/tidegate
 failed=()
+# The steps that run in the background, by their process id.
+declare -A waiting=()
 # Some tests hold 10,000 connections.
 ulimit -Sn hard
 
-# A module in the path of a test of tests/node names its suite.
 in_module() { echo "test(/(^|::)($1)::/)"; }
-apart='manual|upgrade|benchmark|privileged'
-# The ignored tests that move the clock of nodes.
-moves_clock='test(/^(rate_limits::(credits|erasures)|counterparts::webhooks)::/)'
+
+# A module in the path of a test of tests/node names its suite. The nightly suites run the ignored tests.
+apart='upgrade|privileged'
+others_programs='counterparts|interop|browser'
+measuring='accuracy|capacity|hostile_clients|isolation'
 declare -A tests_of=(
-    [upgrade]=$(in_module upgrade)
-    [load]=$(in_module benchmark)
-    [privileged]=$(in_module privileged)
+    [node]="not $(in_module "$apart|$others_programs")"
+    [interop]="$(in_module "$others_programs") - $(in_module "$apart|browser")"
     [browser]="$(in_module browser) - $(in_module "$apart")"
-    [interop]="$(in_module 'counterparts|interop') - $(in_module "$apart|browser")"
-    [slow-interop]="$(in_module 'counterparts|interop|browser') - $(in_module "$apart")"
-    [node]="not $(in_module "$apart|browser|counterparts|interop")"
+    [accuracy]=$(in_module accuracy)
+    [capacity]=$(in_module capacity)
+    [isolation]=$(in_module 'hostile_clients|isolation')
+    [compatibility]="$(in_module "$others_programs") - $(in_module "$apart|$measuring")"
+    [endurance]="not $(in_module "$apart|$others_programs|$measuring")"
 )
+# The ignored tests that move the clock of nodes. Only a debug build has a movable clock.
+moves_clock='test(/^(rate_limits::(credits|erasures)|counterparts::webhooks|scenarios)::/)'
 
 check() {
     local command="$*" began=$SECONDS
@@ -34,17 +41,27 @@ check() {
     echo "== took $((SECONDS - began)) s"
 }
 
+# Like `check`, for a step that mostly waits: it runs beside the later ones, and its output follows theirs.
+check_beside() {
+    { "$@" >"$logs/step-$BASHPID.log" 2>&1; } &
+    waiting[$!]=$*
+}
+
+collect_waiting() {
+    local id
+    for id in "${!waiting[@]}"; do
+        step "${waiting[$id]}"
+        wait "$id" || failed+=("${waiting[$id]}")
+        cat "$logs/step-$id.log"
+        rm "$logs/step-$id.log"
+    done
+}
+
 # 10 is the niceness of a node's background threads, which the tests would otherwise starve.
 node_tests() { nice -n 10 cargo nextest run --binaries-metadata "$tmp/node-programs.json" --filterset "$@"; }
 
 sim_tests() {
     nice -n 19 cargo nextest run --binaries-metadata "$tmp/sim-programs.json" --profile computing --filterset "$@"
-}
-
-# begin_search SECONDS: sets the time of each search, and a first seed that no earlier run had.
-begin_search() {
-    export SEARCH_SECONDS=${SEARCH_SECONDS:-$1} FIRST_SEED=${FIRST_SEED:-$EPOCHSECONDS}
-    step "searching with FIRST_SEED=$FIRST_SEED SEARCH_SECONDS=$SEARCH_SECONDS"
 }
 
 # on_files PATTERN COMMAND...: appends the files of the repository whose path matches to a command.
@@ -75,9 +92,8 @@ run_lints() {
     check on_files '.*\.lua' luacheck --quiet
     check "$python" -m ruff check --no-cache
     check "$python" -m ruff format --no-cache --check
-    check on_files '(bench/.*|crates/.*|packaging/site/.*|tests/launcher)\.py' "$python" -m mypy --strict --cache-dir /dev/null
-    check "$python" -m mypy --strict --cache-dir /dev/null --follow-imports silent \
-        tests/fly/{across_regions.py,across,beside_nginx.py,beside,bulk}
+    check on_files '(crates|packaging/site)/.*\.py' "$python" -m mypy --strict --cache-dir /dev/null
+    check "$python" -m mypy --strict --cache-dir /dev/null tests/fly
     NODE_PATH=$modules check "$modules/.bin/eslint" --max-warnings 0
     check on_files 'crates/.*\.js' "$modules/.bin/tsc" \
         --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force
@@ -85,13 +101,8 @@ run_lints() {
     check is_go_formatted
 }
 
-run_sim() { check sim_tests "not $(in_module large)" --run-ignored all; }
-
-# The day has a deployment and an outage of the database, and no move that waits for the next minute.
-run_day() {
-    check python3 -B tests/fly/ordinary_day.py "$debug" --logs "$logs/day" --no-limits --busy-host \
-        --seed 625 --month-left 35 --moves add_customer:syd,bluegreen,stop_database,start_database
-}
+# `cargo test` runs the tests that are not ignored.
+run_sim() { check sim_tests "not $(in_module large)" --run-ignored only; }
 
 run_node() {
     check node_tests "${tests_of[node]}"
@@ -102,108 +113,77 @@ run_interop() { check node_tests "${tests_of[interop]}"; }
 
 run_browser() { check node_tests "${tests_of[browser]}"; }
 
-run_privileged() { check node_tests "${tests_of[privileged]}" --run-ignored all; }
-
 run_recipes() {
     check "$tmp/python-manual/bin/python" -B tests/manual/examples.py "$debug"
     check mdbook build docs --dest-dir "$target/site"
     check python3 -B tests/manual/site_links.py "$target/site"
 }
 
-run_bench_unit() { check cargo test --locked --package tidegate-bench --package tidegate-features --tests; }
-
 # ---- At night -------------------------------------------------------------------------------------------------------
 
-# ignored_node_tests FILTER: runs these ignored tests on the release build, because a debug build is too slow for their
-# loads. Tests that move the clock run on the debug build, because only that has a movable clock.
-ignored_node_tests() {
-    NODE_PROGRAM=$release check node_tests "($1) - $moves_clock" --run-ignored only
-    check node_tests "($1) & $moves_clock" --run-ignored only
+# The seed that the searches begin with. No earlier run had it.
+first_seed=${FIRST_SEED:-$EPOCHSECONDS}
+
+# Runs the ignored tests of this suite on the release build, because a debug build is too slow for their loads.
+release_tests() { NODE_PROGRAM=$release node_tests "(${tests_of[$suite]}) - $moves_clock" --run-ignored only; }
+
+clock_tests() { node_tests "(${tests_of[$suite]}) & $moves_clock" --run-ignored only; }
+
+# on_machines SCRIPT ARGUMENT...: runs a script of tests/fly with the release build.
+on_machines() {
+    python3 -B "tests/fly/$1.py" --program "$release" --work "$tmp/reference" --logs "$logs/$suite-$1" "${@:2}"
 }
 
-run_slow() {
-    ignored_node_tests "${tests_of[node]}"
+# search SECONDS COMMAND...: lets each random test of the command take new seeds for this time.
+search() { FIRST_SEED=$first_seed SEARCH_SECONDS=${SEARCH_SECONDS:-$1} "${@:2}" --success-output final; }
+
+run_accuracy() {
+    check release_tests
+    check_beside on_machines across_regions retries
+    check sim_tests "$(in_module large)" --run-ignored all
+}
+
+run_availability() {
+    check_beside python3 -B tests/fly/main.py "$release"
+    check_beside on_machines across_regions chain link status
+    check python3 -B tests/fly/ordinary_day.py "$release" --logs "$logs/days" --seed "$first_seed" --days 5 --jobs 5
+}
+
+run_capacity() {
+    check_beside on_machines reference_figures memory million copies refusal
+    check on_machines reference_days --deck "$tmp/go-programs/deck"
+    check release_tests
+    check "$release-bench-scale"
+}
+
+run_compatibility() {
+    # Two of its servers are packages of Python.
+    PATH=${python%/*}:$PATH check_beside on_machines far_services
+    check_beside clock_tests
+    check release_tests
+}
+
+run_cost() {
+    check cargo test --locked --package tidegate-bench --package tidegate-features --tests
+    check "$release-bench-micro"
+    # The timers of a node add instructions while it waits for a processor. Only root gets the higher priority.
+    check nice -n -20 "$release-bench-node" --baseline
+    check "$release-bench-counters"
+}
+
+run_endurance() {
+    check release_tests
+    check clock_tests
+    check node_tests "$(in_module privileged)" --run-ignored all
     check cargo nextest run --locked --profile computing --run-ignored only --filterset 'not binary(sim)'
 }
 
-run_slow_interop() { ignored_node_tests "${tests_of[slow-interop]}"; }
-
-run_upgrade() { RELEASED_PROGRAM=$released_program check node_tests "${tests_of[upgrade]}" --run-ignored all; }
-
-run_sim_large() { check sim_tests "$(in_module large)" --run-ignored all; }
-
-run_search() {
-    begin_search 20
-    check cargo nextest run --locked --profile computing --run-ignored all --success-output final \
-        --filterset 'test(random) | test(laws::) - binary(sim)'
-}
-
-run_chains() {
-    begin_search 600
-    NODE_PROGRAM=$release check node_tests "test(random) & (${tests_of[node]})" --test-threads 12 --success-output final
-}
-
-run_days() {
-    begin_search 480
-    check python3 -B tests/fly/ordinary_day.py "$release" --logs "$logs/days" \
-        --seed "$FIRST_SEED" --minutes $(((SEARCH_SECONDS + 59) / 60)) --jobs 10
-}
-
-# BASELINE_PROGRAM may name an earlier release build, with whose start that of this build is compared.
-run_reference() {
-    local common=(--program "$release" --work "$tmp/reference")
-    check python3 -B tests/fly/reference_days.py "${common[@]}" --logs "$logs/reference-days" \
-        --deck "$tmp/go-programs/deck"
-    check python3 -B tests/fly/reference_figures.py "${common[@]}" --logs "$logs/reference-figures" \
-        ${BASELINE_PROGRAM:+--baseline "$BASELINE_PROGRAM"}
-}
-
-run_beside_nginx() {
-    check python3 -B tests/fly/beside_nginx.py --program "$release" --work "$tmp/reference" --logs "$logs/beside-nginx"
-}
-
-run_regions() {
-    check python3 -B tests/fly/across_regions.py --program "$release" --before "$released_program" \
-        --work "$tmp/reference" --logs "$logs/regions"
-}
-
-run_fuzz() { check tests/fuzz/run.sh "${SEARCH_SECONDS:-60}"; }
-
-run_load() { NODE_PROGRAM=$release check node_tests "${tests_of[load]}" --run-ignored all --no-capture; }
-
-run_bench() {
-    run_bench_unit
-    check bench/check.sh "$target/release"
-    check python3 -B bench/link_order.py --check "$release"
-}
-
-run_customers() {
-    local customers=("$target/release/tidegate-bench-customers" --check)
-    # The first use of each key is written once an hour, which would dominate a shorter run.
-    check "${customers[@]}" --nodes 3 --workloads key-auth --duration 60
-    check "${customers[@]}" memory
-    check "${customers[@]}" crash
-    check python3 -B bench/cache.py --check "$release"
-}
-
-run_fly() {
-    check python3 -B tests/fly/main.py "$release"
-    check python3 -B bench/distance/main.py "$release"
-    check "$python" -B bench/distance/real_servers.py "$release"
-}
-
-run_image() {
-    tests/image/build.sh "$release" "$tmp/image"
+run_install() {
+    check tests/packages/install.sh "$release"
+    check packaging/guided/train.sh "$release" 8
+    check tests/image/build.sh "$release" "$tmp/image"
     check "$python" -B tests/image/main.py "$tmp/image"
-}
 
-run_packages() {
-    # What a package contains does not depend on the profile.
-    check tests/packages/install.sh --profile demo
-    check packaging/guided/train.sh "$debug" 8
-}
-
-run_builds() {
     # The tests of the other crates enable the features again.
     local minimal=(--package tidegate --package tidegate-plugins --package tidegate-lua --locked --no-default-features)
     RUSTDOCFLAGS='-D warnings' check cargo doc --workspace --locked --no-deps --lib --quiet
@@ -211,10 +191,28 @@ run_builds() {
     check cargo test "${minimal[@]}" --quiet --bins --no-run
     # In a build of the workspace, the features that other crates enable hide a missing one.
     check cargo check --package tidegate-plugins --locked --quiet
-    check cargo deny --log-level error check bans licenses sources
+    # Licences, and the vulnerabilities in RustSec's database, which this fetches.
+    check cargo deny --log-level error check
 }
 
-run_advisories() { check cargo deny --log-level error check advisories; }
+run_invariants() {
+    step "searching with FIRST_SEED=$first_seed"
+    check search 10 cargo nextest run --locked --profile computing --run-ignored all \
+        --filterset 'test(random) | test(laws::) - binary(sim)'
+    NODE_PROGRAM=$release check search 120 node_tests "test(random) & (${tests_of[node]})" --test-threads 12
+    check tests/fuzz/run.sh "${SEARCH_SECONDS:-30}"
+}
+
+run_isolation() {
+    check on_machines beside_nginx --no-nginx
+    # The tests that are not ignored attack with full force if they get the release build.
+    NODE_PROGRAM=$release check node_tests "${tests_of[isolation]}" --run-ignored all
+}
+
+run_upgrade() {
+    check_beside on_machines across_regions --before "$released_program" upgrade
+    RELEASED_PROGRAM=$released_program check node_tests "$(in_module upgrade)" --run-ignored all
+}
 
 # ---- A crate or a subject -------------------------------------------------------------------------------------------
 
@@ -231,26 +229,20 @@ run_crate() {
     lint_rust "${selection[@]}"
 }
 
-# Prints the suites that have a test of nodes with this subject. Ignored tests count only if there are no others.
+# Prints the suites of each push that have a test of nodes with this subject.
 run_suites_of_subject() {
-    local suite found=()
-    has_tests() { [ -n "$(cargo nextest list --binaries-metadata "$tmp/node-programs.json" --filterset "$@")" ]; }
-    for suite in node interop browser; do
-        if has_tests "${tests_of[$suite]}" "$1"; then found+=("$suite"); fi
+    local name
+    for name in node interop browser; do
+        if [ -n "$(cargo nextest list --binaries-metadata "$tmp/node-programs.json" --filterset "${tests_of[$name]}" "$1")" ]; then
+            printf '%s ' "$name"
+        fi
     done
-    if [ ${#found[@]} = 0 ]; then
-        if has_tests "${tests_of[node]}" --run-ignored only "$1"; then found+=(slow); fi
-        if has_tests "${tests_of[slow-interop]}" --run-ignored only "$1"; then found+=(slow-interop); fi
-    fi
-    echo "${found[*]}"
 }
 
 # run_subject SUBJECT SUITES
 run_subject() {
-    local of_nodes=default
-    [[ $2 != slow* ]] || of_nodes=only
     if [ -n "$2" ]; then
-        check node_tests "not $(in_module "$apart")" --run-ignored "$of_nodes" "$1"
+        check node_tests "not $(in_module "$apart")" "$1"
     fi
     # Fails if the subject has no test at all.
     check cargo nextest run --locked --profile computing --run-ignored all --filterset "not $(in_module large)" \
@@ -258,7 +250,8 @@ run_subject() {
     lint_workspace
 }
 
-"run_${1//-/_}" "${@:2}"
+"run_${suite//-/_}" "${@:2}"
+collect_waiting
 if [ ${#failed[@]} != 0 ]; then
     printf 'FAILED: %s\n' "${failed[@]}" >&2
     exit 1

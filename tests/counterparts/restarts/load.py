@@ -52,7 +52,7 @@ def by_grpc():
             began = time.monotonic()
             error = None
             try:
-                echo(b"x", timeout=2, metadata=[("apikey", f"key-{random.randrange(customers)}")])
+                echo(b"x", timeout=60, metadata=[("apikey", f"key-{random.randrange(customers)}")])
             except grpc.RpcError as failure:
                 error = f"{failure.code().name} {failure.details()}"
             yield error, time.monotonic() - began

@@ -22,7 +22,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("cargo ", "Cargo has built the program, and other tests start it"),
     ("./target/release/tidegate start", "the same program as a release build"),
     ("rustup ", "changes the toolchain"),
-    ("packaging/guided/build.sh", "takes two optimized builds; the suite `packages` tests its training"),
+    ("packaging/guided/build.sh", "takes two optimized builds; the suite `install` tests its training"),
     ("./target/guided/tidegate start", "the same program as a guided build"),
     ("docker ", "needs Docker"),
     ("AWS_LC_SYS_NO_JITTER_ENTROPY=1 ", "`tests/packages/install.sh` tests it"),

@@ -251,7 +251,8 @@ impl Database {
         psql.args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-U", USER, "-d", &self.name]);
         psql.arg("-p").arg(self.port.to_string()).env("PGPASSWORD", PASSWORD);
         let mut child = psql.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(statements.as_bytes()).unwrap();
+        // A psql that cannot connect may have ended already. Its status and output then say why.
+        let _ = child.stdin.take().unwrap().write_all(statements.as_bytes());
         let output = child.wait_with_output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }

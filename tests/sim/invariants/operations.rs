@@ -233,7 +233,7 @@ impl Operations {
 }
 
 #[test]
-#[ignore = "simulates 40 clusters"]
+#[ignore = "suite sim: simulates 40 clusters"]
 fn no_random_operation_locks_a_customer_out() {
     let mut broken = Vec::new();
     for seed in Seeds::search(0..40) {

@@ -345,7 +345,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-#[ignore = "simulates 30 clusters"]
+#[ignore = "suite sim: simulates 30 clusters"]
 fn quotas_break_no_law_under_random_moves() {
     Seeds::search(0..30).for_each(run);
 }

@@ -36,7 +36,7 @@ fn names_of_scenarios_are_unique() {
 }
 
 #[test]
-#[ignore = "simulates 35 nodes"]
+#[ignore = "suite sim: simulates 35 nodes"]
 fn clocks_that_are_wrong_by_2_s_cause_at_most_10_percent_of_overshoot() {
     check("skew-2s-10x", 4);
 }
@@ -56,7 +56,7 @@ mod large {
     use super::*;
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn requests_far_above_the_limit_exceed_it_only_slightly() {
         for name in ["zipf-10x", "even-10x", "zipf-2x", "far-zipf-10x"] {
             check(name, 6);
@@ -64,32 +64,32 @@ mod large {
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn a_limit_per_minute_is_nearly_exact() {
         check("minute-zipf-10x", 1);
         check("minute-zipf-1.1x", 1);
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn a_rolling_deploy_causes_at_most_10_percent_of_overshoot() {
         check("deploy-5x", 36);
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn two_hundred_nodes_exceed_the_limit_only_slightly() {
         check("200-nodes-10x", 2);
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn requests_at_one_node_are_admitted_exactly_up_to_the_limit() {
         check("one-node", 3);
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn requests_slightly_above_the_limit_use_nearly_all_of_it() {
         for name in ["zipf-1.1x", "moving-1.1x", "far-zipf-1.1x"] {
             check(name, 4);
@@ -97,20 +97,20 @@ mod large {
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn flash_crowds_exceed_the_limit_by_at_most_10_percent_on_average() {
         check("flash-even", 3);
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn the_end_of_a_partition_gives_waiting_requests_no_room_that_the_other_side_has_used() {
         check("partition-10x", 60);
     }
 
     /// The bound is the overshoot of a cluster in which no request waits for reports.
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn waiting_requests_add_no_overshoot_to_the_windows_of_flash_crowds() {
         let crowds = Scenario { windows: 15, ..scenario("flash-zipf") };
         let result = crowds.run(1);

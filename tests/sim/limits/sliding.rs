@@ -162,14 +162,14 @@ mod large {
     use super::*;
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn thirty_five_regions_are_within_one_percent_without_the_penalty() {
         REGIONS.check(1, 0.01);
         Run { distribution: Distribution::Zipf, ..REGIONS }.check(1, 0.01);
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn thirty_five_regions_are_within_one_percent_with_the_penalty() {
         let run = Run { has_penalty: true, windows: 2, ..REGIONS };
         run.check(8, 0.01);
@@ -177,13 +177,13 @@ mod large {
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn requests_slightly_above_the_limit_use_nearly_all_of_it() {
         Run { factor: 1.2, distribution: Distribution::Zipf, ..REGIONS }.check(1, 0.03);
     }
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn two_million_identifiers_with_the_penalty_stay_within_the_bounds() {
         let bytes_per_s = flood(AnyPeriod::sliding(60).unwrap(), 2_000_000, CounterOptions::default().capacity);
         assert!(bytes_per_s <= 1_000_000, "the byte budget");

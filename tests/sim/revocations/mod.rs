@@ -39,7 +39,7 @@ fn revoked_stays_revoked_under_random_moves() {
 }
 
 #[test]
-#[ignore = "simulates up to 72 clusters"]
+#[ignore = "suite sim: simulates up to 72 clusters"]
 fn the_search_finds_each_missing_safeguard() {
     for (safeguards, law) in [(Safeguards::NoPrecedence, Law::NeverReturns), (Safeguards::NoWait, Law::StartsRevoked)] {
         let breaks = |seed: &u64| run(*seed, safeguards).is_err_and(|(broken, _)| broken == law);

@@ -72,7 +72,7 @@ fn harmless(seed: u64) -> Scenario {
 }
 
 #[test]
-#[ignore = "simulates 240 rollouts"]
+#[ignore = "suite sim: simulates 240 rollouts"]
 fn a_bad_change_is_found_after_at_most_200_failed_requests() {
     let mut most = 0;
     for seed in 0..48 {
@@ -111,7 +111,7 @@ mod large {
     use super::*;
 
     #[test]
-    #[ignore = "simulates 1,100 rollouts"]
+    #[ignore = "suite accuracy: simulates 1,100 rollouts"]
     fn at_most_one_percent_of_harmless_changes_abort() {
         for share in [0.02, 0.3] {
             let scenario = |seed| Scenario { errors: (share, harmless(seed).errors.1), ..harmless(seed) };

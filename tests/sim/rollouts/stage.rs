@@ -188,7 +188,7 @@ fn assert_harmless(name: &str, runs: u64, traffic: impl Fn(u64) -> Traffic, effe
 }
 
 #[test]
-#[ignore = "simulates 1,040 rollouts"]
+#[ignore = "suite sim: simulates 1,040 rollouts"]
 fn harmless_changes_commit_under_sporadic_errors_and_noisy_durations() {
     assert_harmless("2 % of errors", 1_000, Traffic::of, |_| {});
     assert_harmless("30 % of errors", 40, |seed| Traffic { errors: 0.3, changed: 1.0, ..Traffic::of(seed) }, |_| {});
@@ -254,7 +254,7 @@ fn a_service_that_hangs_or_takes_2_s_more_is_aborted_within_10_s() {
 }
 
 #[test]
-#[ignore = "simulates 76 rollouts"]
+#[ignore = "suite sim: simulates 76 rollouts"]
 fn no_change_that_fails_delays_or_opens_a_tenth_of_the_requests_commits() {
     type Effect = fn(&mut Request);
     let effects: [(Effect, u64); 3] = [

@@ -40,7 +40,7 @@ fn the_status_is_true_under_random_moves() {
 }
 
 #[test]
-#[ignore = "simulates clusters until one fails"]
+#[ignore = "suite sim: simulates clusters until one fails"]
 fn the_search_finds_that_a_status_without_records_hides_a_long_partition() {
     let hides_partition = |(law, text): &(Law, String)| {
         *law == Law::FaultsShow && text.contains("cut off") && !text.contains("killed") && text.ends_with("hours pass")

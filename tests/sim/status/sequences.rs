@@ -56,7 +56,7 @@ fn split_for_a_week(dns: Dns, has_database: bool) {
 }
 
 #[test]
-#[ignore = "simulates four weeks"]
+#[ignore = "suite sim: simulates four weeks"]
 fn a_partition_of_a_week_fails_the_check_on_both_sides_through_restarts() {
     for (dns, has_database) in SETUPS.into_iter().chain([(Dns::Static, false)]) {
         split_for_a_week(dns, has_database);

@@ -236,7 +236,7 @@ fn a_crash_of_a_node_without_requests_costs_neither_an_old_limit_nor_a_new_one()
 
 /// A crash under load loses a lease of 10, and the permits that are on their way from or to the node.
 #[test]
-#[ignore = "simulates 20 clusters"]
+#[ignore = "suite sim: simulates 20 clusters"]
 fn crashes_between_stops_cost_little_of_a_quota() {
     for seed in Seeds::fixed(20) {
         let (mut random, month) = (Random(seed), Limit { period: Period::Month, limit: 1_000.0 });
@@ -263,7 +263,7 @@ mod large {
     use super::*;
 
     #[test]
-    #[ignore = "a large simulation"]
+    #[ignore = "suite accuracy: a large simulation"]
     fn the_limit_can_be_used_up_with_35_nodes() {
         assert_used("even", 700, 2.0, &[1; 35], 2);
         assert_used("skewed", 6_000, 2.0, &zipf(35), 2);

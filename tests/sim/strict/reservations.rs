@@ -145,7 +145,7 @@ fn reservations_never_exceed_limits_under_random_faults() {
 }
 
 #[test]
-#[ignore = "simulates 200 callers in three clusters"]
+#[ignore = "suite sim: simulates 200 callers in three clusters"]
 fn reservations_can_use_up_a_budget() {
     let month = Limit { period: Period::Month, limit: 100_000.0 };
     for (nodes, amount) in [(5, 300), (5, 4_000), (1, 300)] {

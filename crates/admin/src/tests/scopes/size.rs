@@ -14,7 +14,7 @@ use crate::tests::scopes::{call_with, issue};
 
 /// No check may exceed its bound of comparisons. Prints the time of each write.
 #[tokio::test]
-#[ignore = "creates 120,000 entities"]
+#[ignore = "suite endurance: creates 120,000 entities"]
 #[allow(clippy::print_stdout)]
 async fn a_team_works_beside_10_000_routes_with_plugins_and_100_000_consumers() {
     let node = large_node().await;

@@ -78,7 +78,7 @@ fn an_issuer_that_leads_nowhere_does_not_hide_its_valid_twin() {
 }
 
 #[test]
-#[ignore = "needs the package ca-certificates"]
+#[ignore = "suite endurance: needs the package ca-certificates"]
 fn the_roots_of_the_system_can_end_a_chain() {
     let roots = rustls_native_certs::load_native_certs().certs;
     assert!(!roots.is_empty(), "this test needs the package ca-certificates");
