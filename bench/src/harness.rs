@@ -5,6 +5,8 @@
 pub mod claim;
 #[path = "../shared/harness/clock.rs"]
 pub mod clock;
+#[path = "../shared/harness/customers.rs"]
+pub mod customers;
 #[path = "../shared/harness/fleet.rs"]
 pub mod fleet;
 #[path = "../shared/harness/gauges.rs"]

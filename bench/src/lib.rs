@@ -4,7 +4,6 @@
 pub mod baseline;
 pub mod cluster;
 pub mod cores;
-pub mod customer;
 pub mod event_loop;
 pub mod gateway;
 pub mod harness;

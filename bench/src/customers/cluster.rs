@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tidegate_bench::BenchResult;
 use tidegate_bench::gateway::tidegate;
+use tidegate_bench::harness::customers;
 use tidegate_bench::harness::fleet::Fleet;
 use tidegate_bench::harness::process::{Node, START_LIMIT};
-use tidegate_bench::{BenchResult, customer};
 
 use crate::workloads::CustomerWorkload;
 
@@ -26,7 +27,7 @@ pub struct ClusterTemplate {
 
 impl ClusterTemplate {
     pub fn new(program: PathBuf, customers: usize, backend: SocketAddr) -> BenchResult<Self> {
-        let consumers: Value = (0..customers).map(customer::consumer).collect();
+        let consumers = customers::generate(customers, &[]);
         let (importer, _) = tidegate::imported(&program, &json!({"_format_version": "3.0", "consumers": consumers}))?;
         Ok(Self { program, importer, backend })
     }

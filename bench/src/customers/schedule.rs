@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidegate_base::random::Random;
-use tidegate_bench::customer;
+use tidegate_bench::harness::customers;
 use tidegate_bench::load::{Arrival, Load};
 use tidegate_bench::workload::RESPONSE_LEN;
 
@@ -19,7 +19,7 @@ const RUNNING_MAX: usize = 1024;
 /// Returns a load with the request of each customer.
 pub fn load() -> Load {
     let request = |key| format!("GET /customers HTTP/1.1\r\nHost: bench.test\r\napikey: {key}\r\n\r\n").into_bytes();
-    let requests = (0..CUSTOMERS).map(customer::key).map(request).collect();
+    let requests = (0..CUSTOMERS).map(customers::key).map(request).collect();
     Load { requests, response_len: RESPONSE_LEN, connections: RUNNING_MAX, connection_per_request: false }
 }
 

@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use tidegate_bench::BenchResult;
 use tidegate_bench::gateway::tidegate::WAIT_MAX;
+use tidegate_bench::harness::customers;
 use tidegate_bench::harness::process::Node;
 use tidegate_bench::harness::tools;
 use tidegate_bench::workload::KEY;
-use tidegate_bench::{BenchResult, customer};
 
 /// Number of paths that are shared by routes with different headers.
 const SHARED_PATHS: usize = 500;
@@ -41,7 +42,7 @@ impl ConfigurationSize {
         let plugins = if self.with_plugins { json!([{"name": "key-auth"}, limit]) } else { json!([]) };
 
         let mut consumers = vec![json!({"username": "bench", "keyauth_credentials": [{"key": KEY}]})];
-        consumers.extend((0..self.customers).map(customer::consumer));
+        consumers.extend(customers::generate(self.customers, &[]));
         json!({
             "_format_version": "3.0",
             "services": [{"name": "s", "url": format!("http://{backend}"), "routes": routes, "plugins": plugins}],

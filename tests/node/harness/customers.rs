@@ -2,12 +2,19 @@
 
 use serde_json::{Value, json};
 
-/// Returns the consumers `customer-0` and following, with the keys `key-0` and following, as members of these groups.
-pub fn generate(count: usize, groups: &[&str]) -> Value {
-    let groups = Value::from_iter(groups.iter().map(|name| json!({"name": name})));
+/// Returns the consumers `customer-0` and following, each with its [`key`], as members of these groups.
+pub fn generate(count: usize, groups: &[&str]) -> Vec<Value> {
     let customer = |number| {
-        let key = json!({"key": format!("key-{number}")});
-        json!({"username": format!("customer-{number}"), "keyauth_credentials": [key], "groups": groups})
+        let mut consumer =
+            json!({"username": format!("customer-{number}"), "keyauth_credentials": [{"key": key(number)}]});
+        if !groups.is_empty() {
+            consumer["groups"] = groups.iter().map(|name| json!({"name": name})).collect();
+        }
+        consumer
     };
     (0..count).map(customer).collect()
+}
+
+pub fn key(number: usize) -> String {
+    format!("key-{number}")
 }

@@ -107,7 +107,7 @@ fn strict_limits_refuse_nobody_with_permits_left_during_hand_overs() {
     let mut configuration: Value = serde_json::from_str(&configuration(&fleet.nodes[0], 1)).unwrap();
     let limit = json!({"day": 5, "policy": "redis", "redis": {"host": "unused"}, "guarantee": "strict"});
     configuration["services"][0]["routes"][2]["plugins"][0]["config"] = limit;
-    configuration["consumers"] = customers::generate(2_000, &[]);
+    configuration["consumers"] = customers::generate(2_000, &[]).into();
     fleet.nodes[0].import(&configuration.to_string());
     fleet = fleet.started();
     fleet.until("the nodes take no weights", |fleet| {
