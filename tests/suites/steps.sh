@@ -92,7 +92,7 @@ run_lints() {
     check on_files '.*\.lua' luacheck --quiet
     check "$python" -m ruff check --no-cache
     check "$python" -m ruff format --no-cache --check
-    check on_files '(crates|packaging/site)/.*\.py' "$python" -m mypy --strict --cache-dir /dev/null
+    check on_files '(bench|crates|packaging/site)/.*\.py' "$python" -m mypy --strict --cache-dir /dev/null
     check "$python" -m mypy --strict --cache-dir /dev/null tests/fly
     NODE_PATH=$modules check "$modules/.bin/eslint" --max-warnings 0
     check on_files 'crates/.*\.js' "$modules/.bin/tsc" \
@@ -169,6 +169,7 @@ run_cost() {
     # The timers of a node add instructions while it waits for a processor. Only root gets the higher priority.
     check nice -n -20 "$release-bench-node" --baseline
     check "$release-bench-counters"
+    check python3 -B bench/link_order.py --check "$release"
 }
 
 run_endurance() {
