@@ -242,15 +242,13 @@ impl Editor<'_> {
             }
         }
         let differences = differences(self.form, &self.base, &after);
-        let mut joined = joined_values(&differences);
-        joined.retain(|(_, text)| !reply::notices(&tried.headers).any(|warning| warning.contains(text)));
         let is_unchanged = differences.is_empty() && self.entity.is_some();
         let content = html! {
             @for warning in reply::notices(&tried.headers) {
                 (parts::notice(Tone::Warn, parts::text(warning)))
             }
             (effects::of_write(stored, self.view, self.entity.map_or(&Value::Null, |entity| &entity.doc), &tried.body))
-            @for (list, text) in joined {
+            @for (list, text) in joined_values(&differences) {
                 (parts::notice(Tone::Warn, html! {
                     code { (parts::text(text)) } " is one value of " code { (parts::text(list)) }
                     ". If you mean several, go back and put each on a line of its own."
