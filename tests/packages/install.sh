@@ -5,7 +5,7 @@
 #     tests/packages/install.sh PROGRAM [archive] [deb] [crates] [git]
 #
 # archive, deb: packs PROGRAM and unpacks it. crates: compiles the packages of `cargo package`. git: compiles the last
-# commit, by a URL. The default is all four.
+# commit by a URL, without Lua and jemalloc. The default is all four.
 #
 # The builds share the folder "install" in the target folder, so that the dependencies are compiled once. cargo-deb is
 # installed if it is missing.
@@ -93,7 +93,7 @@ install_crates() {
 install_git() {
     local command
     command=$(grep -F -- '--git URL' docs/start/install.md) || fail "docs/start/install.md does not install by a URL"
-    install_by git "${command/URL/"'file://$repository' --rev $(git rev-parse HEAD)"}"
+    install_by git "${command/URL/"'file://$repository' --rev $(git rev-parse HEAD)"} --no-default-features"
 }
 
 install_deb() {
@@ -121,11 +121,14 @@ install_deb() {
 }
 
 try_program() {
+    local tests=(commands::demo::the_printed_commands_work)
+    # Some pages of the manual need Lua.
+    [ "$source" = git ] || tests+=(commands::documentation::documented_commands_work)
+
     "$program" version | grep -F "$version"
     ! grep -q jent_entropy_init "$program" || fail "the program seeds its random numbers from CPU jitter"
-    NODE_PROGRAM=$program cargo test --locked --test node -- --exact commands::demo::the_printed_commands_work \
-        commands::documentation::documented_commands_work | tee "$work/tests.log"
-    grep -q '^test result: ok. 2 passed' "$work/tests.log" || fail "the two tests were not found"
+    NODE_PROGRAM=$program cargo test --locked --test node -- --exact "${tests[@]}" | tee "$work/tests.log"
+    grep -q "^test result: ok. ${#tests[@]} passed" "$work/tests.log" || fail "not all of these tests exist: ${tests[*]}"
 }
 
 for source in "${sources[@]}"; do

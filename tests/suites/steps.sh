@@ -9,8 +9,9 @@ suite=$1
 debug=$target/debug/tidegate
 release=$target/release/tidegate
 failed=()
-# The steps that run in the background, by their process id.
-declare -A waiting=()
+# The steps that run in the background.
+waiting_ids=()
+waiting_commands=()
 # Some tests hold 10,000 connections.
 ulimit -Sn hard
 
@@ -43,17 +44,17 @@ check() {
 
 # Like `check`, for a step that mostly waits: it runs beside the later ones, and its output follows theirs.
 check_beside() {
-    { "$@" >"$logs/step-$BASHPID.log" 2>&1; } &
-    waiting[$!]=$*
+    "$@" >"$logs/$suite-step-${#waiting_ids[@]}.log" 2>&1 &
+    waiting_ids+=($!)
+    waiting_commands+=("$*")
 }
 
 collect_waiting() {
-    local id
-    for id in "${!waiting[@]}"; do
-        step "${waiting[$id]}"
-        wait "$id" || failed+=("${waiting[$id]}")
-        cat "$logs/step-$id.log"
-        rm "$logs/step-$id.log"
+    local number
+    for number in "${!waiting_ids[@]}"; do
+        step "${waiting_commands[number]}"
+        wait "${waiting_ids[number]}" || failed+=("${waiting_commands[number]}")
+        cat "$logs/$suite-step-$number.log"
     done
 }
 
@@ -189,7 +190,6 @@ run_install() {
     local minimal=(--package tidegate --package tidegate-plugins --package tidegate-lua --locked --no-default-features)
     RUSTDOCFLAGS='-D warnings' check cargo doc --workspace --locked --no-deps --lib --quiet
     check cargo clippy "${minimal[@]}" --quiet --lib --bins --tests --test node -- -D warnings
-    check cargo test "${minimal[@]}" --quiet --bins --no-run
     # In a build of the workspace, the features that other crates enable hide a missing one.
     check cargo check --package tidegate-plugins --locked --quiet
     # Licences, and the vulnerabilities in RustSec's database, which this fetches.
