@@ -45,7 +45,7 @@ tools_of() {
             debug-*) tools_of cc make nextest ;;
             last-release) tools_of cc make git ;;
             counterparts)
-                tools_of dig dnsmasq h2load haproxy nginx pebble pgbouncer prometheus redis-server slapd
+                tools_of dig dnsmasq haproxy nginx pebble pgbouncer prometheus redis-server slapd
                 tools_of go oauth2-proxy python-clients npm-clients
                 ;;
             machines) tools_of python3 ip tun postgres pgbouncer openssl ;;
@@ -228,7 +228,7 @@ fail_if_any_is_missing() {
     exit "$status"
 }
 
-if [[ " $* " == *" postgres "* && -n ${PG_BIN:-} && ! -x $PG_BIN/initdb ]]; then
+if [[ " $* " =~ \ (postgres|machines)\  && -n ${PG_BIN:-} && ! -x $PG_BIN/initdb ]]; then
     echo "FAILED: PG_BIN is '$PG_BIN', which has no initdb: name the folder with PostgreSQL's programs" >&2
     exit 1
 fi

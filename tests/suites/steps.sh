@@ -171,6 +171,11 @@ run_cost() {
     check nice -n -20 "$release-bench-node" --baseline
     check "$release-bench-counters"
     check python3 -B bench/link_order.py --check "$release"
+
+    # The benchmarks of the manual's figures must still run. Their times get no verdict.
+    check "$release-bench-compare" --rounds 1 --seconds 1 --no-latency
+    check "$release-bench-fleet" --nodes 3 --only kill
+    check "$release-bench-customers" --nodes 2 --workloads quota --duration 1
 }
 
 run_endurance() {
