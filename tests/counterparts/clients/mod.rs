@@ -241,7 +241,7 @@ fn the_admin_api_can_require_client_certificates_and_tokens() {
     let own = ["-client-certificate", &client.0, "-client-key", &client.1];
     let others = ["-client-certificate", &stranger.0, "-client-key", &stranger.1];
     assert_eq!(run(&own, "everything", "sync").changes().created, 6);
-    assert!(run(&own, "reading", "dump").text.contains("user-2"));
+    assert!(run(&own, "reading", "dump").text.contains("customer-2"));
     assert!(run(&own, "wrong", "dump").errors.contains("HTTP status 401"));
     for certificate in [&[][..], &others] {
         let output = run(certificate, "everything", "dump");

@@ -226,7 +226,8 @@ fn both_months_equal_what_the_service_received_after_a_deployment_without_the_da
     start_all(&mut fleet.nodes[..1]);
     fleet.until("the new node lacks usage", |fleet| report(&fleet.nodes[0], &months[0])["final"] == true);
     assert_eq!((shown(&fleet.nodes[0]), &report(&fleet.nodes[0], &months[0])["missing"]), (expected, &json!([])));
-    database.sql("TRUNCATE usage_parts CASCADE");
+    // TRUNCATE could deadlock with a write of the node.
+    database.sql("DELETE FROM usage_parts");
     fleet.until("the view is not filled again", |_| database.sql(view).trim() == rows.trim());
     fleet.nodes[0].stop(START_LIMIT);
     replace(&mut fleet.nodes[0]);

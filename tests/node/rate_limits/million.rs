@@ -32,7 +32,10 @@ mod capacity {
     #[ignore = "suite capacity: sends three million requests"]
     fn a_million_counters_are_kept_on_the_disk_and_in_the_database() {
         let database = Server::shared().create_database();
-        let mut node = Node::started(settings_of(&database));
+        let mut node = Node::new(settings_of(&database));
+        // After this time a node serves without its counts, and a busy machine loads them slowly.
+        node.change_setting("cluster_join_timeout", "60");
+        node.start_ready();
         let config = json!({ "month": LIMIT, "policy": "cluster", "limit_by": "header", "header_name": "x-id" });
         node.admin_ok("POST", "/routes", &json!({ "paths": ["/"] }));
         node.admin_ok("POST", "/plugins", &json!({ "name": "rate-limiting", "config": config }));

@@ -142,7 +142,8 @@ fn names_vanish_with_postgres() {
 #[ignore = "suite endurance: waits until two nodes have rewritten their files"]
 fn names_vanish_without_a_store_once_the_configuration_lacks_them() {
     let backend = Backend::responding_ok();
-    let mut fleet = Fleet::new(2, |_| without_store(&shop(&backend, &[MARK])));
+    let with_name = shop(&backend, &[MARK]);
+    let mut fleet = Fleet::new(2, |_| without_store(&with_name));
     fleet.clock.reserve(HOUR / 10, HOUR);
     fleet = fleet.started();
     assert_eq!(admitted(&fleet.nodes[0], "/a", "key-0", 21), 20);
