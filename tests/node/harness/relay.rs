@@ -167,7 +167,7 @@ impl Relay {
         self.shared.links().iter_mut().for_each(|link_state| link_state.link.cut = false);
     }
 
-    /// Starts recording packets from one node to another, up to [`RECORDED_MAX`].
+    /// Starts recording packets from one node to another, up to `RECORDED_MAX`.
     pub fn record(&self, from: usize, to: usize) {
         self.link_state(from, to, |link_state| link_state.recording = true);
     }
