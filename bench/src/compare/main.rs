@@ -46,7 +46,7 @@ struct Options {
     /// Number of rounds, each with new processes
     #[arg(long, value_name = "N", default_value = "7")]
     rounds: NonZeroUsize,
-    /// Duration of a measurement; a round has one of all gateways at once, and one of each gateway's latency
+    /// Duration of each measurement. A round measures the CPU time of all gateways at once, then the latency of each
     #[arg(long, value_name = "S", default_value = "2", value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
     /// Measure only the CPU time

@@ -17,7 +17,7 @@ const COUNTED_ENTITIES: usize = 10_000;
 /// Maximum ratio of the work for a configuration to that for a tenth of it.
 const GROWTH_MAX: f64 = 11.0;
 
-/// Returns the peak memory of each way in MB.
+/// Returns the peak memory in MB for each way of loading the customers.
 pub fn peaks(program: &Path) -> BenchResult<Vec<(&'static str, f64)>> {
     let peak_of_start = |mut node: Node| -> BenchResult<f64> {
         tidegate::start(&mut node)?;

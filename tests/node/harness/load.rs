@@ -62,7 +62,8 @@ impl Load {
     }
 }
 
-/// Runs `traffic` on another thread. Its flag is set when `steps` returns or panics. Returns the results of both.
+/// Runs `traffic` on another thread while `steps` runs, and returns both results. `traffic` gets a flag that tells it to
+/// stop, which is set when `steps` returns or panics.
 pub fn beside<T: Send, S>(traffic: impl FnOnce(&AtomicBool) -> T + Send, steps: impl FnOnce() -> S) -> (T, S) {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {

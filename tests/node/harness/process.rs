@@ -221,7 +221,7 @@ impl Node {
         self.run(&format!("config db_import {}", file.path().display()));
     }
 
-    /// Gives the next start a file with this declarative configuration.
+    /// Writes this declarative configuration to a file, which the node loads at its next start.
     pub fn declare(&mut self, configuration: &serde_json::Value) {
         let file = self.prefix().join("declared.json");
         std::fs::write(&file, configuration.to_string()).unwrap();
