@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 use tidegate_core::plugin::{Exchange, Step};
+use tidegate_entity::syntax::condition::source::{ConditionBudget, Undecided};
+use tidegate_entity::syntax::condition::value::ConditionValue;
 use uuid::Uuid;
 
 use crate::call::{LuaCall, LuaPhase};
@@ -24,6 +26,14 @@ pub(super) fn evaluate(_: &LuaChunk, _: &mut LuaCall<'_, '_>) -> Result<Value, S
 
 pub(super) fn render(_: &LuaChunk, _: &mut LuaCall<'_, '_>) -> Result<Vec<u8>, String> {
     Err(REFUSAL.to_owned())
+}
+
+pub(super) fn shared_member(
+    _: &Exchange<'_>,
+    _: &str,
+    _: &ConditionBudget,
+) -> Result<ConditionValue<'static>, Undecided> {
+    Ok(ConditionValue::Null)
 }
 
 pub(super) fn check_syntax(_: &str, _: &str) -> Result<(), String> {

@@ -33,6 +33,7 @@ mod sandbox;
 mod schema;
 #[cfg(feature = "lua")]
 mod shared;
+pub mod shared_context;
 #[cfg(feature = "lua")]
 mod socket;
 mod stored_exchange;

@@ -4,6 +4,7 @@
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use tidegate_core::http1::edits::HeaderEdits;
+pub use tidegate_core::http1::header_name::is_alias;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::plugin::Exchange;
 use uuid::Uuid;
@@ -92,22 +93,10 @@ fn is_identity_header(received: &[u8]) -> bool {
     IDENTITY_HEADERS.iter().any(|name| is_alias(received, name.as_str()))
 }
 
-/// Whether two header names differ at most in their letter case and punctuation. CGI and WSGI servers read `X_User` as
-/// `X-User`, PHP also reads `X.User` so, and some servers any other punctuation.
-pub fn is_alias(name: impl AsRef<[u8]>, other: &str) -> bool {
-    let name = name.as_ref();
-    let plain = |byte: u8| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' };
-    name.len() == other.len() && name.iter().copied().map(plain).eq(other.bytes().map(plain))
-}
-
 /// Removes the values of a header that the client sent, in all spellings. Values that plugins have set remain.
 #[cold]
 pub fn remove_received(edits: &mut HeaderEdits, name: &HeaderName) {
-    let own = lines_of_plugins(edits, name);
-    edits.remove(name);
-    for (name, value) in own {
-        edits.append_spelled(name, value);
-    }
+    edits.remove_received(name);
 }
 
 /// Returns a copy of the headers of a name that plugins have set.

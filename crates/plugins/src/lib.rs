@@ -3,6 +3,7 @@
 pub mod broken;
 pub mod bundled;
 mod compat;
+pub mod conditional;
 pub mod delivery;
 pub mod descriptions;
 mod inert;

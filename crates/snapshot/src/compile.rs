@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use tidegate_core::plugin::chain::conditions::InstanceCondition;
 use tidegate_core::plugin::chain::{Instance, PluginChain};
 use tidegate_core::plugin::directory::groups::ClaimedGroups;
 use tidegate_core::plugin::tools::Tools;
@@ -28,6 +29,7 @@ use tidegate_lua::custom::registry::CustomPlugin;
 use tidegate_lua::custom::{self, registry};
 use tidegate_plugins::broken;
 use tidegate_plugins::bundled::{config_without_secrets, definition, runs_for_streams};
+use tidegate_plugins::conditional::instance_condition;
 use uuid::Uuid;
 
 use crate::compile_cache::CompileOutput;
@@ -95,6 +97,7 @@ pub(crate) struct RunningPlugin {
     pub(crate) consumer_group: Option<Uuid>,
     pub(crate) runs_for: PluginTraffic,
     pub(crate) instance: Arc<Instance>,
+    pub(crate) condition: Option<Arc<InstanceCondition>>,
 }
 
 /// The traffic that a plugin instance runs for, by its `protocols`.
@@ -246,10 +249,22 @@ pub(crate) fn plugin(
             let needs_consumer = scope.consumer.is_some() || consumer_group.is_some();
             let placeholder = if needs_consumer { broken::instance_for_consumers } else { broken::instance };
             let instance = Arc::new(placeholder(entity.id(), &name, &reason));
-            let running = RunningPlugin { scope, consumer_group, runs_for: PluginTraffic::of(entity), instance };
+            let condition = placeholder_condition(entity, &instance);
+            let running =
+                RunningPlugin { scope, consumer_group, runs_for: PluginTraffic::of(entity), instance, condition };
             (Some(CompiledPlugin::Running(running)), Some(reason))
         }
     }
+}
+
+/// Returns the condition for a placeholder, so that exempt requests do not fail with a plugin that they do not need.
+/// `None` for an unknown plugin: its placeholder has another turn, at which the condition could have another value.
+fn placeholder_condition(entity: &Entity, placeholder: &Instance) -> Option<Arc<InstanceCondition>> {
+    if registry::named(&placeholder.name).is_none() && definition(&placeholder.name).is_none() {
+        return None;
+    }
+    let config = entity.read::<PluginInstance>().ok()?.config;
+    Some(Arc::new(instance_condition(entity.condition().ok()??, placeholder, &config)))
 }
 
 /// What runs the instances of a plugin.
@@ -288,6 +303,7 @@ fn build(
             return Err(failed(format!("there is no plugin {} on this node; {way_out}", plugin.name)));
         }
     };
+    let condition = entity.condition().map_err(|reason| failed(format!("invalid condition: {reason}")))?;
     let previous = previous.and_then(CompiledPlugin::running).map(|running| &running.instance);
     let previous = previous.filter(|instance| *instance.name == *plugin.name);
     let previous = previous.and_then(|instance| instance.plugin.state());
@@ -328,7 +344,14 @@ fn build(
     let instance =
         Instance { id: plugin.id, name: declaration.name.into(), priority: declaration.priority, plugin: running };
     let runs_for = PluginTraffic::of(entity);
-    Ok(CompiledPlugin::Running(RunningPlugin { scope, consumer_group, runs_for, instance: Arc::new(instance) }))
+    let condition = condition.map(|condition| Arc::new(instance_condition(condition, &instance, config)));
+    Ok(CompiledPlugin::Running(RunningPlugin {
+        scope,
+        consumer_group,
+        runs_for,
+        instance: Arc::new(instance),
+        condition,
+    }))
 }
 
 /// Returns the scope and the plugin name of a plugin document that cannot be deserialized. An unreadable part of the

@@ -4,6 +4,7 @@
 //! are also ordinary for some APIs, so a request is refused only if that would skip a plugin or lower its price.
 
 use tidegate_core::plugin::chain::Instance;
+use tidegate_core::plugin::chain::conditions::OnRoute;
 use tidegate_core::router::RouteQuery;
 use tidegate_entity::syntax::path_readings::other_readings;
 
@@ -39,9 +40,13 @@ impl Snapshot {
 /// A route that matches more of the path protects a part of the matched one, so each of its instances counts. Another
 /// route of the same service counts by the names of its plugins, because such routes often have an instance each.
 fn evades(matched: &MatchedRoute<'_>, other: &MatchedRoute<'_>) -> bool {
+    let runs_as_often =
+        |own: &Instance, check: &Instance| includes(matched.plan.chain.on_route(own), other.plan.chain.on_route(check));
     let skips = |is_same: fn(&Instance, &Instance) -> bool| {
         let mut checks = other.plan.chain.applicable(None).filter(|check| !check.plugin.phases().skips_access);
-        checks.any(|check| !matched.plan.chain.applicable(None).any(|own| is_same(own, check)))
+        checks.any(|check| {
+            !matched.plan.chain.applicable(None).any(|own| is_same(own, check) && runs_as_often(own, check))
+        })
     };
     let service = |route: &MatchedRoute<'_>| route.plan.service.as_ref().map(|service| service.id);
     let cost = |route: &MatchedRoute<'_>| route.plan.entity.cost().unwrap_or(1);
@@ -52,6 +57,17 @@ fn evades(matched: &MatchedRoute<'_>, other: &MatchedRoute<'_>) -> bool {
         is_dearer || has_other_plans || skips(|own, check| own.id == check.id)
     } else {
         service(matched) == service(other) && (is_dearer || skips(does_job_of))
+    }
+}
+
+/// Whether an instance runs for each request for which one on another route would.
+fn includes(own: OnRoute<'_>, check: OnRoute<'_>) -> bool {
+    match (own, check) {
+        (OnRoute::Runs, _) => true,
+        (OnRoute::Pending(own), OnRoute::Pending(check)) => {
+            own.condition().text() == check.condition().text() && !own.condition().reads_route()
+        }
+        (OnRoute::Pending(_) | OnRoute::Skipped(_), _) => false,
     }
 }
 

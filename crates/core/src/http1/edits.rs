@@ -88,6 +88,17 @@ impl HeaderEdits {
         self.set_trusted(name, None);
     }
 
+    /// Removes the values of a header that the client sent, in all spellings. Values that plugins have set remain.
+    #[cold]
+    pub fn remove_received(&mut self, name: &HeaderName) {
+        let own = self.spelled_lines().filter(|(other, _)| other.header() == name);
+        let own = Vec::from_iter(own.map(|(spelled, value)| (spelled.clone(), value.clone())));
+        self.remove(name);
+        for (name, value) in own {
+            self.append_spelled(name, value);
+        }
+    }
+
     /// As `set_spelled`, with the name in lower case.
     #[inline]
     pub fn set(&mut self, name: &HeaderName, value: HeaderValue) {

@@ -177,6 +177,14 @@ pub fn is_same_name(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one.iter().map(plain).eq(other.iter().map(plain))
 }
 
+/// Whether two header names differ at most in their letter case and punctuation. CGI and WSGI servers read `X_User` as
+/// `X-User`, PHP also reads `X.User` so, and some servers any other punctuation.
+pub fn is_alias(name: impl AsRef<[u8]>, other: &str) -> bool {
+    let name = name.as_ref();
+    let plain = |byte: u8| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' };
+    name.len() == other.len() && name.iter().copied().map(plain).eq(other.bytes().map(plain))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

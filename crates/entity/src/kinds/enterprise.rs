@@ -33,11 +33,6 @@ pub(crate) static INERT_FIELDS: &[InertFields] = &[
     },
     InertFields {
         places: PLUGINS,
-        names: &["condition"],
-        accepted: InertValues::Unset("conditions; put the plugin on a route that matches these requests"),
-    },
-    InertFields {
-        places: PLUGINS,
         names: &["partials"],
         accepted: InertValues::Unset("partials; write their values into config"),
     },

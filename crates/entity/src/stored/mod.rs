@@ -4,6 +4,7 @@ pub mod batch;
 pub mod checked;
 mod customers;
 pub mod index;
+pub mod known_fields;
 pub(super) mod packed;
 
 use std::borrow::Cow;
@@ -17,9 +18,11 @@ use uuid::Uuid;
 use crate::declare::FieldType;
 use crate::doc::{Doc, Reference};
 use crate::kind::Kind;
+use crate::kinds::plugin::CONDITION;
 use crate::kinds::{billing_tags, setting_tags};
 use crate::stored::packed::pack::{pack, pack_text, plain_string};
 use crate::stored::packed::{Packed, PackedValue};
+use crate::syntax::condition::PluginCondition;
 
 /// Bytes that each entity counts for beside its document, in the limits of the history and of rollouts.
 const OVERHEAD_BYTES: usize = 256;
@@ -131,6 +134,17 @@ impl Entity {
         let tags = self.packed().member("tags")?.1.text()?.strip_prefix('[')?.strip_suffix(']')?;
         // A tag has no comma.
         tags.split(',').find_map(|tag| tag.strip_prefix('"')?.strip_prefix(prefix)?.strip_suffix('"'))
+    }
+
+    /// Returns the condition of a plugin. Fails for one that only a newer release can evaluate.
+    pub fn condition(&self) -> Result<Option<Arc<PluginCondition>>, String> {
+        self.text_member(CONDITION).map(|text| PluginCondition::parse(&text)).transpose()
+    }
+
+    /// Returns the tags. Decodes no other member.
+    pub(crate) fn tags(&self) -> Vec<String> {
+        let text = self.packed().member("tags").and_then(|(_, value)| value.text());
+        text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
     /// Returns the units in the tag `cost:N` of a route.

@@ -2,6 +2,7 @@
 
 pub mod bounded_regex;
 pub mod bounded_tree;
+pub mod condition;
 pub mod excerpt;
 pub mod fly_names;
 pub mod fly_replay;

@@ -13,6 +13,7 @@ use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use crate::kinds::enterprise::INERT_FIELDS;
+use crate::kinds::plugin::CONDITION;
 
 /// The internal member. It is JSON text, because PostgreSQL cannot store every value that was not validated.
 const MEMBER: &str = "as_sent";
@@ -45,6 +46,12 @@ impl SentValues {
         }
         if let Some((fields, plugin)) = kind.plugin_fields().zip(bundled) {
             sent.note_old_names(&plugin.config, &entity[fields.config], &format!("/{}", fields.config));
+        }
+        // An empty condition is none. It stays in the input as null, so that a PATCH removes the stored one.
+        if kind.plugin_fields().is_some()
+            && let Some(empty) = entity.get_mut(CONDITION).filter(|value| is_blank(value) || **value == false)
+        {
+            sent.0.insert(format!("/{CONDITION}"), empty.take());
         }
         *input = into_doc(entity);
         // A node of an earlier version shows the member to its clients.

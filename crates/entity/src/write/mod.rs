@@ -7,6 +7,7 @@
 
 mod as_sent;
 pub mod child_list;
+mod condition;
 pub mod foreign;
 pub mod idle_blocks;
 pub(crate) mod key_hashing;
@@ -143,6 +144,7 @@ pub fn warnings(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<String> {
         let config_fields = plugins.named(name).map(|plugin| plugin.config.fields).unwrap_or_default();
         warnings.extend(placeholders::of_record(config_fields, config, fields.config));
         warnings.extend(plugins.review(name, config));
+        warnings.extend(condition::warnings(doc, plugins.facts(name)));
     }
     warnings.iter().map(|warning| shorten(warning).into()).collect()
 }
@@ -271,6 +273,9 @@ fn validate_input(
     }
     if !violations.is_empty() {
         return Err(Rejection::Schema(violations));
+    }
+    if let Some(plugin) = plugin {
+        condition::check(&doc, plugin, plugins.facts(plugin.name)).map_err(Rejection::Schema)?;
     }
     if let (Some(check), Some(sent), Some(draft)) = (kind.cross_entity_check, &sent, draft)
         && !is_copy

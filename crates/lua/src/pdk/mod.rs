@@ -5,6 +5,7 @@
 //! table with computed members is written in Lua, over functions in `internal`.
 
 mod client;
+pub(crate) mod condition_values;
 mod constants;
 mod context_tables;
 mod encodings;

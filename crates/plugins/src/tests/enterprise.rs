@@ -47,7 +47,6 @@ fn a_value_without_effect_is_returned_and_one_with_an_effect_is_refused() {
         ("key-auth", "/protocols", json!(["http", "ws"]), json!(["grpc", "ws"])),
         ("key-auth", "/ordering", json!(null), json!({"before": {"access": ["acl"]}})),
         ("key-auth", "/partials", json!([]), json!([{"name": "redis"}])),
-        ("key-auth", "/condition", json!(null), json!("true")),
         ("key-auth", "/config/identity_realms", realms("cp"), realms("realm")),
         ("key-auth", "/config/principals", json!({"enabled": false, "directory": "\0"}), json!({"enabled": "true"})),
         ("basic-auth", "/config/brute_force_protection", json!({"strategy": "off"}), json!({"strategy": "memory"})),

@@ -259,7 +259,7 @@ impl PluginRun {
         }
         let state = &mut *self.state.borrow_mut();
         if !self.has_run_access.get() {
-            state.run = chain.select_without_access();
+            self.select_globals(state, request);
         }
         let phases = chain.phases();
         if phases.header_filter {
@@ -316,7 +316,7 @@ impl PluginRun {
         let scope = self.scope();
         let state = &mut *self.state.borrow_mut();
         if !self.has_run_access.get() {
-            state.run = scope.chain.select_without_access();
+            self.select_globals(state, request);
         }
         let named = state.trace.steps().iter().map(|step| {
             step.named(|phase, position| match phase {
@@ -329,11 +329,11 @@ impl PluginRun {
     }
 
     /// Runs the phase `measure`. If `access` has not run, the global plugins are selected here.
-    pub fn measure(&self, summary: &ExchangeSummary<'_>) {
+    pub fn measure<'r>(&self, request: impl FnOnce() -> RequestView<'r>, summary: &ExchangeSummary<'_>) {
         let chain = self.scope().chain;
         let state = &mut *self.state.borrow_mut();
         if !self.has_run_access.get() {
-            state.run = chain.select_without_access();
+            self.select_globals(state, request());
         }
         chain.measure(&state.run, summary);
     }
@@ -343,9 +343,16 @@ impl PluginRun {
         let scope = self.scope();
         let state = &mut *self.state.borrow_mut();
         if !self.has_run_access.get() {
-            state.run = scope.chain.select_without_access();
+            self.select_globals(state, request);
         }
         phase(state, &scope, request, |exchange, run| scope.chain.log(run, exchange, entry));
+    }
+
+    /// Selects the global instances for an exchange that has ended before `access`. Further calls change nothing.
+    #[cold]
+    fn select_globals(&self, state: &mut PhaseState, request: RequestView<'_>) {
+        let scope = self.scope();
+        phase(state, &scope, request, |exchange, run| scope.chain.select_remaining(exchange, run));
     }
 
     /// Returns the instance that stands in for the service.

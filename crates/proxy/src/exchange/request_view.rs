@@ -22,6 +22,7 @@ use uuid::Uuid;
 use crate::exchange::error_body::{ErrorFormat, ErrorSource};
 use crate::exchange::facts::ExchangeFacts;
 use crate::exchange::request::admission::RequestHost;
+use crate::exchange::request::forwarded;
 
 /// The request as plugins see it.
 #[derive(Clone, Copy)]
@@ -47,6 +48,20 @@ pub struct RequestDetails<'a> {
 impl ExchangeDetails for RequestDetails<'_> {
     fn scheme(&self) -> &'static str {
         if self.request.facts.connection.is_tls() { "https" } else { "http" }
+    }
+
+    fn forwarded_scheme(&self) -> &'static str {
+        let RequestView { facts, head, .. } = self.request;
+        if forwarded::is_https(head.fields(), facts.is_peer_trusted, facts.connection.is_tls()) {
+            "https"
+        } else {
+            "http"
+        }
+    }
+
+    fn server_name(&self) -> Option<&str> {
+        let session = self.request.facts.connection.tls_session.as_ref()?;
+        Some(&*session.server_name).filter(|name| !name.is_empty())
     }
 
     fn peer_ip(&self) -> IpAddr {

@@ -22,6 +22,7 @@ use tidegate_base::pace;
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::listen::tls::stored_certificate::{ParsedCertificates, StoredCertificate};
 use tidegate_core::plugin::chain::PluginChain;
+use tidegate_core::plugin::chain::conditions::SettledConditions;
 use tidegate_core::plugin::chain::latest_groups::LatestGroups;
 use tidegate_core::plugin::chain::scoped_instances::{RouteScope, ScopedInstances};
 use tidegate_core::plugin::directory::blocks::BlockIndex;
@@ -121,7 +122,7 @@ pub struct SnapshotBuilder {
 }
 
 /// The plugin chain of each scope. Routes with the same scope share a chain.
-type Chains = HashMap<RouteScope, Arc<PluginChain>, RandomState>;
+type Chains = HashMap<(RouteScope, SettledConditions), Arc<PluginChain>, RandomState>;
 
 impl Default for SnapshotBuilder {
     fn default() -> Self {
@@ -423,11 +424,13 @@ impl SnapshotBuilder {
         self.limits = running().map(|plugin| plugin.instance.plugin.limits()).collect();
         self.custom_instances = CustomInstances::among(running().map(|plugin| &*plugin.instance), &self.tools);
 
-        // A stream has no consumer, so instances for consumer groups never apply to it.
+        // A stream has no consumer, so instances for consumer groups never apply to it. No condition exempts it.
         let of_streams = running().filter(|plugin| plugin.runs_for.streams && plugin.consumer_group.is_none());
         self.stream_instances = Arc::new(ScopedInstances::new(of_streams.map(RunningPlugin::scoped)));
         let of_requests = running().filter(|plugin| plugin.runs_for.requests).map(RunningPlugin::scoped);
-        self.instances = Arc::new(ScopedInstances::new(of_requests).with_latest_groups(self.latest_groups.clone()));
+        let conditions = running().filter_map(|it| Some((it.scope, it.instance.id, it.condition.clone()?)));
+        let instances = ScopedInstances::new(of_requests).with_conditions(conditions);
+        self.instances = Arc::new(instances.with_latest_groups(self.latest_groups.clone()));
         self.update_plugins_without_effect();
         let unmatched = self.instances.unmatched();
         if !unmatched.has_same_instances(&self.unmatched) {

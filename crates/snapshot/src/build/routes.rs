@@ -37,10 +37,11 @@ impl SnapshotBuilder {
                 continue;
             };
             let scope = self.instances.route_scope(Some(compiled.plan.route_id), compiled.service);
-            let chain = self.chains.entry(scope).or_insert_with(|| {
-                let chain = self.instances.chain(scope);
+            let settled = self.instances.settle(scope, &compiled.plan.entity, service.map(|it| &*it.entity));
+            let chain = self.chains.entry((scope, settled)).or_insert_with_key(|key @ (_, settled)| {
+                let chain = self.instances.settled_chain(scope, settled.clone());
                 let previous =
-                    self.previous_chains.get(&scope).filter(|previous| previous.has_same_instances(&chain)).cloned();
+                    self.previous_chains.get(key).filter(|previous| previous.has_same_instances(&chain)).cloned();
                 previous.unwrap_or_else(|| Arc::new(chain))
             });
             update_plan(&mut compiled.plan, service, chain, error);

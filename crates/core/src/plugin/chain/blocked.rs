@@ -7,6 +7,7 @@ use std::fmt;
 
 use http::StatusCode;
 use serde_json::json;
+use tidegate_entity::kinds::plugin::LOGIN_PRIORITIES;
 use uuid::Uuid;
 
 use crate::plugin::directory::blocks::BlockIndex;
@@ -16,9 +17,6 @@ use crate::plugin::{Exchange, PluginResponse, Step};
 
 /// The message for clients. The reason of a block is for operators only.
 const MESSAGE: &str = "This client is blocked";
-
-/// The lowest priority of a bundled plugin that authenticates, which is that of `forward-auth`.
-const AUTHENTICATION_PRIORITY_MIN: i32 = 999;
 
 /// The id of the block that has refused an exchange. In `Exchange::extensions` after the refusal.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +70,7 @@ impl<'d> BlockCheck<'d> {
         next_priority: impl FnOnce() -> Option<i32>,
     ) -> Option<BlockRefusal> {
         if exchange.credential.is_none()
-            && (exchange.consumer.is_none() || next_priority() >= Some(AUTHENTICATION_PRIORITY_MIN))
+            && (exchange.consumer.is_none() || next_priority() >= Some(*LOGIN_PRIORITIES.start()))
         {
             return None;
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::plugin::chain::conditions::{ChainConditions, OnRoute};
 use crate::plugin::directory::groups::{ClaimedGroups, GroupDirectory};
 use crate::plugin::{Exchange, Phases, Plugin};
 
@@ -33,6 +34,8 @@ pub(crate) struct Candidates {
     pub(super) phases: Phases,
     /// In the first entry of a plugin: one of its instances for each `Plugin::own_path`, in the order of the paths.
     pub(super) own_paths: Box<[Arc<Instance>]>,
+    /// `None` if no condition can skip any of the instances on this route.
+    pub(super) conditions: Option<Arc<ChainConditions>>,
 }
 
 /// Instances and the id of the consumer that each is scoped to, in ascending order of this id.
@@ -119,6 +122,16 @@ impl Candidates {
         Some((scope, self.at(scope)?))
     }
 
+    /// Returns the instance that `select` finds, unless its condition skips it on this route.
+    pub(super) fn applicable(&self, requester: Requester<'_>) -> Option<&Instance> {
+        self.select(requester).map(|(_, instance)| instance).filter(|instance| !self.on_route(instance).is_skipped())
+    }
+
+    /// Returns what the route makes of the condition of one of these instances.
+    pub(super) fn on_route(&self, instance: &Instance) -> OnRoute<'_> {
+        self.conditions.as_ref().map_or(OnRoute::Runs, |conditions| conditions.of(instance.id))
+    }
+
     /// Returns the position in `route_and_consumer` of the instance with the highest precedence, among those of the
     /// consumer and of the groups that it is a member of.
     fn best_in_route(&self, requester: Requester<'_>) -> Option<usize> {
@@ -153,11 +166,21 @@ impl Candidates {
         scoped.chain(&self.any_consumer)
     }
 
+    /// Returns the instances that can run on this route.
+    pub(super) fn unskipped(&self) -> impl Iterator<Item = &Arc<Instance>> {
+        self.instances().filter(|instance| !self.on_route(instance).is_skipped())
+    }
+
+    /// Whether no request of this route needs the entry, because conditions skip all its instances.
+    pub(super) fn is_needless(&self) -> bool {
+        self.instances().map(|instance| self.on_route(instance)).all(|it| it.is_skipped() && !it.needs_turn())
+    }
+
     /// Sets `own_paths` in the entries of a chain.
     pub(super) fn assign_own_paths(plugins: &mut [Self]) {
         for entries in plugins.chunk_by_mut(|a, b| a.name() == b.name()) {
             let mut by_path = BTreeMap::new();
-            for instance in entries.iter().flat_map(Candidates::instances) {
+            for instance in entries.iter().flat_map(Candidates::unskipped) {
                 by_path.extend(instance.plugin.own_path().map(|path| (path, instance)));
             }
             entries[0].own_paths = by_path.into_values().map(Arc::clone).collect();
@@ -171,11 +194,11 @@ impl Candidates {
 
     /// Returns the sum of the ids of the instances if they charge, and else 0.
     pub(super) fn charging(&self) -> u128 {
-        let charging = self.instances().take_while(|instance| instance.plugin.charges());
+        let charging = self.unskipped().take_while(|instance| instance.plugin.charges());
         charging.map(|instance| instance.id.as_u128()).fold(0, u128::wrapping_add)
     }
 
-    /// Whether both have the same instances, compared by `Arc` pointer.
+    /// Whether both have the same instances, compared by `Arc` pointer, and skip the same ones.
     pub(super) fn has_same_instances(&self, other: &Candidates) -> bool {
         let consumers = match (&self.consumer_only, &other.consumer_only) {
             (Some(mine), Some(others)) => Arc::ptr_eq(mine, others) || mine.has_same_instances(others),
@@ -185,7 +208,11 @@ impl Candidates {
             (Some(mine), Some(others)) => Arc::ptr_eq(mine, others),
             (mine, others) => mine.is_none() && others.is_none(),
         };
-        consumers && any_consumer && self.route_and_consumer.has_same_instances(&other.route_and_consumer)
+        let [mine, others] = [self, other].map(|plugin| plugin.conditions.as_ref().map(|it| &it.settled));
+        consumers
+            && any_consumer
+            && mine == others
+            && self.route_and_consumer.has_same_instances(&other.route_and_consumer)
     }
 }
 

@@ -10,45 +10,42 @@
 
 pub mod blocked;
 mod candidates;
+pub mod conditions;
 pub mod held_counts;
+mod later_phases;
 pub mod latest_groups;
 mod own_paths;
 mod responders;
 mod roles;
 pub mod scoped_instances;
 pub mod selection;
+mod skipping;
 mod stand_ins;
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 
 use http::Method;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use crate::http1::response::ResponseHead;
 use crate::plugin::chain::blocked::BlockCheck;
 pub use crate::plugin::chain::candidates::Instance;
 use crate::plugin::chain::candidates::{Candidates, Requester, SelectedScope};
 use crate::plugin::chain::held_counts::{HeldCounts, is_refusal};
 use crate::plugin::chain::latest_groups::LatestGroups;
-use crate::plugin::chain::roles::{ChainRoles, TrailersOnly, Turn};
-use crate::plugin::directory::Principal;
+use crate::plugin::chain::roles::{ChainRoles, Turn};
 use crate::plugin::directory::groups::GroupDirectory;
-use crate::plugin::entry::LogEntry;
-use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberUse};
-use crate::plugin::exchange::extensions::Extensions;
-use crate::plugin::exchange::summary::ExchangeSummary;
+use crate::plugin::exchange::body_members::MemberEdits;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
-use crate::plugin::trace::report::TraceReport;
 use crate::plugin::{BodyFilter, Exchange, Phases, Resume, Step};
-use crate::traffic::models::ModelCall;
 
 /// The plugins of one route, highest priority first, each with its candidate instances.
 #[derive(Default)]
 pub struct PluginChain {
     /// In execution order: descending priority, then descending name.
     pub(crate) plugins: Box<[Candidates]>,
+    /// The plugins that conditions skip for all requests of the route. Only operators ask for them.
+    left_out: Box<[Candidates]>,
     /// The phases that at least one instance implements.
     phases: Phases,
     reads_response_variables: bool,
@@ -69,6 +66,8 @@ pub struct ChainRun {
     next: usize,
     /// The instance that has ended `access` early. `clear` leaves it, because it is read only after such an end.
     ended_by: Option<Selected>,
+    /// What the conditions have spent of their `ConditionBudget`.
+    condition_cost: usize,
 }
 
 /// The filters for the body of one response, in the order in which they are applied.
@@ -94,6 +93,7 @@ impl ChainRun {
     pub fn clear(&mut self) {
         self.selected.clear();
         self.next = 0;
+        self.condition_cost = 0;
     }
 }
 
@@ -106,22 +106,34 @@ impl PluginChain {
 
     /// Creates a chain from candidates that are already in execution order.
     pub(crate) fn new(mut plugins: Vec<Candidates>) -> Self {
+        let left_out = plugins.extract_if(.., |plugin| plugin.is_needless()).collect();
+        let has_conditions = plugins.iter().any(|plugin| plugin.conditions.is_some());
         for plugin in &mut plugins {
-            plugin.phases = plugin.instances().map(|it| it.plugin.phases()).reduce(Phases::union).unwrap_or_default();
+            plugin.phases = plugin.unskipped().map(|it| it.plugin.phases()).reduce(Phases::union).unwrap_or_default();
         }
         Candidates::assign_own_paths(&mut plugins);
         let charging = plugins.iter().map(Candidates::charging).fold(0, u128::wrapping_add);
-        let instances = || plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
-        let phases = plugins.iter().map(|plugin| plugin.phases).reduce(Phases::union).unwrap_or_default();
+        let instances = || plugins.iter().flat_map(Candidates::unskipped).map(|instance| &instance.plugin);
+        let mut phases = plugins.iter().map(|plugin| plugin.phases).reduce(Phases::union).unwrap_or_default();
+        // Conditions are evaluated in `access`.
+        phases.skips_access &= !has_conditions;
         let reads_response_variables = instances().any(|plugin| plugin.reads_response_variables());
         let reads_request_map = instances().any(|plugin| plugin.reads_request_map());
-        let roles = ChainRoles::find(plugins.len(), |at| {
-            plugins.get(at).into_iter().flat_map(Candidates::instances).map(|instance| &*instance.plugin)
+        let roles = ChainRoles::find(plugins.len(), has_conditions, |at| {
+            plugins.get(at).into_iter().flat_map(Candidates::unskipped).map(|instance| &*instance.plugin)
         });
         let plugins = plugins.into_boxed_slice();
-        let chain =
-            Self { plugins, phases, reads_response_variables, reads_request_map, roles, charging, ..Self::default() };
-        let may_refuse = |(_, plugin): (usize, &Candidates)| plugin.instances().any(|it| it.plugin.may_refuse());
+        let chain = Self {
+            plugins,
+            left_out,
+            phases,
+            reads_response_variables,
+            reads_request_map,
+            roles,
+            charging,
+            ..Self::default()
+        };
+        let may_refuse = |(_, plugin): (usize, &Candidates)| plugin.unskipped().any(|it| it.plugin.may_refuse());
         let last_check = (0..chain.turns()).rfind(|number| chain.turn(*number).is_some_and(may_refuse));
         Self { checked_turns: last_check.map_or(0, |number| number + 1), ..chain }
     }
@@ -139,7 +151,7 @@ impl PluginChain {
 
     /// Whether an instance reads request bodies of any content type.
     pub fn reads_raw_body(&self) -> bool {
-        let mut plugins = self.plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
+        let mut plugins = self.plugins.iter().flat_map(Candidates::unskipped).map(|instance| &instance.plugin);
         plugins.any(|plugin| plugin.phases().request_body_max > 0 && !plugin.reads_only_body_fields())
     }
 
@@ -204,8 +216,15 @@ impl PluginChain {
             let Some((scope, instance)) = plugin.select_for(exchange) else {
                 continue;
             };
-            if self.roles.as_ref().is_some_and(|roles| !self.prepare_access(roles, run, exchange)) {
-                continue;
+            if let Some(roles) = &self.roles {
+                match self.prepare_access(roles, instance, run, exchange) {
+                    Ok(true) => {}
+                    Ok(false) => continue,
+                    Err(failure) => {
+                        run.selected.push(Selected { plugin: position, scope });
+                        return self.select_rest(*failure, exchange, run);
+                    }
+                }
             }
             run.selected.push(Selected { plugin: position, scope });
             if plugin.phases.skips_access && !exchange.trace.is_recording() {
@@ -223,17 +242,31 @@ impl PluginChain {
         Step::Continue
     }
 
-    /// Gives the plugin whose turn has come what it needs in `access`. Returns whether it takes this turn.
+    /// Gives the instance whose turn has come what it needs in `access`. Returns whether it takes this turn, or the
+    /// failure of its condition.
     #[inline(never)]
-    fn prepare_access(&self, roles: &ChainRoles, run: &ChainRun, exchange: &mut Exchange<'_>) -> bool {
-        let Some(&Turn { position, is_for_preflight }) = roles.access_order.get(run.next - 1) else { return true };
-        if is_for_preflight {
-            return exchange.method() == Method::OPTIONS;
+    fn prepare_access(
+        &self,
+        roles: &ChainRoles,
+        instance: &Instance,
+        run: &mut ChainRun,
+        exchange: &mut Exchange<'_>,
+    ) -> Result<bool, Box<Step>> {
+        let Turn { position, is_for_preflight } = roles.access_order[run.next - 1];
+        let plugin = &self.plugins[position];
+        if is_for_preflight && exchange.method() != Method::OPTIONS {
+            return Ok(false);
         }
-        if roles.stand_in == Some(position) || roles.translators.contains(&position) {
+        if plugin.conditions.is_some() && !plugin.meets_condition(instance, exchange, run)? {
+            return Ok(false);
+        }
+        if roles.stand_in == Some(position) {
+            self.note_met_conditions(run, exchange);
+            self.collect_member_edits(run, exchange);
+        } else if !is_for_preflight && roles.translators.contains(&position) {
             self.collect_member_edits(run, exchange);
         }
-        true
+        Ok(true)
     }
 
     /// Leaves the `MemberEdits` of the selected instances, and of those that would be selected for the present consumer.
@@ -271,7 +304,7 @@ impl PluginChain {
     /// Sorts the selected instances by priority, for the phases after `access`.
     #[inline]
     fn restore_order(&self, run: &mut ChainRun) {
-        if self.roles.is_some() {
+        if self.roles.as_ref().is_some_and(|roles| roles.is_reordered) {
             run.selected.sort_by_key(|selected| selected.plugin);
             run.selected.dedup_by_key(|selected| selected.plugin);
         }
@@ -301,135 +334,22 @@ impl PluginChain {
         run.ended_by = run.selected.last().copied();
         HeldCounts::settle(exchange, &step);
         exchange.trace.end();
-        for (position, plugin) in (run.next..).map_while(|number| self.turn(number)) {
-            run.selected.extend(plugin.select_for(exchange).map(|(scope, _)| Selected { plugin: position, scope }));
-        }
-        run.next = self.turns();
-        self.restore_order(run);
+        self.select_remaining(exchange, run);
         if is_refusal(&step) && !is_blocked {
             self.selected_instances(run).for_each(|instance| instance.plugin.access_refused(exchange));
         }
         step
     }
 
-    /// Runs `response` of the selected instances, starting at the one with the number `next`. `Step::Wait` is handled
-    /// as in `rewrite`.
-    pub fn response(&self, run: &ChainRun, exchange: &mut Exchange<'_>, next: &mut usize) -> Step {
-        for instance in self.selected_instances(run).skip(*next) {
-            *next += 1;
-            match instance.plugin.response(exchange) {
-                Step::Continue => {}
-                ended => return ended,
-            }
-        }
-        Step::Continue
-    }
-
-    /// Runs `header_filter` of the selected instances that implement it. Each one sees the headers that earlier plugins
-    /// have requested in `Exchange::response_headers`. Those of the last one remain there. An instance that sets the
-    /// status of an error leaves its `Selected` in the extensions.
-    pub fn header_filter(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-        if let Some(roles) = &self.roles {
-            self.prepare_filters(roles, run, exchange, head);
-        }
-        for selected in &run.selected {
-            let Some(instance) = self.instance_with(*selected, |phases| phases.header_filter) else { continue };
-            if instance.plugin.reads_response_map() {
-                exchange.response_map(head);
-            }
-            exchange.trace.begin(ExchangePart::Plugin(TracedPhase::HeaderFilter, selected.plugin));
-            let status = head.status;
-            instance.plugin.header_filter(exchange, head);
-            if head.status != status && head.status.as_u16() >= 400 {
-                exchange.extensions.insert(*selected);
-            }
-            exchange.trace.end();
-        }
-    }
-
-    /// Gives the special plugins what they need before any `header_filter` runs.
-    #[inline(never)]
-    fn prepare_filters(
-        &self,
-        roles: &ChainRoles,
-        run: &ChainRun,
-        exchange: &mut Exchange<'_>,
-        head: &mut ResponseHead,
-    ) {
-        if !roles.translators.is_empty() {
-            self.collect_member_edits(run, exchange);
-        }
-        if let Some(instance) = self.selected_stand_in(run).and_then(|selected| self.instance(selected)) {
-            head.header_map();
-            instance.plugin.unfiltered_head(exchange, head);
-        }
-    }
-
-    /// Returns the body filters of the selected instances for one response.
-    pub fn body_filters(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &ResponseHead) -> BodyFilters {
-        let mut filters = BodyFilters::new();
-        for instance in self.selected_instances(run) {
-            let Some(filter) = instance.plugin.body_filter(exchange, head) else { continue };
-            let is_applied = exchange.extensions.find::<EditorsApplied>().is_some()
-                && matches!(instance.plugin.member_use(), MemberUse::EditsResponse(_));
-            filters.push(if is_applied { Box::new(TrailersOnly(filter)) } else { filter });
-        }
-        filters.sort_by_key(|filter| filter.stage());
-        filters
-    }
-
-    /// Returns the selected instances that can change the body of a response. The cache only copies it.
-    pub fn filtering(&self, run: &ChainRun) -> Vec<Selected> {
-        let filters = |it: &Instance| it.plugin.phases().body_filter && !it.plugin.stands_in_for_service();
-        run.selected.iter().copied().filter(|selected| self.instance(*selected).is_some_and(filters)).collect()
-    }
-
-    /// Runs `trace` of the selected instances.
-    pub fn trace(&self, run: &ChainRun, exchange: &mut Exchange<'_>, report: &TraceReport<'_>) {
-        self.selected_instances(run).for_each(|instance| instance.plugin.trace(exchange, report));
-    }
-
-    /// Returns the name of the plugin at a position of the chain, with which its steps are recorded.
-    pub fn plugin_name(&self, position: usize) -> &str {
-        let instance = self.plugins.get(position).and_then(|plugin| plugin.instances().next());
-        instance.map_or("", |instance| &instance.name)
-    }
-
-    /// Runs `measure` of the selected instances that implement it.
-    pub fn measure(&self, run: &ChainRun, summary: &ExchangeSummary<'_>) {
-        let instances = run.selected.iter().filter_map(|it| self.instance_with(*it, |phases| phases.measure));
-        instances.for_each(|instance| instance.plugin.measure(summary));
-    }
-
-    /// Runs `measure_model_call` of the selected instances.
-    pub fn measure_model_call(&self, run: &ChainRun, call: &ModelCall, consumer: Option<&Principal>) {
-        self.selected_instances(run).for_each(|instance| instance.plugin.measure_model_call(call, consumer));
-    }
-
-    /// Runs `model_call_ended` of the selected instances.
-    pub fn model_call_ended(&self, run: &ChainRun, call: &ModelCall, extensions: &Extensions) {
-        self.selected_instances(run).for_each(|instance| instance.plugin.model_call_ended(call, extensions));
-    }
-
-    /// Runs `measure_session` of the selected instances.
-    pub fn measure_session(&self, run: &ChainRun, summary: &ExchangeSummary<'_>) {
-        self.selected_instances(run).for_each(|instance| instance.plugin.measure_session(summary));
-    }
-
-    /// Runs `log` of the selected instances that implement it.
-    pub fn log(&self, run: &ChainRun, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
-        let instances = run.selected.iter().filter_map(|it| self.instance_with(*it, |phases| phases.log));
-        instances.for_each(|instance| instance.plugin.log(exchange, entry));
-    }
-
     /// Returns the instances that run for a consumer, in execution order. `None`: for requests without a consumer.
+    /// Includes those whose condition depends on the request.
     pub fn applicable_to<'c>(
         &'c self,
         consumer: Option<Uuid>,
         groups: &GroupDirectory,
     ) -> impl Iterator<Item = &'c Instance> {
         let requester = Requester::new(consumer, groups);
-        self.plugins.iter().filter_map(move |plugin| plugin.select(requester).map(|(_, instance)| instance))
+        self.plugins.iter().filter_map(move |plugin| plugin.applicable(requester))
     }
 
     /// As `applicable_to`, with the groups that the consumer has in the newest snapshot.
@@ -437,26 +357,20 @@ impl PluginChain {
         let groups = consumer.map(|_| self.latest_groups.current());
         self.plugins.iter().filter_map(move |plugin| {
             let requester = groups.as_ref().map(|groups| Requester::new(consumer, groups)).unwrap_or_default();
-            plugin.select(requester).map(|(_, instance)| instance)
+            plugin.applicable(requester)
         })
     }
 
-    /// Selects the instance of each plugin that is not scoped to a consumer, without running `access`. Used for
-    /// exchanges that end before `access`, for example because no route matched, and for chains without a plugin that
-    /// implements it, because only such a plugin identifies a consumer.
+    /// Selects the instance of each plugin that is not scoped to a consumer, without running `access`. Asks no
+    /// condition. Used for streams, and for chains without a plugin that implements `access`, because only such a plugin
+    /// identifies a consumer.
     pub fn select_without_access(&self) -> ChainRun {
         let plugins = self.plugins.iter().enumerate().filter(|(_, plugin)| plugin.any_consumer.is_some());
         ChainRun {
             selected: plugins.map(|(plugin, _)| Selected { plugin, scope: SelectedScope::AnyConsumer }).collect(),
             next: self.turns(),
-            ended_by: None,
+            ..ChainRun::default()
         }
-    }
-
-    /// Returns a selected instance if it implements a phase. Only scoped instances cost a virtual call.
-    fn instance_with(&self, selected: Selected, has_phase: impl Fn(Phases) -> bool) -> Option<&Instance> {
-        let plugin = self.plugins.get(selected.plugin).filter(|plugin| has_phase(plugin.phases))?;
-        plugin.at(selected.scope).filter(|it| !plugin.depends_on_consumer() || has_phase(it.plugin.phases()))
     }
 
     fn selected_instances<'c>(&'c self, run: &'c ChainRun) -> impl Iterator<Item = &'c Instance> {
@@ -465,8 +379,10 @@ impl PluginChain {
 
     /// Whether both chains have the same instances, compared by `Arc` pointer, for the same scopes.
     pub fn has_same_instances(&self, other: &PluginChain) -> bool {
-        self.plugins.len() == other.plugins.len()
-            && self.plugins.iter().zip(&other.plugins).all(|(a, b)| a.has_same_instances(b))
+        let are_same = |mine: &[Candidates], others: &[Candidates]| {
+            mine.len() == others.len() && mine.iter().zip(others).all(|(a, b)| a.has_same_instances(b))
+        };
+        are_same(&self.plugins, &other.plugins) && are_same(&self.left_out, &other.left_out)
     }
 
     /// Returns the instance at a position of this chain.

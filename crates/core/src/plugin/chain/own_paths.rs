@@ -18,7 +18,9 @@ impl PluginChain {
         let mut selected = Vec::new();
         let mut ended_by = None;
         for (plugin, entry) in self.plugins.iter().enumerate().filter(|(_, entry)| entry.name() == first.name()) {
-            if let Some((scope, instance)) = entry.select_for(exchange) {
+            if let Some((scope, instance)) = entry.select_for(exchange)
+                && !entry.on_route(instance).is_skipped()
+            {
                 selected.push(&*instance.plugin);
                 ended_by.get_or_insert(Selected { plugin, scope });
             }

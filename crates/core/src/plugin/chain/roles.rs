@@ -9,6 +9,8 @@ use crate::plugin::{BodyFilter, Plugin};
 pub(super) struct ChainRoles {
     /// The turns of `access`, in their order.
     pub(super) access_order: Box<[Turn]>,
+    /// Whether that order can differ from the order of the positions.
+    pub(super) is_reordered: bool,
     /// The plugin that stands in for the service.
     pub(super) stand_in: Option<usize>,
     /// The plugins that translate bodies.
@@ -28,8 +30,9 @@ pub(super) struct Turn {
 pub(super) struct TrailersOnly(pub(super) Box<dyn BodyFilter>);
 
 impl ChainRoles {
-    /// `instances` returns those at one of the `length` positions. Returns `None` if no plugin is special.
-    pub(super) fn find<'c, I>(length: usize, instances: impl Fn(usize) -> I) -> Option<Box<Self>>
+    /// `instances` returns those at one of the `length` positions. Returns `None` if no plugin is special. One with a
+    /// condition is, so that other chains need no test for conditions.
+    pub(super) fn find<'c, I>(length: usize, has_conditions: bool, instances: impl Fn(usize) -> I) -> Option<Box<Self>>
     where
         I: Iterator<Item = &'c dyn Plugin>,
     {
@@ -37,7 +40,8 @@ impl ChainRoles {
         let translates = |plugin: &dyn Plugin| matches!(plugin.member_use(), MemberUse::Translates);
         let translators: Box<[usize]> =
             (0..length).filter(|at| instances(*at).next().is_some_and(translates)).collect();
-        if stand_in.is_none() && translators.is_empty() {
+        let is_reordered = stand_in.is_some() || !translators.is_empty();
+        if !is_reordered && !has_conditions {
             return None;
         }
         let judges = |plugin: &dyn Plugin| {
@@ -55,7 +59,7 @@ impl ChainRoles {
         }
         order.extend(stand_in.map(|at| turn(at, false)));
         let access_order = order.into();
-        Some(Box::new(Self { access_order, stand_in, translators }))
+        Some(Box::new(Self { access_order, is_reordered, stand_in, translators }))
     }
 }
 

@@ -30,7 +30,7 @@ impl PluginChain {
 impl InstanceSelection {
     /// Returns the instance that runs for a consumer; with `None`, for requests without one.
     pub fn select_for(&self, consumer: Option<Uuid>, groups: &GroupDirectory) -> Option<&Instance> {
-        self.0.select(Requester::new(consumer, groups)).map(|(_, instance)| instance)
+        self.0.applicable(Requester::new(consumer, groups))
     }
 
     /// As `select_for`, with the groups that the consumer has in the newest snapshot.
@@ -40,7 +40,7 @@ impl InstanceSelection {
 
     /// Returns the instances of all scopes.
     pub fn instances(&self) -> impl Iterator<Item = &Instance> {
-        self.0.instances().map(Arc::as_ref)
+        self.0.unskipped().map(Arc::as_ref)
     }
 }
 

@@ -117,6 +117,11 @@ impl Directory {
         self.credentials_by_id.find(&id, || self.rows()?.credential_by_id(kind, id))
     }
 
+    /// Returns the entity of a credential of any kind.
+    pub fn credential_entity(&self, id: Uuid) -> Option<&Entity> {
+        self.rows()?.credentials.iter().find_map(|of_kind| of_kind.rows.by_id.get(id)).map(AsRef::as_ref)
+    }
+
     /// Returns the entities of all consumers, in no particular order.
     pub fn consumer_entities(&self) -> Box<dyn Iterator<Item = &Arc<Entity>> + '_> {
         match self.rows().filter(|_| self.consumers.is_view()) {

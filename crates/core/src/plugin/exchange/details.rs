@@ -63,6 +63,16 @@ pub trait ExchangeDetails {
     /// groups.
     fn captures(&self) -> Option<PathCaptures<'_>>;
 
+    /// As `scheme`, but `https` also if a trusted proxy has ended the client's TLS.
+    fn forwarded_scheme(&self) -> &'static str {
+        self.scheme()
+    }
+
+    /// Returns the server name in the client's TLS handshake.
+    fn server_name(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns the source of nginx's variables; `None` for a stream.
     fn variables(&self) -> Option<&dyn VariableSource> {
         None

@@ -3,6 +3,8 @@
 
 pub(crate) mod plan_overlaps;
 
+use std::ops::RangeInclusive;
+
 use crate::declare::fields::{CREATED_AT, ID, PROTOCOL, TAGS, UPDATED_AT};
 use crate::declare::format;
 use crate::declare::violations::Violations;
@@ -14,6 +16,12 @@ use crate::doc::{Doc, Reference};
 use crate::kinds::enterprise::unknown_plugin;
 use crate::kinds::streams::{STREAM_PROTOCOLS, strings};
 use crate::kinds::{cache_tags, setting_tags};
+
+/// The field with the text of a `PluginCondition`.
+pub const CONDITION: &str = "condition";
+
+/// The priorities of the bundled plugins that check a credential, from `forward-auth` to `mtls-auth`.
+pub const LOGIN_PRIORITIES: RangeInclusive<i32> = 999..=1600;
 
 pub static DECLARATION: Declaration = Declaration {
     name: "plugins",
@@ -36,6 +44,7 @@ pub static DECLARATION: Declaration = Declaration {
         TAGS,
         // A scope of Kong's Enterprise edition.
         Field::foreign("consumer_group", "consumer_groups", OnDelete::Cascade).tidegate_only(),
+        Field::string(CONDITION).tidegate_only(),
     ],
     unique_together: &["name", "route", "service", "consumer", "consumer_group"],
     cache_key: &["name", "route", "service", "consumer", "consumer_group"],

@@ -61,7 +61,12 @@ impl BoundedRegex {
 
     /// As [`BoundedRegex::compile`], but the expression can match anywhere in the text. For header values.
     pub fn compile_unanchored(pattern: &str) -> Result<Self, String> {
-        match Self::compile_with_any_overlap(pattern)? {
+        Self::compile_one_of(1, pattern)
+    }
+
+    /// As [`BoundedRegex::compile_unanchored`], for one of `count` expressions that share the maximum compiled size.
+    pub(crate) fn compile_one_of(count: usize, pattern: &str) -> Result<Self, String> {
+        match Self::compile_within(COMPILED_BYTES_MAX / count.max(1), pattern)? {
             Self { overlap, .. } if overlap > OVERLAP_MAX => {
                 Err(format!("too expensive: {overlap} positions can match at once, at most {OVERLAP_MAX} are allowed"))
             }
@@ -71,8 +76,12 @@ impl BoundedRegex {
 
     /// As [`BoundedRegex::compile_unanchored`], for a caller that limits each search by its [`BoundedRegex::cost`].
     pub fn compile_with_any_overlap(pattern: &str) -> Result<Self, String> {
+        Self::compile_within(COMPILED_BYTES_MAX, pattern)
+    }
+
+    fn compile_within(bytes_max: usize, pattern: &str) -> Result<Self, String> {
         let regex = RegexBuilder::new(pattern)
-            .size_limit(COMPILED_BYTES_MAX)
+            .size_limit(bytes_max)
             .dfa_size_limit(CACHE_BYTES_MAX)
             .build()
             .map_err(|error| reason(&error))?;
@@ -83,6 +92,11 @@ impl BoundedRegex {
     /// Returns the greatest cost of a search in `len` bytes, in positions times bytes; 0 if every search is fast.
     pub fn cost(&self, len: usize) -> u64 {
         if self.overlap > OVERLAP_FREE { u64::from(self.overlap).saturating_mul(len as u64) } else { 0 }
+    }
+
+    /// Returns the greatest number of positions that can match at the same byte.
+    pub(crate) fn overlap(&self) -> usize {
+        self.overlap as usize
     }
 
     pub fn regex(&self) -> &Regex {

@@ -16,6 +16,7 @@ use tidegate_core::http1::fields::members;
 use tidegate_core::http1::header_name::is_same_name;
 use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::chain::conditions::MetConditions;
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_members::MemberEdits;
 use tidegate_core::plugin::exchange::request_edits::TargetEdit;
@@ -95,6 +96,9 @@ impl KeyRules {
         add_origin(&mut key, exchange);
         add_destination(&mut key, exchange);
         add_set_headers(&mut key, exchange);
+        if let Some(MetConditions(instances)) = exchange.extensions.find() {
+            add_list(&mut key, instances.iter());
+        }
         for path in [exchange.request.target.path(), exchange.request_edits.path.as_deref().unwrap_or_default()] {
             match self.ignore_path_case {
                 true => key.add(&path.to_ascii_lowercase()),

@@ -81,7 +81,7 @@ fn run_plugins(record: &mut ExchangeRecord, ended_at: Instant) {
         report_observation(record, ended_at);
     }
     if phases.measure {
-        record.plugins.measure(&summary(record, ended_at));
+        record.plugins.measure(|| record.request_view(), &summary(record, ended_at));
     }
     if phases.log {
         let format = record.facts.connection.worker.access_log.format();

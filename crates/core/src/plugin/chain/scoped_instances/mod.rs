@@ -13,10 +13,17 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use tidegate_entity::Entity;
+use tidegate_entity::stored::known_fields::KnownFields;
+use tidegate_entity::syntax::condition::PluginCondition;
+use tidegate_entity::syntax::condition::source::ConditionBudget;
 use uuid::Uuid;
 
 use crate::plugin::Scope;
 use crate::plugin::chain::candidates::{Candidates, ConsumerInstances, Reach};
+use crate::plugin::chain::conditions::{
+    ChainConditions, ConditionsById, InstanceCondition, OnRoute, SettledConditions,
+};
 use crate::plugin::chain::latest_groups::LatestGroups;
 use crate::plugin::chain::{Instance, PluginChain};
 
@@ -32,6 +39,11 @@ pub struct ScopedInstances {
     /// Whether an instance reports traces.
     pub is_traced: bool,
     latest_groups: LatestGroups,
+    /// The conditions of the instances in `scoped`, and of those in `consumer_only`.
+    conditions: ConditionsById,
+    consumer_conditions: Arc<ConditionsById>,
+    /// The conditions that a route may decide, by the scope of their instances. Each text is listed once.
+    decidable: HashMap<RouteScope, BTreeMap<Arc<str>, Arc<PluginCondition>>, RandomState>,
 }
 
 /// An instance and the consumer that it is scoped to; `None`: it runs for every consumer.
@@ -72,6 +84,37 @@ impl ScopedInstances {
         Self { latest_groups, ..self }
     }
 
+    /// Sets the conditions of instances, each with the scope and the id of its instance.
+    #[must_use]
+    pub fn with_conditions(mut self, conditions: impl Iterator<Item = (Scope, Uuid, Arc<InstanceCondition>)>) -> Self {
+        for (Scope { route, service, consumer }, id, of_instance) in conditions {
+            let condition = of_instance.condition();
+            if condition.fields().is_empty() || condition.reads_route() {
+                let in_scope = self.decidable.entry(RouteScope { route, service }).or_default();
+                in_scope.insert(Arc::clone(condition.text()), Arc::clone(condition));
+            }
+            if consumer.is_some() && route.is_none() && service.is_none() {
+                Arc::make_mut(&mut self.consumer_conditions).insert(id, of_instance);
+            } else {
+                self.conditions.insert(id, of_instance);
+            }
+        }
+        self
+    }
+
+    /// Evaluates the conditions that have one value for all requests of a route. One that fails stays pending, and then
+    /// fails each request.
+    pub fn settle(&self, scope: RouteScope, route: &Entity, service: Option<&Entity>) -> SettledConditions {
+        let known = KnownFields::of_route(route, service);
+        let mut settled = SettledConditions::default();
+        for (text, condition) in applicable_scopes(scope).filter_map(|scope| self.decidable.get(&scope)).flatten() {
+            if let Ok(value) = condition.holds(&known, &ConditionBudget::default()) {
+                settled.0.insert(Arc::clone(text), value);
+            }
+        }
+        settled
+    }
+
     /// Returns the scope that determines the chain of a route: the ids of the route and its service, each replaced by
     /// `None` if no instance is scoped to it. Routes with equal scopes share one chain.
     pub fn route_scope(&self, route: Option<Uuid>, service: Option<Uuid>) -> RouteScope {
@@ -81,6 +124,11 @@ impl ScopedInstances {
 
     /// Builds the chain for a scope that `route_scope` returned.
     pub fn chain(&self, scope: RouteScope) -> PluginChain {
+        self.settled_chain(scope, SettledConditions::default())
+    }
+
+    /// As `chain`, for the routes with this result of `settle`.
+    pub fn settled_chain(&self, scope: RouteScope, settled: SettledConditions) -> PluginChain {
         let mut plugins: BTreeMap<_, CandidatesBuilder> = BTreeMap::new();
         for table in &self.consumer_only {
             if let Some((_, instance)) = table.0.first() {
@@ -92,7 +140,7 @@ impl ScopedInstances {
                 plugins.entry(PluginChain::sort_key(instance)).or_default().add(scope, *consumer, instance);
             }
         }
-        let chain = PluginChain::new(plugins.into_values().map(CandidatesBuilder::finish).collect());
+        let chain = self.assemble(plugins.into_values().map(CandidatesBuilder::finish).collect(), settled);
         PluginChain { latest_groups: self.latest_groups.clone(), ..chain }
     }
 
@@ -101,12 +149,26 @@ impl ScopedInstances {
         let globals = self.scoped.get(&RouteScope::default()).into_iter().flatten();
         let plugins: BTreeMap<_, _> =
             globals.map(|(_, instance)| (PluginChain::sort_key(instance), instance)).collect();
-        PluginChain::new(
-            plugins
-                .into_values()
-                .map(|instance| Candidates { any_consumer: Some(instance.clone()), ..Candidates::default() })
-                .collect(),
-        )
+        let alone =
+            |instance: &Arc<Instance>| Candidates { any_consumer: Some(instance.clone()), ..Candidates::default() };
+        // No instance is left out, because `rewrite` runs whatever the conditions say.
+        self.assemble(plugins.into_values().map(alone).collect(), SettledConditions::default())
+    }
+
+    /// Gives the plugins the conditions that can skip one of their instances, and builds their chain.
+    fn assemble(&self, mut plugins: Vec<Candidates>, settled: SettledConditions) -> PluginChain {
+        let ids = plugins.iter().flat_map(Candidates::instances).map(|instance| instance.id);
+        let own = ConditionsById::from_iter(ids.filter_map(|id| Some((id, Arc::clone(self.conditions.get(&id)?)))));
+        if !own.is_empty() || !self.consumer_conditions.is_empty() {
+            let consumer_only = Arc::clone(&self.consumer_conditions);
+            let conditions = Arc::new(ChainConditions { own, consumer_only, settled });
+            for plugin in &mut plugins {
+                if plugin.instances().any(|instance| !matches!(conditions.of(instance.id), OnRoute::Runs)) {
+                    plugin.conditions = Some(Arc::clone(&conditions));
+                }
+            }
+        }
+        PluginChain::new(plugins)
     }
 }
 

@@ -1,0 +1,111 @@
+//! The `condition` of a plugin instance: an expression in CEL that says for which requests the instance runs.
+//!
+//! 1. `grammar` parses the text with the crate `cel`.
+//! 2. `check` resolves fields and functions and checks types. The result is a `tree`, with compiled patterns.
+//! 3. `readings` loads the fields from a [`FieldSource`], and `evaluate` computes the value for each reading.
+//!
+//! The interpreter of `cel` is not used, because it neither bounds the cost of a search nor accepts unknown fields. With
+//! unknown fields, one evaluation serves requests, the build of a snapshot and the review: `route.name != "health" &&
+//! http.method != "OPTIONS"` is false on the route `health`, whatever the request is.
+
+mod check;
+mod evaluate;
+pub mod field;
+mod grammar;
+mod mistake;
+mod readings;
+pub mod source;
+mod traps;
+mod tree;
+pub mod value;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+
+use tidegate_base::lock::Lock;
+
+use crate::syntax::condition::field::ConditionField;
+use crate::syntax::condition::source::{ConditionBudget, FieldSource, Undecided};
+use crate::syntax::condition::tree::Tree;
+
+/// Maximum number of characters of a condition; the same as in Kong.
+const CHARS_MAX: usize = 1024;
+
+/// The conditions that exist in this process, by their text. Many instances can have the same one.
+static IN_USE: Mutex<BTreeMap<Arc<str>, Weak<PluginCondition>>> = Mutex::new(BTreeMap::new());
+
+/// A valid condition.
+#[derive(Debug)]
+pub struct PluginCondition {
+    text: Arc<str>,
+    tree: Tree,
+}
+
+impl PluginCondition {
+    /// Compiles a condition, unless the process already has it. The error names the place and the fix.
+    pub fn parse(text: &str) -> Result<Arc<Self>, String> {
+        let existing = IN_USE.locked().get(text).and_then(Weak::upgrade);
+        if let Some(existing) = existing {
+            return Ok(existing);
+        }
+
+        let length = text.chars().count();
+        if length > CHARS_MAX {
+            return Err(format!(
+                "length must be at most {CHARS_MAX}, but is {length}: test a tag or a consumer group instead of many names"
+            ));
+        }
+        let tree = grammar::parse(text).and_then(|parsed| check::tree(&parsed)).map_err(|it| it.message(text))?;
+        let condition = Arc::new(Self { text: text.into(), tree });
+        IN_USE.locked().insert(Arc::clone(&condition.text), Arc::downgrade(&condition));
+        Ok(condition)
+    }
+
+    pub fn text(&self) -> &Arc<str> {
+        &self.text
+    }
+
+    /// Returns the fields that the condition reads, each once.
+    pub fn fields(&self) -> &[ConditionField] {
+        &self.tree.fields
+    }
+
+    /// Whether the condition reads a field of the route or of its service.
+    pub fn reads_route(&self) -> bool {
+        self.fields().iter().any(ConditionField::is_of_route)
+    }
+
+    /// Whether the condition is true for the normalised path, and for the first value of each header and argument.
+    pub fn holds(&self, source: &dyn FieldSource, budget: &ConditionBudget) -> Result<bool, Undecided> {
+        readings::holds(&self.tree, source, budget, false)
+    }
+
+    /// Whether the condition is true for any way in which a service may read the request. This decides for protections.
+    pub fn holds_in_any_reading(&self, source: &dyn FieldSource, budget: &ConditionBudget) -> Result<bool, Undecided> {
+        readings::holds(&self.tree, source, budget, true)
+    }
+
+    /// Returns warnings about the parts that are valid, but cannot do what their author expects.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        traps::warnings(&self.tree)
+    }
+
+    /// Whether the condition does more with a field than to compare it with null.
+    pub(crate) fn uses_value_of(&self, field: &ConditionField) -> bool {
+        self.fields().iter().position(|other| other == field).is_some_and(|slot| self.tree.root.uses_value_of(slot))
+    }
+}
+
+impl Drop for PluginCondition {
+    fn drop(&mut self) {
+        let mut in_use = IN_USE.locked();
+        // Another thread may have compiled the same text meanwhile.
+        if in_use.get(&self.text).is_some_and(|listed| listed.strong_count() == 0) {
+            in_use.remove(&self.text);
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
