@@ -15,6 +15,10 @@ pub enum Workload {
     Plain,
     /// key-auth, and rate-limiting with the policy cluster
     Limited,
+    /// As limited, with a condition on the route's name and tags
+    ByRoute,
+    /// As limited, with a condition on the path and the client IP
+    ByRequest,
     /// As limited, with cors, correlation-id, prometheus and the access log
     Typical,
     /// key-auth, and quota with two limits
@@ -34,16 +38,21 @@ pub enum Workload {
 impl Workload {
     /// Whether the gateways check an API key and a limit. Tidegate then opens its cluster listener, without peers.
     pub fn is_limited(self) -> bool {
-        matches!(self, Self::Limited | Self::Typical | Self::Quota)
+        matches!(self, Self::Limited | Self::ByRoute | Self::ByRequest | Self::Typical | Self::Quota)
     }
 
     /// Returns the plugins of tidegate's service.
     pub fn plugins(self) -> Value {
         let key_auth = json!({"name": "key-auth"});
         let limit = json!({"name": "rate-limiting", "config": {"minute": 1_000_000_000, "policy": "cluster"}});
+        let limited_if = |condition: &str| json!([{"name": "key-auth", "condition": condition}, limit]);
         match self {
             Self::Plain | Self::H2 | Self::Big | Self::Upload | Self::Connect => json!([]),
             Self::Limited => json!([key_auth, limit]),
+            Self::ByRoute => limited_if("route.name != 'health' && (route.tags == null || !('open' in route.tags))"),
+            Self::ByRequest => {
+                limited_if("!http.path.startsWith('/health/') && !cidr('10.0.0.0/8').containsIP(net.src.ip)")
+            }
             Self::Typical => {
                 let cors = json!({"name": "cors", "config": {"origins": [ORIGIN]}});
                 let metrics = json!({"status_code_metrics": true, "latency_metrics": true, "bandwidth_metrics": true});
@@ -60,7 +69,11 @@ impl Workload {
 
     /// Returns the name of tidegate's route, which is also the first segment of the path.
     pub fn route(self) -> &'static str {
-        if matches!(self, Self::Limited | Self::Typical) { "limited" } else { "plain" }
+        if matches!(self, Self::Limited | Self::ByRoute | Self::ByRequest | Self::Typical) {
+            "limited"
+        } else {
+            "plain"
+        }
     }
 
     pub fn method(self) -> &'static str {
@@ -76,7 +89,7 @@ impl Workload {
         let usual = [("Host", "bench.test"), ("User-Agent", "bench"), ("Accept", "*/*")];
         let own: &[(&str, &str)] = match self {
             Self::Plain | Self::H2 | Self::Big => &[],
-            Self::Limited | Self::Quota | Self::Metering => &[("apikey", KEY)],
+            Self::Limited | Self::ByRoute | Self::ByRequest | Self::Quota | Self::Metering => &[("apikey", KEY)],
             Self::Typical => &[("apikey", KEY), ("Origin", ORIGIN)],
             Self::Upload => &[("Content-Type", "text/plain"), ("Content-Length", &body_len)],
             Self::Connect => &[("Connection", "close")],
