@@ -18,7 +18,7 @@ use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::load;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{self, pretty, print, printable, wrapped};
+use crate::cli::terminal::{self, on_one_line, pretty, print, printable, wrapped};
 
 /// Number of routes in one response of the node.
 const PAGE_SIZE: &str = "1000";
@@ -125,7 +125,8 @@ fn label(route: &ListedRoute) -> String {
 }
 
 fn details(route: &ListedRoute) -> Vec<String> {
-    let mut lines = Vec::from_iter(route.reason.clone());
+    let mut lines = Vec::from_iter(route.except.iter().map(|except| format!("protected, except {except}")));
+    lines.extend(route.reason.clone());
     if route.intended && route.access.known() != Some(RouteAccess::Protected) {
         lines.push("a tag says that this is intended".to_owned());
     }
@@ -140,6 +141,7 @@ fn details(route: &ListedRoute) -> Vec<String> {
 fn described(plugin: &RoutePlugin) -> String {
     let mut text = format!("{} ({})", plugin.name, plugin.scope);
     text.extend(plugin.summary.iter().map(|summary| format!(": {summary}")));
+    text.extend(plugin.condition.iter().map(|condition| format!("; only if {}", on_one_line(condition))));
     text.extend(plugin.remark.iter().map(|remark| format!("; {remark}")));
     text
 }

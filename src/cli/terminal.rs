@@ -75,6 +75,11 @@ pub(crate) fn printable(text: &str) -> String {
     without_controls(if text.is_empty() { "-" } else { text })
 }
 
+/// Returns a text as [`printable`] does, with a space between its lines.
+pub(crate) fn on_one_line(text: &str) -> String {
+    printable(&Vec::from_iter(text.trim().split(['\n', '\t']).map(str::trim)).join(" "))
+}
+
 /// Returns a text as [`printable`] does, or `-` if there is none.
 pub(crate) fn cell(text: &Option<String>) -> String {
     printable(text.as_deref().unwrap_or_default())

@@ -15,7 +15,7 @@ mod limits;
 mod listener_resources;
 mod lua;
 mod maps;
-mod members;
+pub(crate) mod members;
 mod outbound;
 mod peer_plugins;
 mod plugin_tools;

@@ -19,6 +19,7 @@ use tidegate_entity::validate::form::{self, FormPairs};
 use tidegate_entity::{Doc, Kind};
 
 use crate::query::ARGUMENTS_MAX;
+use crate::raw_condition;
 use crate::reply::{self, Reply};
 
 /// Memory that the parsed JSON of an entity may take, in bytes for each byte of the text and in addition to
@@ -155,6 +156,7 @@ fn urlencoded(body: &[u8]) -> Result<FormPairs, BodyError> {
     if body.split(|byte| *byte == b'&').count() > ARGUMENTS_MAX {
         return Err(BodyError::TooManyArguments);
     }
+    raw_condition::check(body).map_err(BodyError::Form)?;
     Ok(form_urlencoded::parse(body).into_owned().collect())
 }
 

@@ -4,6 +4,7 @@
 pub mod body;
 mod compat;
 pub mod query;
+mod raw_condition;
 mod redaction;
 pub mod reply;
 pub mod reply_stream;

@@ -11,6 +11,7 @@ mod api;
 mod background;
 mod caller;
 mod compat;
+mod condition_fields;
 pub mod config_file;
 mod console;
 mod contract;

@@ -15,7 +15,7 @@ pub(crate) const CONSUMER_HEADERS: [&str; 4] =
 /// What a login changes about the forwarded request.
 pub(crate) const NAMES_CONSUMER: Forwarding = Forwarding {
     identity_headers: |_| CONSUMER_HEADERS.into(),
-    removed_headers: |_| IDENTITY_HEADERS.iter().map(|name| name.as_str()).collect(),
+    removed_headers: |_| identity_headers_and(Vec::new()),
     ..Forwarding::UNCHANGED
 };
 
@@ -39,6 +39,11 @@ pub(crate) fn needs_credential(config: ConfigView<'_>, stranger: &Stranger) -> S
         return StrangerFate::Passes;
     }
     config.text("anonymous").map_or(StrangerFate::Refused, |consumer| StrangerFate::PassesAs(consumer.to_owned()))
+}
+
+/// Returns the headers that a login removes: those that all logins remove, and its `own`.
+pub(crate) fn identity_headers_and(own: Vec<&str>) -> Vec<&str> {
+    IDENTITY_HEADERS.iter().map(|name| name.as_str()).chain(without_tokens(own)).collect()
 }
 
 /// Leaves `Authorization` out of a list of header names. It carries a token, which a service verifies and does not trust.

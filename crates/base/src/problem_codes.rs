@@ -46,6 +46,11 @@ declare! {
                   that",
         way_out: "Set `cluster_listen` to an address",
     }
+    CONDITIONS_IGNORED = "conditions_ignored" {
+        meaning: "Plugins have conditions, and nodes older than 0.5.0 run these plugins for every request. A change of \
+                  such a plugin through one of these nodes removes its condition. The sentence names the nodes",
+        way_out: "Upgrade the nodes. They have stored the conditions, and apply them from then on",
+    }
     CONFIGURATIONS_DIFFER = "configurations_differ" {
         meaning: "Nodes with `database = off` have different configurations, and no node has loaded one for 5 minutes. \
                   A key that was removed on one node may be valid on another. The sentence names the groups of nodes",

@@ -40,6 +40,10 @@ impl Snapshot {
 /// A route that matches more of the path protects a part of the matched one, so each of its instances counts. Another
 /// route of the same service counts by the names of its plugins, because such routes often have an instance each.
 fn evades(matched: &MatchedRoute<'_>, other: &MatchedRoute<'_>) -> bool {
+    if matched.plan.entity.id() == other.plan.entity.id() {
+        return false;
+    }
+
     let runs_as_often =
         |own: &Instance, check: &Instance| includes(matched.plan.chain.on_route(own), other.plan.chain.on_route(check));
     let skips = |is_same: fn(&Instance, &Instance) -> bool| {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use http::StatusCode;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::declarative::{self, ExportWriter};
+use tidegate_entity::write::condition::omission_warning;
 use tidegate_entity::{Kind, history};
 use tidegate_plugins::bundled;
 use tidegate_store::embedded::STORE_FILE;
@@ -28,6 +29,7 @@ use crate::cli::load::load;
 use crate::cli::progress::StepProgress;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{print, print_error};
+use crate::node::members::records_on_disk;
 use crate::node::process::pid_file;
 use crate::node::stores::read_declarative;
 use crate::settings::Settings;
@@ -92,18 +94,29 @@ fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
     let progress = StepProgress::new(false);
     let count = loaded.checked.len();
     database::with_ledger(settings, &progress, async |ledger| {
+        match settings.database {
+            Database::Postgres(_) => ledger.load_members().await.map_err(|error| error.to_string())?,
+            Database::Embedded | Database::Off(_) => ledger.set_members(&records_on_disk(settings)),
+        }
+
         progress.step("comparing the entities with the database".to_owned());
         let imported = ledger.write_prepared(unix_s(), |draft| {
             declarative::LoadedConfig { checked: loaded.checked.clone() }.import(draft)?;
             let edits = draft.take_edits();
+            let warnings: Vec<String> =
+                edits.iter().filter_map(|edit| omission_warning(edit.before.as_ref()?, edit.after.as_ref()?)).collect();
             history::record_import(draft, &database::author("db_import"), edits);
             progress.step(format!("writing {count} entities"));
-            Ok(())
+            Ok(warnings)
         });
-        imported.await.map(drop).map_err(|error| match error {
+        let (warnings, _) = imported.await.map_err(|error| match error {
             WriteError::Rejected(rejection) => format!("Failed importing:\n{}", rejection.message()),
             WriteError::Store(error) => error.to_string(),
-        })
+        })?;
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
+        Ok(())
     })?;
     drop(progress);
     print("import successful\n");

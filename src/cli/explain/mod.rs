@@ -12,7 +12,7 @@ use tidegate_admin::answers::shared::NamedEntity;
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::traffic::ExplainOptions;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{cell, print, printable};
+use crate::cli::terminal::{cell, on_one_line, print, printable};
 
 pub(crate) async fn run(global: &GlobalOptions, options: &ExplainOptions) -> Result<(), String> {
     let first = options.method_or_url.as_deref().unwrap_or_default();
@@ -68,8 +68,13 @@ fn format_explanation(explanation: &Explanation) -> String {
     if let Some(note) = &explanation.note {
         line("note", printable(note));
     }
-    for plugin in &explanation.plugins {
-        line("plugin", format!("{} ({})", printable(&plugin.name), printable(&plugin.scope)));
+    let running = explanation.plugins.iter().map(|plugin| ("plugin", plugin));
+    for (label, plugin) in running.chain(explanation.skipped.iter().map(|plugin| ("skipped", plugin))) {
+        line(label, format!("{} ({})", printable(&plugin.name), printable(&plugin.scope)));
+        if let Some(condition) = &plugin.condition {
+            line("condition", on_one_line(&condition.text));
+            line("value", printable(&condition.phrase()));
+        }
         for replaced in &plugin.replaces {
             line("replaces", format!("{} ({}) {}", printable(&plugin.name), printable(&replaced.scope), replaced.id));
         }

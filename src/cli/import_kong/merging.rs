@@ -68,6 +68,7 @@ impl Merging<'_> {
 
     /// Writes the entities, their entry in the history, the counts and the record in one transaction.
     pub(super) async fn commit(&self, target: &Target) -> Result<Merged, String> {
+        target.ledger.load_members().await.map_err(|error| error.to_string())?;
         let records = target.store.import_records();
         let writing = target.ledger.write_prepared(unix_s(), |draft| {
             let merged = self.merge(target, draft);

@@ -23,7 +23,7 @@ use crate::cli::arguments::traffic::{ConsumptionOptions, LimitsCommand};
 use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::cluster::degraded;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{cell, listed, pretty, print, printable, table, utc_time};
+use crate::cli::terminal::{cell, listed, on_one_line, pretty, print, printable, table, utc_time};
 
 const USAGE_COLUMNS: [&str; 12] = [
     "PLUGIN",
@@ -203,6 +203,13 @@ fn format_usage(list: &ConsumptionList, names: &ScopeNames) -> String {
     }
 
     let mut text = table(USAGE_COLUMNS, 8, list.data.iter().map(|row| usage_row(row, names)));
+    for rows in list.data.chunk_by(|one, other| one.plugin.id == other.plugin.id) {
+        let plugin = &rows[0].plugin;
+        if let Some(condition) = &plugin.condition {
+            let name = plugin.instance_name.clone().unwrap_or_else(|| format!("{} ({})", plugin.name, plugin.id));
+            text += &format!("\n{} counts only if {}\n", printable(&name), on_one_line(condition));
+        }
+    }
     if let Some(id) = list.id {
         text += &format!("\nid of the credit: {id}\n");
     }

@@ -1,5 +1,6 @@
 //! Keeps the records of the members (`tidegate_cluster::core::member_record`) on the disk and in PostgreSQL.
 
+mod conditions;
 mod database;
 mod file;
 
@@ -11,6 +12,7 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::file_writer::FileWriter;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::write_watch::HANG_TIME;
+use tidegate_cluster::core::member_record::MemberRecord;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_store::ledger::Ledger;
 use tokio::time::{sleep, timeout};
@@ -41,12 +43,7 @@ impl LastingMembers {
         cluster: &Arc<dyn Cluster>,
         supervisor: &Supervisor,
     ) -> Option<Arc<Self>> {
-        let file = MemberFile {
-            seeds: cluster::seeds(&settings.cluster, settings.cluster.listen?.port()),
-            path: settings.node.prefix.join("peers.json"),
-            node_id: cluster.view().me,
-            writer: FileWriter::default(),
-        };
+        let file = member_file(settings, cluster.view().me)?;
         let stored = file.load();
         let departed = stored.departed();
         cluster.merge_member_records(stored.into_records(unix_ms()));
@@ -56,6 +53,12 @@ impl LastingMembers {
         supervisor.spawn("members in the database", members.clone(), |members| {
             Box::pin(database::keep(&members.ledger, &*members.cluster))
         });
+        // In DB-less mode, each node has a configuration of its own.
+        if ledger.store().writable() {
+            supervisor.spawn("members that ignore conditions", members.clone(), |members| {
+                Box::pin(conditions::watch(&members.ledger, &*members.cluster))
+            });
+        }
         Some(members)
     }
 
@@ -82,4 +85,21 @@ impl LastingMembers {
             let _ = timeout(REFRESH_INTERVAL, changed).await;
         }
     }
+}
+
+/// Returns the records that the last process has left on the disk.
+pub(crate) fn records_on_disk(settings: &Settings) -> Vec<MemberRecord> {
+    // Only a writer needs the id of the node.
+    let file = member_file(settings, String::new());
+    file.map(|file| file.load().into_records(unix_ms())).unwrap_or_default()
+}
+
+/// `None` for a node without a mesh.
+fn member_file(settings: &Settings, node_id: String) -> Option<MemberFile> {
+    Some(MemberFile {
+        seeds: cluster::seeds(&settings.cluster, settings.cluster.listen?.port()),
+        path: settings.node.prefix.join("peers.json"),
+        node_id,
+        writer: FileWriter::default(),
+    })
 }

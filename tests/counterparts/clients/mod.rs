@@ -73,6 +73,27 @@ fn a_second_sync_of_inert_values_and_old_names_changes_nothing() {
 }
 
 #[test]
+fn a_sync_sets_changes_and_removes_a_condition_and_a_dump_keeps_it() {
+    let deck = Deck::built();
+    let node = Node::started(store_all("embedded"));
+    let deck = deck.of(&node);
+    for condition in [Some("http.path != '/a'"), Some("http.method != \"GET\"\n"), Some(""), Some("false"), None] {
+        let mut plugin = json!({"name": "key-auth", "instance_name": "keys"});
+        if let Some(condition) = condition {
+            plugin["condition"] = condition.into();
+        }
+        let file = deck.write("state.json", &json!({"_format_version": "3.0", "plugins": [plugin]}).to_string());
+        assert_ne!(deck.changes("sync", &[&file]), UNCHANGED);
+        assert_eq!(deck.changes("diff", &[&file]), UNCHANGED);
+
+        let dump = deck.write("dump.yaml", &deck.dump(&[]));
+        deck.changes("reset", &[]);
+        deck.changes("sync", &[&dump]);
+        assert_eq!(node.read("/plugins/keys")["condition"].as_str(), condition);
+    }
+}
+
+#[test]
 fn a_dump_and_a_sync_keep_hashed_keys() {
     let deck = Deck::built();
     let node = Node::started(store_all("embedded"));

@@ -7,6 +7,7 @@ import traceback
 from pathlib import Path
 
 import access
+import conditions
 import configuration
 import demo
 import failure
@@ -22,7 +23,7 @@ from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, inspection, configuration, forms, rollouts, on_call, history, tokens, failure]
+MODULES = [access, monitoring, inspection, configuration, forms, conditions, rollouts, on_call, history, tokens, failure]
 
 
 def main() -> int:

@@ -1,5 +1,6 @@
 //! The Admin API.
 
+mod conditions;
 mod console;
 mod explain;
 mod forms;

@@ -114,7 +114,7 @@ fn configurations(url: String) -> impl Strategy<Value = Value> {
     })
 }
 
-fn node_without_database() -> Node {
+pub(super) fn node_without_database() -> Node {
     // Without any entity, the node would not become ready.
     let initial = json!({"_format_version": "3.0", "services": [{"host": "a.test"}]}).to_string();
     Node::started([("database", "off"), ("declarative_config_string", &initial)])

@@ -8,6 +8,7 @@ use tidegate_base::random::Random;
 
 use crate::chains::bills::Tariff;
 use crate::chains::choices::Mostly;
+use crate::chains::conditions::Condition;
 use crate::chains::crowd::Crowd;
 use crate::chains::plugins::{COMPANIES, HOST, Row, TABLE};
 use crate::chains::promises::{Input, Instance, Promise};
@@ -18,6 +19,8 @@ use crate::chains::service::{Ports, Style};
 const REQUESTS: [usize; 2] = [4, 10];
 /// Share of the chains that have a crowd.
 const CROWD_SHARE: f64 = 0.06;
+/// Share of the chains that also run with a condition.
+const CONDITION_SHARE: f64 = 0.5;
 
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
@@ -33,6 +36,7 @@ pub struct Chain {
     pub crowd: Option<Crowd>,
     #[serde(default)]
     pub tariff_seed: u64,
+    pub condition: Option<Condition>,
 }
 
 /// A selection of the plugins of a chain, which has a host and a service of its own.
@@ -45,6 +49,10 @@ pub enum Route {
     Alone(usize),
     /// The plugins of a `Tariff`, and those of the chain that neither charge nor decide who pays.
     Billed,
+    /// All plugins, one of them with the `Condition`.
+    Conditional,
+    /// The plugins that run if the `Condition` has this value.
+    Decided(bool),
 }
 
 impl Chain {
@@ -65,7 +73,9 @@ impl Chain {
         let requests = requests::series(random, protocol, &facets).take(count).collect();
         let style = Style::generate(random);
         let crowd = random.chance(CROWD_SHARE).then(|| Crowd::generate(random, &plugins));
-        Self { seed, protocol, plugins, style, requests, crowd, tariff_seed: random.next_u64() }
+        let tariff_seed = random.next_u64();
+        let condition = random.chance(CONDITION_SHARE).then(|| Condition::generate(random, &plugins, count));
+        Self { seed, protocol, plugins, style, requests, crowd, tariff_seed, condition }
     }
 
     pub fn tariff(&self) -> Tariff {
@@ -101,6 +111,8 @@ impl Chain {
             Route::Whole => format!("whole.{}.test", self.seed),
             Route::Billed => format!("billed.{}.test", self.seed),
             Route::Uncached => format!("uncached.{}.test", self.seed),
+            Route::Conditional => format!("conditional.{}.test", self.seed),
+            Route::Decided(value) => format!("decided-{value}.{}.test", self.seed),
             Route::Alone(at) => format!("alone-{at}.{}.test", self.seed),
         }
     }
@@ -113,11 +125,15 @@ impl Chain {
     pub fn services(&self) -> impl Iterator<Item = Value> {
         let ports = Ports::PLACEHOLDERS;
         let routes = [Route::Whole, Route::Billed].into_iter().chain(self.cache().map(|_| Route::Uncached));
+        let of_condition = [Route::Conditional, Route::Decided(true), Route::Decided(false)];
+        let routes = routes.chain(self.condition.iter().flat_map(move |_| of_condition));
         let services = routes.chain(self.guards().into_iter().map(Route::Alone)).map(move |route| {
             let plugins = self.plugins.iter().enumerate().filter(|(at, _)| self.has(route, *at));
             let (names, mut plugins): (Vec<_>, Vec<_>) =
                 plugins.map(|(_, (name, instance))| (*name, json!({"name": name, "config": instance.config}))).unzip();
-            let is_grpc = self.protocol.transcoder().is_some_and(|name| names.contains(&name));
+            // Skipping a transcoder does not change the service.
+            let is_grpc =
+                self.protocol.transcoder().is_some_and(|name| names.contains(&name) || route == Route::Decided(false));
             let (protocol, port) = if is_grpc { ("grpc", ports.grpc) } else { ("http", ports.http) };
             let host = self.host(route);
             let mut service = json!({"name": host, "protocol": protocol, "host": HOST, "port": port, "retries": 0});
@@ -130,6 +146,9 @@ impl Chain {
                 service["routes"][0]["tags"] = json!([format!("cost:{}", tariff.cost)]);
             }
             service["plugins"] = Value::Array(plugins);
+            if let (Route::Conditional, Some(condition)) = (route, &self.condition) {
+                condition.attach(&mut service);
+            }
             service
         });
         services.chain(self.crowd.as_ref().map(|crowd| crowd.service(&self.crowd_host())))
@@ -143,7 +162,8 @@ impl Chain {
             _ => false,
         };
         match route {
-            Route::Whole => true,
+            Route::Whole | Route::Conditional | Route::Decided(true) => true,
+            Route::Decided(false) => self.condition.as_ref().is_none_or(|condition| condition.at != at),
             Route::Billed => {
                 !["quota", "metering", "oidc"].contains(&self.plugins[at].0)
                     && !promises(at).contains(&Promise::Supplies(Input::Consumer))
@@ -157,6 +177,7 @@ impl Chain {
 impl fmt::Display for Chain {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.plugins.iter().try_for_each(|(name, instance)| writeln!(out, "  {name}: {}", instance.config))?;
+        writeln!(out, "  condition: {:?}", self.condition)?;
         write!(out, "  service: {:?}", self.style)
     }
 }

@@ -1,5 +1,6 @@
 //! The laws of single requests. Each is a function that judges one exchange with a whole chain.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -183,6 +184,54 @@ fn responses_are_well_framed(case: &Case<'_>, _: &mut Gateway) -> Result<bool, V
     let looks_whole = status == 200 && request.method != "HEAD" && chain.protocol.transcoder().is_none();
     require(!(is_cut_off && looks_whole), || "half a body looks like a whole one".to_owned())?;
     Ok(true)
+}
+
+/// A chain with a condition responds and forwards like the chain of the plugins that run. That includes what a limit
+/// has left, and whether the cache has the response. Only the headers of a skipped login must not arrive.
+pub fn equals_decided_chain(case: &Case<'_>, runs: bool, gateway: &mut Gateway) -> Result<bool, Violation> {
+    let Case { chain, request, exchange, .. } = *case;
+    let name = chain.plugins[chain.condition.as_ref().unwrap().at].0;
+    let mut honest = request.clone();
+    if !runs && name == "forward-auth" {
+        honest.headers.retain(|(name, _)| !name.to_lowercase().replace(['_', '.'], "-").starts_with("x-user"));
+    }
+    let decided = gateway.send(chain, Route::Decided(runs), &honest);
+
+    // A write also invalidates what was stored for the other value of the condition.
+    let is_hit = |it: &Exchange| it.response.as_ref().is_ok_and(|it| it.header("x-cache-status") == Some("Hit"));
+    let has_writes = chain.requests.iter().any(|it| ["POST", "PUT"].contains(&it.method));
+    if has_writes && is_hit(&decided) && !is_hit(exchange) {
+        return Ok(false);
+    }
+
+    let [seen, expected] = [exchange, &decided].map(traits);
+    let Some((part, _)) = seen.symmetric_difference(&expected).next() else { return Ok(true) };
+    let summary = format!("{part} differs if the condition of {name} is {runs}");
+    Err(Violation { summary, witness: Some((Route::Decided(runs), decided)) })
+}
+
+/// Returns the parts of an exchange that depend neither on its host nor on the time, each with a description.
+fn traits(exchange: &Exchange) -> BTreeSet<(&'static str, String)> {
+    let mut traits = BTreeSet::new();
+    for text in &exchange.received {
+        traits.extend(text.lines().take(1).map(|line| ("the target", line.to_owned())));
+        let names = text.lines().filter_map(|line| Some(line.split_once(": ")?.0));
+        traits.extend(names.filter(|name| !name.contains('"')).map(|name| ("a request header", name.to_owned())));
+    }
+    let Ok(response) = &exchange.response else { return traits };
+    traits.insert(("the status", response.status.to_string()));
+    for (name, value) in &response.headers {
+        if ["x-cache-status", "x-ratelimit-remaining-year", "x-secret", "grpc-status"].contains(&name.as_str()) {
+            traits.insert(("a response header", format!("{name}: {value}")));
+        } else if !["content-length", "transfer-encoding"].contains(&name.as_str()) {
+            traits.insert(("a response header", name.clone()));
+        }
+    }
+    // An error has the id of its request, and the event for a function has the host.
+    if response.status == 200 && !has_reached(exchange, "/invocations") {
+        traits.insert(("the content", content(response).unwrap_or_default().escape_ascii().to_string()));
+    }
+    traits
 }
 
 fn require(holds: bool, summary: impl FnOnce() -> String) -> Result<(), Violation> {

@@ -1,5 +1,5 @@
 //! Plugins together: random chains of two to five plugins get odd requests on a real node, and must obey the [`laws`].
-//! Some also get a [`crowd`] of concurrent requests. All must get the right [`bills`].
+//! Some also get a [`crowd`] of concurrent requests, or [`conditions`]. All must get the right [`bills`].
 //!
 //! A seed determines one chain with its requests. To run one chain, or another range of seeds:
 //!
@@ -12,6 +12,7 @@ mod bills;
 mod chain;
 pub mod choices;
 mod codings;
+mod conditions;
 mod crowd;
 mod functions;
 mod gateway;
@@ -115,6 +116,7 @@ fn run_batch(batch: &[Chain], gateway: &mut Gateway, charges: &mut Charges, tall
     let billed = Vec::from_iter(batch.iter().map(|chain| run_billed(chain, gateway)));
     for chain in batch {
         run(chain, gateway, tally);
+        run_conditional(chain, gateway, tally);
     }
     *charges = check_bills(batch, &billed, charges, &gateway.node, tally);
     gateway.services.record(Style::default(), Outcome::Success, || run_crowds(batch, &gateway.node, tally));
@@ -133,6 +135,23 @@ fn run(chain: &Chain, gateway: &mut Gateway, tally: &Mutex<Tally>) {
         let case = Case { chain, request, exchange: &exchange, admitted };
         let verdicts = LAWS.map(|(name, law)| (name, law(&case, gateway)));
         tally.lock().unwrap().add(&case, number, verdicts);
+    }
+}
+
+/// Sends the requests of a chain to the route with its condition.
+fn run_conditional(chain: &Chain, gateway: &mut Gateway, tally: &Mutex<Tally>) {
+    let Some(condition) = &chain.condition else { return };
+    for (number, (request, runs)) in chain.requests.iter().zip(&condition.values).enumerate() {
+        let mut request = request.clone();
+        request.add_header(conditions::SWITCH, &runs.to_string());
+        // How much arrives of a broken response depends on timing.
+        if request.outcome == Outcome::CutOff {
+            request.outcome = Outcome::Failure;
+        }
+        let exchange = gateway.send(chain, Route::Conditional, &request);
+        let case = Case { chain, request: &request, exchange: &exchange, admitted: 0 };
+        let verdict = laws::equals_decided_chain(&case, *runs, gateway);
+        tally.lock().unwrap().add(&case, number, [(conditions::LAW, verdict)]);
     }
 }
 

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 
 use crate::chains::bills;
 use crate::chains::chain::{Chain, Route};
+use crate::chains::conditions;
 use crate::chains::crowd::{self, Crowd};
 use crate::chains::laws::{Case, LAWS, Violation};
 use crate::chains::plugins::TABLE;
@@ -35,7 +36,12 @@ struct Finding {
 
 impl Tally {
     /// Adds the verdicts of the laws on the request of a chain that has this number.
-    pub fn add(&mut self, case: &Case<'_>, number: usize, verdicts: [(&'static str, Result<bool, Violation>); 4]) {
+    pub fn add<const N: usize>(
+        &mut self,
+        case: &Case<'_>,
+        number: usize,
+        verdicts: [(&'static str, Result<bool, Violation>); N],
+    ) {
         let chain = case.chain;
         let is_success = case.exchange.response.as_ref().is_ok_and(|response| response.status < 400);
         for (name, _) in &chain.plugins {
@@ -104,7 +110,7 @@ impl Tally {
     /// Asserts that there were refusals, hits and removals on each protocol, that there were crowds, and that
     /// no plugin always failed.
     pub fn assert_not_vacuous(&self) {
-        let laws = LAWS.iter().map(|(law, _)| *law).chain([bills::LAW]);
+        let laws = LAWS.iter().map(|(law, _)| *law).chain([bills::LAW, conditions::LAW]);
         for key in laws.flat_map(|law| Protocol::ALL.map(|protocol| (law, protocol))) {
             assert!(self.applications.get(&key) >= Some(&APPLICATIONS_MIN), "too few cases for {key:?}");
         }

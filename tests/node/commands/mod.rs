@@ -10,7 +10,7 @@ mod documentation;
 mod explain_log;
 mod from_openapi;
 pub mod hand_over;
-mod import_kong;
+pub mod import_kong;
 mod kong_commands;
 mod kong_files;
 mod lifecycle;

@@ -13,6 +13,7 @@ const BASES: [&str; 10] =
     ["/api", "/api/users", "/api/admin", "/users", "/users/health", "/health", "/admin", "/docs", "/v1", "/v1/users"];
 const HOSTS: [&[&str]; 4] = [&["shop.test"], &["api.shop.test"], &["shop.test", "api.shop.test"], &["*.shop.test"]];
 const METHODS: [&[&str]; 4] = [&["GET"], &["POST"], &["GET", "POST"], &["POST", "DELETE"]];
+pub const TAGS: [&str; 2] = ["open", "web"];
 const PLUGINS: [&str; 2] = ["key-auth", "basic-auth"];
 
 /// The addresses of the two apps.
@@ -45,6 +46,8 @@ pub struct Route {
     /// `None` leaves the field out.
     pub strip_path: Option<bool>,
     regex_priority: Option<u8>,
+    /// Conditions can name it.
+    pub tag: &'static str,
 }
 
 #[derive(Clone)]
@@ -60,6 +63,14 @@ pub struct Login {
     plugin: &'static str,
     pub scope: Scope,
     pub has_anonymous: bool,
+    pub condition: Option<Condition>,
+}
+
+#[derive(Clone)]
+pub struct Condition {
+    pub text: String,
+    /// The path that it names, which the probes must include.
+    pub path: Option<String>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -96,18 +107,21 @@ impl Configuration {
             // Mostly an exception from an earlier login.
             let has_anonymous = random.chance(if made.logins.is_empty() { 0.05 } else { 0.3 });
             if !made.logins.iter().any(|login| login.plugin == plugin && login.scope == scope) {
-                made.logins.push(Login { id: random_id(random), plugin, scope, has_anonymous });
+                made.logins.push(Login { id: random_id(random), plugin, scope, has_anonymous, condition: None });
             }
+        }
+        for login in &mut made.logins {
+            login.condition = random.chance(0.5).then(|| Condition::generate(random, &made.routes));
         }
         made
     }
 
-    /// Whether the most specific instance of some plugin has no anonymous consumer.
+    /// Whether the most specific instance of some plugin has no anonymous consumer and no condition.
     pub fn protects(&self, route: &Route) -> bool {
         let scopes = [Scope::Route(route.name.clone()), Scope::Service(route.service.clone()), Scope::Global];
         PLUGINS.iter().any(|plugin| {
             let instance = |scope: &Scope| self.logins.iter().find(|it| it.plugin == *plugin && it.scope == *scope);
-            scopes.iter().find_map(instance).is_some_and(|login| !login.has_anonymous)
+            scopes.iter().find_map(instance).is_some_and(|login| !login.has_anonymous && login.condition.is_none())
         })
     }
 
@@ -154,7 +168,17 @@ impl Route {
 
         let regex_priority = (paths.iter().any(RoutePath::is_regex) && random.chance(0.15)).then_some(1);
         let strip_path = random.pick(strip_paths);
-        Self { id: random_id(random), name, service, paths, hosts, methods, strip_path, regex_priority }
+        Self {
+            id: random_id(random),
+            name,
+            service,
+            paths,
+            hosts,
+            methods,
+            strip_path,
+            regex_priority,
+            tag: random.pick(&TAGS),
+        }
     }
 
     pub fn entity(&self) -> Value {
@@ -163,6 +187,7 @@ impl Route {
             "name": self.name,
             "service": {"name": self.service},
             "paths": Vec::from_iter(self.paths.iter().map(|path| &path.text)),
+            "tags": [self.tag],
             "hosts": self.hosts,
             "methods": self.methods,
             "strip_path": self.strip_path,
@@ -198,9 +223,30 @@ impl RoutePath {
     }
 }
 
+impl Condition {
+    pub fn generate(random: &mut Random, routes: &[Route]) -> Self {
+        let route = &routes[random.below(routes.len())];
+        let sample = route.paths.first().map_or("/", |path| &path.sample);
+        let path = format!("{sample}{}", random.pick(&["", "/health"])).replace("//", "/");
+        let text = match random.below(9) {
+            0 => format!("route.name != '{}'", route.name),
+            1 => format!("route.name == '{}'", route.name),
+            2 => format!("service.name != '{}'", route.service),
+            3 => "!('open' in route.tags)".to_owned(),
+            4 => "http.method != 'GET'".to_owned(),
+            5 => format!("route.name != '{}' || http.method != 'GET'", route.name),
+            6 => format!("http.path != '{path}'"),
+            7 => format!("!http.path.startsWith('{path}')"),
+            _ => format!("http.path.startsWith('{path}')"),
+        };
+        Self { path: text.contains("http.path").then_some(path), text }
+    }
+}
+
 impl Login {
     pub fn entity(&self) -> Value {
         let mut entity = json!({"id": self.id, "name": self.plugin});
+        entity["condition"] = json!(self.condition.as_ref().map(|condition| &condition.text));
         match &self.scope {
             Scope::Global => {}
             Scope::Service(name) => entity["service"] = json!({ "name": name }),

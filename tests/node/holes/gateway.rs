@@ -98,6 +98,9 @@ impl Gateway {
         let holes = open.into_iter().filter_map(|(arrival, open)| {
             Some(Hole { open: open.clone(), protected: (*protected.get(&arrival)?).clone(), arrival })
         });
+        // A condition that exempts `/health` is not meant to protect `/health/`.
+        let holes =
+            holes.filter(|it| !it.differs_by_slash() || self.route_of(&it.open) != self.route_of(&it.protected));
         Survey { hole: holes.min_by_key(|hole| hole.open.path.len() + hole.protected.path.len()), refusing_routes }
     }
 
@@ -118,6 +121,11 @@ impl Gateway {
         }
     }
 
+    fn route_of(&mut self, request: &Request) -> String {
+        let served = self.send(request, &[CREDENTIALS[0], CREDENTIALS[1], ("Kong-Debug", "1")]);
+        served.header("kong-route-name").unwrap().to_owned()
+    }
+
     fn send(&mut self, request: &Request, more: &[(&str, &str)]) -> Response {
         let mut headers = request.headers.clone();
         headers.push(("Host".to_owned(), request.host.clone()));
@@ -131,6 +139,12 @@ impl Gateway {
         let response = self.admin.request(method, path, headers, text.as_bytes(), START_LIMIT).unwrap();
         assert!(response.status < 300, "{method} {path} {text}: {} {}", response.status, response.text());
         response
+    }
+}
+
+impl Hole {
+    fn differs_by_slash(&self) -> bool {
+        self.open.path.trim_end_matches('/') == self.protected.path.trim_end_matches('/')
     }
 }
 

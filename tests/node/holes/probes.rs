@@ -38,11 +38,13 @@ impl fmt::Display for Request {
 
 /// Returns requests for each route: its own paths, followed by every end of a path that an app might receive.
 pub fn probes(configuration: &Configuration) -> BTreeSet<Request> {
-    let samples = Vec::from_iter(configuration.routes.iter().flat_map(samples));
+    let conditions = Vec::from_iter(configuration.logins.iter().filter_map(|login| login.condition.as_ref()));
+    let tested_paths = conditions.iter().filter_map(|condition| condition.path.as_deref());
+    let samples = Vec::from_iter(configuration.routes.iter().flat_map(samples).chain(tested_paths));
     let tails = tails(configuration, &samples);
 
     let mut all_methods = BTreeSet::from_iter(configuration.routes.iter().flat_map(|it| it.methods.iter().copied()));
-    if !all_methods.is_empty() {
+    if !all_methods.is_empty() || conditions.iter().any(|condition| condition.text.contains("method")) {
         all_methods.insert(OTHER_METHOD);
     }
     all_methods.insert("GET");

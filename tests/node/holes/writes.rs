@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
 
-use crate::holes::configuration::{Apps, Configuration, RoutePath, SERVICE_PATHS, Scope};
+use crate::holes::configuration::{Apps, Condition, Configuration, RoutePath, SERVICE_PATHS, Scope, TAGS};
 
 /// Number of edits between the last creation and the first deletion.
 const EDITS: usize = 4;
@@ -101,6 +101,8 @@ fn edits(random: &mut Random, state: &Configuration, apps: &Apps) -> Vec<Write> 
     patch(&place, json!({ "strip_path": strips }), &|it| it.routes[at].strip_path = Some(strips));
     let path = RoutePath::generate(random);
     patch(&place, json!({"paths": [path.text]}), &|it| it.routes[at].paths = vec![path.clone()]);
+    let tag = TAGS[usize::from(route.tag == TAGS[0])];
+    patch(&place, json!({"tags": [tag]}), &|it| it.routes[at].tag = tag);
     if let Some(other) = state.services.iter().find(|other| other.name != route.service) {
         patch(&place, json!({"service": {"name": other.name}}), &|it| it.routes[at].service.clone_from(&other.name));
     }
@@ -109,6 +111,9 @@ fn edits(random: &mut Random, state: &Configuration, apps: &Apps) -> Vec<Write> 
     let login = &state.logins[at];
     let body = json!({"config": {"anonymous": (!login.has_anonymous).then_some("guest")}});
     patch(&format!("/plugins/{}", login.id), body, &|it| it.logins[at].has_anonymous = !login.has_anonymous);
+    let condition = Condition::generate(random, &state.routes);
+    let body = json!({"condition": condition.text});
+    patch(&format!("/plugins/{}", login.id), body, &|it| it.logins[at].condition = Some(condition.clone()));
     writes
 }
 

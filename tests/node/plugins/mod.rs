@@ -9,6 +9,7 @@ mod cache_waits;
 mod cache_writes;
 mod cached_service;
 mod checked_requests;
+mod conditions;
 mod forward_auth;
 mod identity;
 pub mod log_receivers;

@@ -1,5 +1,6 @@
 //! Rollouts on running nodes: the header, the stages, the guard, and decK.
 
+mod conditions;
 mod evidence;
 mod guard;
 mod harms;

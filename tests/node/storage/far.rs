@@ -300,3 +300,22 @@ mod capacity {
         assert!(most <= 10);
     }
 }
+
+mod upgrade {
+    use super::*;
+    use crate::harness::process::{START_LIMIT, released_program};
+
+    #[test]
+    #[ignore = "suite upgrade: needs the program of the last release"]
+    fn a_condition_is_not_written_through_an_older_near_node() {
+        let database = Server::shared().create_database();
+        let mut fleet = near_and_far(&database, Duration::ZERO, SYDNEY);
+        fleet.nodes[NEAR].stop(START_LIMIT);
+        fleet.nodes[NEAR].program = Some(released_program());
+        fleet.nodes[NEAR].start_ready();
+        wait_until_forwarding(&fleet);
+
+        let response = fleet.admin(FAR, "POST", "/plugins", json!({"name": "cors", "condition": "http.path != '/'"}));
+        assert!(response.text().contains("would ignore the condition"), "{}", response.text());
+    }
+}

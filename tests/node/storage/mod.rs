@@ -2,13 +2,14 @@
 
 mod capacity;
 mod certificates;
+mod conditions;
 mod connections;
 mod crash;
 mod databases;
 mod disks;
 mod exports;
 mod far;
-mod going_back;
+pub mod going_back;
 mod history;
 mod idle;
 mod maps;

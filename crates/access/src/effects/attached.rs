@@ -1,6 +1,6 @@
 //! The enabled plugins of routes and services in both states of a write, and their precedence. Each is read once.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{LazyCell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,20 +10,26 @@ use tidegate_entity::catalog::search::PluginPlace::{self, Attached, Consumer, Gl
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_facts::counting::PluginLayer;
 use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
+use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts};
 use tidegate_entity::kinds::plugin::is_for_streams_only;
 use tidegate_entity::kinds::streams::has_stream_protocol;
+use tidegate_entity::syntax::condition::PluginCondition;
+use tidegate_entity::syntax::condition::field::ConditionField;
+use tidegate_entity::syntax::condition::source::{ConditionBudget, FieldSource, Undecided};
 use tidegate_entity::{Entity, Kind};
-use tidegate_plugins::bundled::runs_for_streams;
+use tidegate_plugins::bundled::{definition, runs_for_streams};
 use tidegate_plugins::installed;
 use uuid::Uuid;
 
 use crate::effects::harm::Harm;
+use crate::effects::labels::{self, Labels, RelabelledClient};
 use crate::effects::transition::{Attachment, STEP_COST, ScopedWrite, WriteSide, linked};
 
 pub(super) type AttachedPlugins = Rc<[Rc<AttachedPlugin>]>;
 
+#[derive(Clone)]
 pub(super) struct AttachedPlugin {
     pub entity: Arc<Entity>,
     pub name: String,
@@ -33,6 +39,8 @@ pub(super) struct AttachedPlugin {
     pub is_foreign: bool,
     /// Whether it runs for requests, and for streams.
     pub traffic: [bool; 2],
+    /// `None` also for a condition of a newer release, which fails each request and so lets none pass.
+    pub condition: Option<Arc<PluginCondition>>,
     config: OnceCell<Value>,
     layer: OnceCell<PluginLayer>,
 }
@@ -50,18 +58,21 @@ pub(super) struct PluginIndex<'a> {
     by_name: RefCell<BTreeMap<(WriteSide, PluginPlace, String), AttachedPlugins>>,
     /// The plugins for all consumers, by their route or else their service. `None` has the global ones.
     shared: RefCell<BTreeMap<(WriteSide, Option<Uuid>), AttachedPlugins>>,
+    conditional: OnceCell<Vec<Rc<AttachedPlugin>>>,
 }
 
 impl AttachedPlugin {
     /// `None` if the plugin is disabled.
     pub(super) fn read(entity: &Arc<Entity>, is_foreign: bool) -> Option<Self> {
-        let doc = entity.members(&["name", "enabled", "protocols", "route", "service", "consumer", "consumer_group"]);
-        if *value_at(&doc, "enabled") == false {
-            return None;
-        }
+        let is_enabled = *value_at(&entity.members(&["enabled"]), "enabled") != false;
+        is_enabled.then(|| Self::as_if_enabled(entity, is_foreign))
+    }
+
+    pub(super) fn as_if_enabled(entity: &Arc<Entity>, is_foreign: bool) -> Self {
+        let doc = entity.members(&["name", "protocols", "route", "service", "consumer", "consumer_group"]);
         let name = value_at(&doc, "name").as_str().unwrap_or_default();
         let group = linked(&doc, "consumer_group").map(PluginAudience::Group);
-        Some(Self {
+        Self {
             entity: Arc::clone(entity),
             name: name.to_owned(),
             facts: installed::facts(name),
@@ -69,9 +80,10 @@ impl AttachedPlugin {
             audience: group.or(linked(&doc, "consumer").map(PluginAudience::Consumer)).unwrap_or(PluginAudience::All),
             is_foreign,
             traffic: [!is_for_streams_only(&doc), runs_for_streams(&doc)],
+            condition: entity.condition().ok().flatten(),
             config: OnceCell::new(),
             layer: OnceCell::new(),
-        })
+        }
     }
 
     pub(super) fn config(&self) -> &Value {
@@ -91,6 +103,48 @@ impl AttachedPlugin {
         other.facts.weakening(other.config(), self.config())
     }
 
+    /// Returns the fields that the condition reads.
+    pub(super) fn tested_fields(&self) -> &[ConditionField] {
+        self.condition.as_ref().map_or(&[], |condition| condition.fields())
+    }
+
+    pub(super) fn tests(&self, is_meant: fn(&ConditionField) -> bool) -> bool {
+        self.tested_fields().iter().any(is_meant)
+    }
+
+    /// Returns the value of the condition, or true without one.
+    pub(super) fn runs(&self, known: &dyn FieldSource) -> Result<bool, Undecided> {
+        self.condition.as_ref().map_or(Ok(true), |it| it.holds_in_any_reading(known, &ConditionBudget::default()))
+    }
+
+    /// Whether this instance provably skips only requests that `other` skips too, each with its own labels.
+    pub(super) fn covers(&self, other: &Self, [own, others]: [&Labels; 2]) -> bool {
+        match (&self.condition, &other.condition) {
+            (Some(new), Some(old)) => new.covers(old, [own, others], &ConditionBudget::default()),
+            _ => matches!(self.runs(own), Ok(true) | Err(Undecided::Failed(_))),
+        }
+    }
+
+    /// As `covers`, on all routes and whatever labels they get.
+    pub(super) fn always_covers(&self, other: &Self) -> bool {
+        self.covers(other, [&Labels::default(); 2])
+    }
+
+    /// Whether the turn of this instance may come before that of `other`.
+    pub(super) fn may_precede(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|it| Some(definition(&it.name)?.declaration.priority));
+        self.name != other.name && own.zip(others).is_none_or(|(own, others)| own >= others)
+    }
+
+    pub(super) fn is_login(&self) -> bool {
+        self.facts.protection_kind() == Some(ProtectionKind::Authentication)
+    }
+
+    /// Whether the instance may find the consumer of a request.
+    pub(super) fn may_identify(&self) -> bool {
+        self.is_login() || self.facts.protection_kind() == Some(ProtectionKind::Code)
+    }
+
     pub(super) fn is_custom(&self) -> bool {
         self.facts.category == PluginCategory::Custom
     }
@@ -102,6 +156,14 @@ impl AttachedPlugin {
 
     pub(super) fn forwarded_path(&self) -> ForwardedPath {
         self.facts.forwarding.map_or(ForwardedPath::Unchanged, |it| (it.path)(self.config().into()))
+    }
+
+    /// As `forwarded_path`, if only some requests of a route meet the instance.
+    pub(super) fn occasional_path(&self) -> ForwardedPath {
+        match self.forwarded_path() {
+            ForwardedPath::Fixed(_) | ForwardedPath::Unknown => ForwardedPath::Unknown,
+            ForwardedPath::Unchanged | ForwardedPath::Answered | ForwardedPath::Diverted => ForwardedPath::Unchanged,
+        }
     }
 
     pub(super) fn identity_headers(&self) -> Vec<&str> {
@@ -129,9 +191,21 @@ impl AttachedPlugin {
     }
 }
 
+impl PluginAudience {
+    pub(super) fn of(client: &RelabelledClient<'_>) -> Self {
+        client.consumer.map_or(Self::Group(client.edit.id), Self::Consumer)
+    }
+}
+
 impl<'a> PluginIndex<'a> {
     pub(super) fn new(write: &'a ScopedWrite<'a>) -> Self {
-        Self { write, by_owner: RefCell::default(), by_name: RefCell::default(), shared: RefCell::default() }
+        Self {
+            write,
+            by_owner: RefCell::default(),
+            by_name: RefCell::default(),
+            shared: RefCell::default(),
+            conditional: OnceCell::new(),
+        }
     }
 
     /// Returns the plugins of the route and the service, for any consumer.
@@ -209,8 +283,40 @@ impl<'a> PluginIndex<'a> {
         owners.into_iter().flat_map(|(field, id)| self.of_owner(side, field, id).to_vec()).collect()
     }
 
-    /// Returns those of the `applicable` plugins that run for the requests or streams of a route.
+    /// Returns the plugins that have a condition after the write.
+    pub(super) fn conditional(&self) -> &[Rc<AttachedPlugin>] {
+        let ids = || self.write.after.draft.plugins_with_condition(&[Global, Attached, Group, Consumer]);
+        self.conditional.get_or_init(|| self.read_all(WriteSide::After, ids()))
+    }
+
+    /// Returns the plugins whose condition may skip more requests of a client than before.
+    pub(super) fn escaped_by(&self, client: &RelabelledClient<'_>) -> Result<Vec<Rc<AttachedPlugin>>, Harm> {
+        let mut plugins = self.personal(WriteSide::After, PluginAudience::of(client));
+        plugins.extend(self.conditional().iter().filter(|it| it.audience == PluginAudience::All).cloned());
+        plugins.retain(|it| it.tests(ConditionField::is_of_login));
+        self.write.spend(self.conditional().len() + STEP_COST * plugins.len())?;
+
+        let [old, new] =
+            [WriteSide::Before, WriteSide::After].map(|side| client.add_to(Labels::default(), self.write, side));
+        plugins.retain(|it| !it.covers(it, [&new, &old]));
+        Ok(plugins)
+    }
+
+    /// Returns the `selected` plugins, except those whose condition is false for all requests of the route.
     pub(super) fn running(
+        &self,
+        side: WriteSide,
+        attachment: Attachment,
+        audience: PluginAudience,
+    ) -> Result<Vec<Rc<AttachedPlugin>>, Harm> {
+        let labels = LazyCell::new(|| labels::at(self.write, side, attachment));
+        let mut plugins = self.selected(side, attachment, audience)?;
+        plugins.retain(|it| it.condition.is_none() || it.runs(&*labels) != Ok(false));
+        Ok(plugins)
+    }
+
+    /// Returns those of the `applicable` plugins that no other replaces for the requests or streams of a route.
+    pub(super) fn selected(
         &self,
         side: WriteSide,
         attachment: Attachment,
@@ -221,6 +327,12 @@ impl<'a> PluginIndex<'a> {
         let mut all = self.applicable(side, attachment, audience);
         all.retain(|plugin| plugin.traffic[usize::from(is_stream)]);
         self.write.spend(STEP_COST + all.len() * all.len())?;
+        // Streams ignore conditions.
+        if is_stream {
+            for plugin in all.iter_mut().filter(|it| it.condition.is_some()) {
+                Rc::make_mut(plugin).condition = None;
+            }
+        }
 
         let is_replaced =
             |plugin: &AttachedPlugin| all.iter().any(|it| it.rank() > plugin.rank() && it.competes_with(plugin));

@@ -27,6 +27,15 @@ pub(super) enum Harm {
     },
     /// Has the name of the team's plugin.
     DisclosesSecrets(String),
+    /// The labels of the team's entity would change where the foreign plugin with this name runs.
+    TurnsCondition(String),
+    /// The team's plugin may edit what the condition of a foreign one reads.
+    FeedsCondition {
+        own: String,
+        foreign: String,
+    },
+    /// The team's plugin with this name would replace a foreign one, and may skip more requests.
+    SkipsMore(String),
     LeavesAllPlans,
     /// Has the name of the team's group, and that of its foreign plugin.
     KeepsPlan {
@@ -96,6 +105,18 @@ impl Harm {
             Self::DisclosesSecrets(name) => format!(
                 "its plugin {name} could pass on secrets that an operator's plugin adds to the same requests: leave it \
                  out, or ask an operator to make the change"
+            ),
+            Self::TurnsCondition(name) => format!(
+                "a name, tag or group would change for which requests the condition of a plugin {name} outside the \
+                 scope holds: choose another, or ask an operator to make the change"
+            ),
+            Self::FeedsCondition { own, foreign } => format!(
+                "its plugin {own} could edit what the condition of a plugin {foreign} outside the scope reads: leave \
+                 it out, or ask an operator to make the change"
+            ),
+            Self::SkipsMore(name) => format!(
+                "its plugin {name} would run in place of one outside the scope, and requests that its condition skips \
+                 would meet neither: leave the condition out, or ask an operator"
             ),
             Self::LeavesAllPlans => "the consumer would no longer meet a plugin quota outside the scope: first add it \
                 to another group with an operator's quota for the same requests, or ask an operator"

@@ -117,6 +117,7 @@ impl<'a> Memberships<'a> {
 fn takes_over(successor: &AttachedPlugin, plugin: &AttachedPlugin) -> bool {
     successor.is_foreign
         && successor.competes_with(plugin)
+        && successor.always_covers(plugin)
         && successor.attachment.includes(plugin.attachment)
         && successor.traffic.into_iter().zip(plugin.traffic).all(|(new, old)| new || !old)
         && (is_limit(plugin) || plugin.facts.weakening(plugin.config(), successor.config()).is_none())

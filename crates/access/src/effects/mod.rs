@@ -3,6 +3,7 @@
 //!
 //! - `routing`: a request of a foreign route keeps that route, and one that changes its route keeps its foreign plugins.
 //! - `replacement`: no plugin of the team runs in place of a foreign one, unless it is a `tightening`.
+//! - `exemptions`: no name, tag, group or plugin of the team makes the condition of a foreign plugin false.
 //! - `membership`: a consumer that leaves a group keeps its foreign plugins, or gets those of another plan.
 //! - `receivers`: what a foreign plugin adds to requests reaches no new receiver.
 //! - `counters`: no plugin of the team counts together with a foreign one.
@@ -14,7 +15,9 @@
 
 mod attached;
 mod counters;
+mod exemptions;
 mod harm;
+mod labels;
 mod membership;
 #[doc(hidden)]
 pub mod opened_routes;
@@ -88,6 +91,7 @@ fn staged_changes(draft: &Draft<'_>, edits: &[EntityEdit]) -> Vec<Vec<Change>> {
 
 fn judge(write: &ScopedWrite<'_>) -> Result<(), Harm> {
     let plugins = PluginIndex::new(write);
+    exemptions::check(write, &plugins)?;
     routing::check(write, &plugins)?;
     replacement::check(write, &plugins)?;
     membership::check(write, &plugins)?;

@@ -7,11 +7,13 @@ use serde_json::json;
 use tidegate_core::router::flavor::RouteOrder;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::syntax::condition::field::ConditionField;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::area::strings;
 use crate::effects::attached::{AttachedPlugin, PluginIndex};
+use crate::effects::exemptions::parameter;
 use crate::effects::harm::Harm;
 use crate::effects::transition::WriteSide::{After, Before};
 use crate::effects::transition::{Attachment, ScopedWrite, changes, linked};
@@ -41,11 +43,13 @@ fn check_at(write: &ScopedWrite<'_>, plugins: &PluginIndex<'_>, attachment: Atta
             return Err(Harm::DivertsSecrets(source.name.clone()));
         }
 
-        for plugin in current.iter().filter(|it| !it.is_foreign && passes_on(it)) {
+        let reads_secrets = |plugin: &AttachedPlugin| current.iter().any(|it| can_test_secrets(plugin, it));
+        for plugin in current.iter().filter(|it| !it.is_foreign && (passes_on(it) || reads_secrets(it))) {
             write.spend(known_plugins.len())?;
             let is_same = |known: &AttachedPlugin| {
                 (known.audience, known.traffic, &known.name) == (plugin.audience, plugin.traffic, &plugin.name)
                     && known.config() == plugin.config()
+                    && known.entity.text_member("condition") == plugin.entity.text_member("condition")
             };
             if !known_plugins.iter().any(|known| is_same(known)) {
                 return Err(Harm::DisclosesSecrets(plugin.name.clone()));
@@ -99,6 +103,13 @@ fn servers(state: &Draft<'_>, order: RouteOrder, attachment: Attachment) -> BTre
 /// Whether a plugin may add to requests what the team cannot read. A reference to a vault is that within the scope, too.
 fn adds_secrets(plugin: &AttachedPlugin) -> bool {
     (plugin.is_foreign || reach::uses_vault(&plugin.entity)) && plugin.facts.adds_secrets(plugin.config())
+}
+
+/// Whether the condition of `plugin` can compare a secret of `source` with a guess. Whether the plugin runs shows the result.
+fn can_test_secrets(plugin: &AttachedPlugin, source: &AttachedPlugin) -> bool {
+    plugin.tests(|field| parameter(field).is_some() || matches!(field, ConditionField::Shared(_)))
+        && adds_secrets(source)
+        && source.may_precede(plugin)
 }
 
 fn passes_on(plugin: &AttachedPlugin) -> bool {

@@ -10,9 +10,9 @@ use uuid::Uuid;
 use crate::effects::attached::PluginAudience::{All, Consumer, Group};
 use crate::effects::attached::{AttachedPlugin, PluginIndex};
 use crate::effects::harm::Harm;
-use crate::effects::tightening;
 use crate::effects::transition::WriteSide::{After, Before};
 use crate::effects::transition::{Attachment, ScopedWrite, linked};
+use crate::effects::{exemptions, tightening};
 
 /// Checks the written plugins. `routing` checks requests that change their route or service.
 pub(super) fn check(write: &ScopedWrite<'_>, plugins: &PluginIndex<'_>) -> Result<(), Harm> {
@@ -31,6 +31,9 @@ pub(super) fn lost_on_move(
     from: Attachment,
     to: Attachment,
 ) -> Result<Option<String>, Harm> {
+    if let Some(name) = exemptions::turned(write, plugins, &[from], to)? {
+        return Ok(Some(name));
+    }
     match plugins.at(Before, from)?.iter().find(|it| it.is_foreign && !it.attachment.includes(to)) {
         Some(absent) => Ok(Some(absent.name.clone())),
         None => Ok(newly_replaced(write, plugins, &[from], to)?.map(|(name, _)| name)),

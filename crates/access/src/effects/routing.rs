@@ -4,11 +4,11 @@ use tidegate_entity::Kind;
 
 use crate::effects::attached::PluginIndex;
 use crate::effects::harm::Harm;
-use crate::effects::reordering;
 use crate::effects::replacement::lost_on_move;
 use crate::effects::route_map::{RouteMap, RoutedSet};
-use crate::effects::transition::ScopedWrite;
 use crate::effects::transition::WriteSide::{After, Before};
+use crate::effects::transition::{Attachment, ScopedWrite};
+use crate::effects::{exemptions, reordering};
 
 pub(super) fn check(write: &ScopedWrite<'_>, plugins: &PluginIndex<'_>) -> Result<(), Harm> {
     let routes = RouteMap::new(write);
@@ -42,14 +42,15 @@ pub(super) fn check(write: &ScopedWrite<'_>, plugins: &PluginIndex<'_>) -> Resul
 }
 
 /// Requests with a foreign plugin of their route or service must keep a route. A later write could otherwise give them
-/// one without the plugin.
+/// one without the plugin. The same holds for a global plugin whose condition selects the route.
 fn check_still_routed(routes: &RouteMap<'_>, plugins: &PluginIndex<'_>, from: &RoutedSet) -> Result<(), Harm> {
-    let plugins = plugins.at(Before, from.attachment)?;
-    let Some(guard) = plugins.iter().find(|it| it.is_foreign) else { return Ok(()) };
+    let attached = plugins.at(Before, from.attachment)?.iter().find(|it| it.is_foreign).map(|it| it.name.clone());
+    let selecting = exemptions::turned(routes.write, plugins, &[from.attachment], Attachment::default())?;
+    let Some(guard) = attached.or(selecting) else { return Ok(()) };
     if routes.overlapping(After, &from.requests)?.iter().any(|it| it.requests.covers([&from.requests; 2])) {
         return Ok(());
     }
-    Err(blame(from, Harm::Bypasses(guard.name.clone()), from.requests.is_approximate()))
+    Err(blame(from, Harm::Bypasses(guard), from.requests.is_approximate()))
 }
 
 fn harm_of_move(

@@ -39,6 +39,7 @@ pub(super) fn objection(
     let is_as_before = |earlier: &&AttachedPlugin| {
         (earlier.entity.id(), earlier.attachment) == (winner.entity.id(), winner.attachment)
             && winner.weakening_of(earlier).is_none()
+            && winner.always_covers(earlier)
     };
     if !forerunners.iter().any(is_as_before) {
         if let Some(harm) = weakness(winner, loser) {
@@ -66,6 +67,9 @@ fn weakness(plugin: &AttachedPlugin, foreign: &AttachedPlugin) -> Option<Harm> {
     };
     if !is_comparable {
         return Some(Harm::Replaces(name));
+    }
+    if !plugin.always_covers(foreign) {
+        return Some(Harm::SkipsMore(name));
     }
     plugin.weakening_of(foreign).map(|weakening| Harm::Weakens { name, field: weakening.field })
 }

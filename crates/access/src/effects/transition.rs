@@ -71,6 +71,10 @@ impl<'a> ScopedWrite<'a> {
         self.edits.iter().filter(move |edit| edit.kind == kind)
     }
 
+    pub(super) fn all_edits(&self) -> &'a [EntityEdit] {
+        self.edits
+    }
+
     /// Whether an entity was outside the scope before the write.
     pub(super) fn is_foreign(&self, kind: Kind, id: Uuid) -> bool {
         self.is_scoped && self.before.draft.get(kind, id).is_some_and(|entity| !self.before.contains(&entity))

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use crate::answers::rollout_notice::RolloutNotice;
 use crate::answers::shared::NamedEntity;
+use crate::answers::word::{Vocabulary, Word};
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -28,6 +29,9 @@ pub struct Explanation {
     pub candidates: Vec<OtherRoute>,
     /// The plugins that run, in their order.
     pub plugins: Vec<ExplainedPlugin>,
+    /// The plugins that do not run because their condition is false.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<ExplainedPlugin>,
     /// Whether `proxy-cache` looks the request up, or why it has not stored the last response for this path.
     pub cache: Option<String>,
     /// Where the request is sent.
@@ -94,6 +98,32 @@ pub struct ExplainedPlugin {
     /// The less specific instances of this plugin that therefore do not run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replaces: Vec<ReplacedPlugin>,
+    /// The condition of the instance, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "ExplainedCondition")]
+    pub condition: Option<ExplainedCondition>,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[non_exhaustive]
+pub struct ExplainedCondition {
+    /// The condition as it was written.
+    pub text: String,
+    /// Its value for this request. With `false` the plugin is skipped, and with `error` the client gets status 500.
+    pub value: Word<ConditionOutcome>,
+    /// The error, why the value is unknown, or why it is true although the request seems to be exempt.
+    pub reason: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ConditionOutcome {
+    True,
+    False,
+    Error,
+    Unknown,
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -149,4 +179,32 @@ pub struct ExplainedTarget {
     pub weight: Option<u32>,
     /// The region of the target.
     pub region: Option<Box<str>>,
+}
+
+impl ExplainedPlugin {
+    /// Returns the value of the condition; true without one.
+    pub(crate) fn outcome(&self) -> ConditionOutcome {
+        self.condition.as_ref().and_then(|condition| condition.value.known()).unwrap_or(ConditionOutcome::True)
+    }
+}
+
+impl ExplainedCondition {
+    /// Returns the value with its reason.
+    pub fn phrase(&self) -> String {
+        let value = self.value.as_str();
+        self.reason.as_ref().map_or_else(|| value.to_owned(), |reason| format!("{value}: {reason}"))
+    }
+}
+
+impl Vocabulary for ConditionOutcome {
+    const KNOWN: &[Self] = &[Self::True, Self::False, Self::Error, Self::Unknown];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::True => "true",
+            Self::False => "false",
+            Self::Error => "error",
+            Self::Unknown => "unknown",
+        }
+    }
 }

@@ -47,6 +47,10 @@ pub struct ListedRoute {
     pub access: Word<RouteAccess>,
     /// Why the route has this `access`; null if one of `plugins` simply refuses strangers.
     pub reason: Option<String>,
+    /// The requests that conditions exempt on a protected route, such as `http.path == '/health'`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub except: Option<String>,
     /// Whether a tag `intent:public` or `mirrors:ROUTE` states that the route is open on purpose.
     pub intended: bool,
     /// The first few routes whose protection a client evades through this one, unless a tag says that this is intended.
@@ -140,6 +144,10 @@ pub struct RoutePlugin {
     pub summary: Option<String>,
     /// Why any client can pass the instance, why it fails, or why it does not run.
     pub remark: Option<String>,
+    /// The condition of the instance, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub condition: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

@@ -86,6 +86,10 @@ pub struct CountingPlugin {
     pub name: Box<str>,
     /// The name of the entity.
     pub instance_name: Option<String>,
+    /// The condition under which a request counts, if the entity has one and the token may read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub condition: Option<String>,
 }
 
 /// The answer to `GET /usage/credits`.

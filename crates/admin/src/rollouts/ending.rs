@@ -204,6 +204,7 @@ fn write_commit(
         return Err(reply::message(StatusCode::SERVICE_UNAVAILABLE, text).into());
     }
     let edits = rollout.apply(draft, &handles.plugins).map_err(RolloutFailure::Conflict)?;
+    handles.ledger.check_staged_conditions(&edits).map_err(RolloutFailure::Conflict)?;
     match caller {
         Some(caller) => caller.check_edits(&edits, draft)?,
         // Entities outside a scope may have changed since the start.

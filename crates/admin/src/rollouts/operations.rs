@@ -209,6 +209,7 @@ impl RolloutCall<'_> {
                 return Err(refused("it got further changes meanwhile: start it again"));
             }
             let edits = rollout.apply(draft, &handles.plugins).map_err(RolloutFailure::Conflict)?;
+            handles.ledger.check_staged_conditions(&edits).map_err(RolloutFailure::Conflict)?;
             self.caller.check_edits(&edits, draft)?;
             if let Some(text) = stages::refusal(&edits) {
                 return Err(reply::bad_request(&text).into());

@@ -49,3 +49,26 @@ async fn a_suggested_fix_survives_a_form() {
         assert_eq!(warnings(path, &format!("{field}={fix}")).await, "", "{warning}");
     }
 }
+
+#[tokio::test]
+async fn a_condition_that_a_form_would_change_is_refused_until_it_is_encoded() {
+    let node = AdminTestNode::with_plugins(false, bundled::declarations(), |_| {});
+    for condition in [
+        "http.path != '/a' && http.path != '/b'",
+        "true&&false",
+        "true & false",
+        "http.queries.a != 'b&c'",
+        "http.path.matches('^/v[0-9]+')",
+        "http.path.matches('a+')",
+    ] {
+        let request = request("POST /plugins").header("content-type", "application/x-www-form-urlencoded");
+        let response = node.send(request.body(format!("condition={condition}&name=cors").into()).unwrap()).await;
+        assert_eq!(response.status, 400, "{condition}");
+        assert!(format!("{response:?}").contains("--data-urlencode"), "{response:?}");
+    }
+
+    let encoded = String::from_iter(form_urlencoded::byte_serialize(b"http.path.matches('a+') && true"));
+    for condition in [&*encoded, "http.path != \"/it's\"", "http.path+!%3D+'%2Fa'", "true %26%26 true"] {
+        warnings("plugins", &format!("condition={condition}&name=cors")).await;
+    }
+}

@@ -25,7 +25,7 @@ use crate::forward_auth::request::{DescribedRequest, stated_names};
 use crate::forward_auth::server::AuthServer;
 
 /// The headers that some frameworks take for the path. The service would serve another path than the server has judged.
-static PATH_OVERRIDES: [HeaderName; 2] =
+pub(super) static PATH_OVERRIDES: [HeaderName; 2] =
     [HeaderName::from_static("x-original-url"), HeaderName::from_static("x-rewrite-url")];
 
 /// An instance of the plugin. It shares its options with the requests that wait for the server.

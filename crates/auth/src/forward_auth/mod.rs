@@ -11,6 +11,7 @@ mod instance;
 mod request;
 mod server;
 
+use http::HeaderName;
 use tidegate_core::plugin::PluginDefinition;
 use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
@@ -19,7 +20,7 @@ use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
 use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 
-use crate::facts::{NAMES_CONSUMER, server_of, without_tokens};
+use crate::facts::{NAMES_CONSUMER, identity_headers_and, server_of, without_tokens};
 
 /// The definition of `forward-auth`.
 pub static PLUGIN: PluginDefinition =
@@ -36,6 +37,11 @@ pub static FACTS: PluginFacts = PluginFacts {
     skips_streams: false,
     forwarding: Some(Forwarding {
         identity_headers: |config| without_tokens(config.texts("upstream_headers")),
+        removed_headers: |config| {
+            let mut headers: Vec<&str> = instance::PATH_OVERRIDES.iter().map(HeaderName::as_str).collect();
+            headers.extend(config.text("user_header"));
+            identity_headers_and(headers)
+        },
         ..NAMES_CONSUMER
     }),
     protection: Some(Protection {

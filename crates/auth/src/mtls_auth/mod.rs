@@ -23,6 +23,7 @@ use tidegate_core::log_throttled;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, GroupList};
 use tidegate_core::plugin::directory::{CredentialData, CredentialKind, CredentialRef, Directory, Principal};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Step};
+use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::weakening::FieldRule;
@@ -33,7 +34,7 @@ use tidegate_plugin_kit::steps::{refuse, wait_then};
 use uuid::Uuid;
 
 use crate::authentication::{continue_as_anonymous, named_credential, set_consumer, set_identity};
-use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, needs_credential};
+use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, identity_headers_and, needs_credential};
 use crate::mtls_auth::chain::VerifiedChain;
 use crate::mtls_auth::declaration::{ConsumerField, DECLARATION, GroupSource, MtlsConfig};
 use crate::mtls_auth::revocation::{RevocationCheck, RevocationLists};
@@ -52,7 +53,10 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
-    forwarding: Some(NAMES_CONSUMER),
+    forwarding: Some(Forwarding {
+        removed_headers: |_| identity_headers_and(vec![CLIENT_CERT_DN.capitalised, CLIENT_CERT_SAN.capitalised]),
+        ..NAMES_CONSUMER
+    }),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |_| "client certificate".to_owned(),

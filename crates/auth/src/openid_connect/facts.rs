@@ -10,9 +10,10 @@ use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 
 use crate::facts::{
-    ANONYMOUS_RULE, CONSUMER_HEADERS, NAMES_CONSUMER, anonymous, needs_credential, server_of, with_preflight,
-    without_tokens,
+    ANONYMOUS_RULE, CONSUMER_HEADERS, NAMES_CONSUMER, anonymous, identity_headers_and, needs_credential, server_of,
+    with_preflight, without_tokens,
 };
+use crate::session::property::SessionProperty;
 
 /// The facts about `openid-connect`.
 pub static FACTS: PluginFacts = PluginFacts {
@@ -32,7 +33,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: false,
-    forwarding: Some(Forwarding { identity_headers, ..NAMES_CONSUMER }),
+    forwarding: Some(Forwarding { identity_headers, removed_headers, ..NAMES_CONSUMER }),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary: |config| {
@@ -128,4 +129,13 @@ fn identity_headers(config: ConfigView<'_>) -> Vec<&str> {
         headers.extend(CONSUMER_HEADERS);
     }
     without_tokens(headers)
+}
+
+/// The headers with tokens, and with the properties of a session.
+fn removed_headers(config: ConfigView<'_>) -> Vec<&str> {
+    let mut headers = SessionProperty::header_names(config.list("session_request_headers"));
+    for content in ["access_token", "id_token", "refresh_token", "session_id"] {
+        headers.extend(config.text(&format!("upstream_{content}_header")));
+    }
+    identity_headers_and(headers)
 }

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroups, GroupList};
 use tidegate_core::plugin::exchange::external_user::{ExternalUser, VerifiedUsers};
+use tidegate_entity::syntax::condition::field::EntityMember;
+use tidegate_entity::syntax::condition::value::ConditionValue;
 use tidegate_plugin_kit::identity_names::AUTHENTICATED_GROUPS;
 
 use crate::session::ticket::{ENCODED_LEN, SessionTicket};
@@ -23,15 +25,20 @@ pub(super) struct LoginGroups {
     /// For blocks of users. Version 0.4 ignores this member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     users: Option<VerifiedUsers>,
+    /// Whether the credential had tags at the login. Version 0.4 ignores this member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_tags: bool,
 }
 
 impl LoginGroups {
     pub(super) fn of(exchange: &Exchange<'_>) -> Self {
         let names = |list: &GroupList| list.names().map(Box::from).collect();
+        let credential = exchange.credential.and_then(|it| exchange.directory.credential_entity(it.id));
         Self {
             authenticated: exchange.extensions.find::<AuthenticatedGroups>().map(|groups| names(&groups.0)),
             claimed: exchange.extensions.find::<ClaimedGroups>().map(|it| names(it.names())).unwrap_or_default(),
             users: users_of(exchange),
+            has_tags: EntityMember::Tags.of(credential) != ConditionValue::Null,
         }
     }
 
@@ -91,7 +98,7 @@ mod tests {
         let sample = include_bytes!("../../../../tests/releases/session-groups-1.bin");
         let (ticket, groups) = LoginGroups::decode_with_ticket(sample).unwrap();
         let authenticated = Some(vec!["staff".into()]);
-        assert_eq!(groups, LoginGroups { authenticated, claimed: vec!["pro".into()], users: None });
+        assert_eq!(groups, LoginGroups { authenticated, claimed: vec!["pro".into()], ..LoginGroups::default() });
         assert_eq!(groups.encode_after(&ticket).unwrap(), sample);
 
         let alone = &sample[..ENCODED_LEN];

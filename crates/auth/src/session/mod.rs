@@ -10,6 +10,7 @@
 
 pub(super) mod cookie;
 mod declaration;
+mod facts;
 mod groups;
 pub(super) mod property;
 pub(super) mod seal;
@@ -35,8 +36,6 @@ use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, for
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
 };
-use tidegate_entity::kind::plugin_facts::reach::Reach;
-use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_entity::kinds::credentials::session::StoredSession;
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_plugin_kit::decode::body::BodyFields;
@@ -47,6 +46,7 @@ use crate::authentication::set_identity;
 use crate::digest::digest_id;
 use crate::session::cookie::{CookieOptions, CookieTemplate};
 use crate::session::declaration::DECLARATION;
+pub use crate::session::facts::FACTS;
 use crate::session::groups::LoginGroups;
 use crate::session::property::{SessionFacts, SessionProperty};
 use crate::session::seal::Sealer;
@@ -56,27 +56,6 @@ use crate::verified_users::MayStartSession;
 /// The definition of `session`.
 pub static PLUGIN: PluginDefinition =
     PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
-
-/// The facts about `session`.
-pub static FACTS: PluginFacts = PluginFacts {
-    category: PluginCategory::Security,
-    keywords: "cookies login logout remember browser",
-    main_fields: &[
-        "secret",
-        "storage",
-        "cookie_name",
-        "cookie_secure",
-        "idling_timeout",
-        "rolling_timeout",
-        "absolute_timeout",
-    ],
-    reach: Reach::OwnRequests,
-    secrets: SecretUse::Contained,
-    skips_streams: true,
-    forwarding: None,
-    protection: None,
-    counting: None,
-};
 
 /// The sessions of plugins with `storage: kong`. Their key is the id of the session.
 pub static SESSIONS: TicketKind = TicketKind { kind: Kind::SESSIONS, read: read_session };
@@ -345,6 +324,10 @@ impl Session {
             let text = cookie_value(exchange.request.header_map(), &cookie.name)?;
             let (ticket, groups) = LoginGroups::decode_with_ticket(&self.sealer.open(purpose, text)?)?;
             let session_use = timeouts.check(&ticket, exchange.now_s)?;
+            // A condition may restrict a credential by its tags, and deleting it must not lift that restriction.
+            if groups.has_tags && exchange.directory.credential_entity(ticket.credential).is_none() {
+                return None;
+            }
             self.is_known(&ticket, exchange).then_some(OpenedSession { ticket, groups, session_use })
         };
         open(SESSION, &self.cookie, &self.timeouts).or_else(|| {

@@ -2,6 +2,7 @@
 
 use http::HeaderValue;
 use serde::Deserialize;
+use serde_json::Value;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_entity::declare::{Check, Field};
 
@@ -42,6 +43,12 @@ pub(crate) struct SessionFacts<'a> {
 }
 
 impl SessionProperty {
+    /// Returns the names of the headers for the properties that a config lists.
+    pub(crate) fn header_names(listed: &[Value]) -> Vec<&'static str> {
+        let properties = listed.iter().filter_map(|name| Self::deserialize(name).ok());
+        properties.map(|property| property.header().capitalised).collect()
+    }
+
     pub(crate) fn header(self) -> &'static StaticHeaderName {
         macro_rules! named {
             ($lower:literal) => {{

@@ -7,10 +7,13 @@ use uuid::Uuid;
 
 use crate::catalog::search::shortened;
 use crate::kind::Kind;
+use crate::kinds::plugin::CONDITION;
 use crate::stored::Entity;
 
 /// Maximum number of outdated routes and services that are remembered. With more, the next use builds a new index.
 const OUTDATED_MAX: usize = 4_096;
+/// The `owner` of a global plugin with a condition, which can tell any two routes apart.
+pub(super) const ALL_ROUTES: Uuid = Uuid::max();
 
 #[derive(Clone, Debug)]
 pub struct RouteArrival {
@@ -99,7 +102,11 @@ pub(super) fn owner(entity: &Entity) -> Option<Uuid> {
         kind if kind == Kind::ROUTES || kind == Kind::SERVICES => Some(entity.id()),
         kind if kind == Kind::PLUGINS => {
             let is_personal = ["consumer", "consumer_group"].iter().any(|field| entity.reference(field).is_some());
-            if is_personal { None } else { entity.reference("route").or_else(|| entity.reference("service")) }
+            match entity.reference("route").or_else(|| entity.reference("service")) {
+                _ if is_personal => None,
+                None if entity.text_member(CONDITION).is_some() => Some(ALL_ROUTES),
+                owner => owner,
+            }
         }
         _ => None,
     }

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
-use crate::catalog::arrival_index::{ArrivalIndex, CachedIndex, RouteArrival, RouteClass, owner};
+use crate::catalog::arrival_index::{ALL_ROUTES, ArrivalIndex, CachedIndex, RouteArrival, RouteClass, owner};
 use crate::catalog::draft::Draft;
 use crate::catalog::search::shortened;
 use crate::kind::Kind;
 
 /// Passes the arrival of each of these routes to the callback, unless the route forwards no request. The result may depend
-/// only on the route, its service, and the plugins for all consumers that are attached to these two.
+/// only on the route, its service, the plugins for all consumers that are attached to these two, and the global plugins
+/// with a condition.
 pub type Locator = fn(&Draft<'_>, &[Uuid], &mut dyn FnMut(Uuid, RouteArrival));
 
 /// The index of a draft: that of its catalog, and a second one for the routes that the draft has concerned.
@@ -141,6 +142,9 @@ fn locate(index: &mut ArrivalIndex, draft: &Draft<'_>, routes: &BTreeSet<Uuid>, 
 
 /// Adds the routes of the services among `owners`. The ids of the services remain, because a route may have the same id.
 fn concerned_routes(draft: &Draft<'_>, mut owners: BTreeSet<Uuid>) -> BTreeSet<Uuid> {
+    if owners.contains(&ALL_ROUTES) {
+        owners.extend(draft.peek_all(Kind::ROUTES).map(|route| route.id()));
+    }
     let services = owners.iter().filter(|id| draft.peek(Kind::SERVICES, **id).is_some());
     let routes = Vec::from_iter(services.flat_map(|id| draft.child_ids(Kind::ROUTES, "service", *id)));
     owners.extend(routes);

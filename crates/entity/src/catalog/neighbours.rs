@@ -58,6 +58,13 @@ impl Draft<'_> {
         self.search(Kind::PLUGINS, |index| index.with(SearchKey::Anonymous(consumer.into())).collect())
     }
 
+    /// Returns the plugins at these places that have a condition. This is no lookup.
+    pub fn plugins_with_condition(&self, places: &[PluginPlace]) -> Vec<Uuid> {
+        self.search(Kind::PLUGINS, |index| {
+            places.iter().flat_map(|it| index.with(SearchKey::Conditional(*it))).collect()
+        })
+    }
+
     /// Returns the targets with the host of this address in lower case, and perhaps others. This is no lookup.
     pub fn targets_at(&self, address: &str) -> Vec<Uuid> {
         self.search(Kind::TARGETS, |index| index.with(SearchKey::Host(host_key(address).into())).collect())

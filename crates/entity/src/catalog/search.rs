@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use crate::declare::rules::value_at;
 use crate::kind::Kind;
+use crate::kinds::plugin::CONDITION;
 use crate::stored::Entity;
 
 /// Maximum number of bytes of a path in a key. A search looks up each prefix of its path.
@@ -44,6 +45,8 @@ pub(super) enum SearchKey {
     Owner(Uuid),
     /// The value of `config.anonymous`.
     Anonymous(Box<str>),
+    /// The place of a plugin that has a condition.
+    Conditional(PluginPlace),
 }
 
 impl SearchIndex {
@@ -121,6 +124,9 @@ fn plugin_keys(plugin: &Entity) -> Vec<SearchKey> {
     };
     let mut keys = vec![SearchKey::Plugin(place, plugin.text_member("name").unwrap_or_default().into())];
     keys.extend(owner.filter(|_| place == PluginPlace::Attached).map(SearchKey::Owner));
+    if plugin.text_member(CONDITION).is_some() {
+        keys.push(SearchKey::Conditional(place));
+    }
 
     if plugin.contains(r#""anonymous":""#) {
         let members = plugin.members(&["config"]);

@@ -14,6 +14,7 @@ mod group_members;
 mod ids;
 pub mod kong_import;
 mod kong_rows;
+mod lost_negation;
 mod outline;
 mod places;
 mod report;
@@ -44,11 +45,12 @@ use crate::declare::FieldType;
 use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::Plugins;
+use crate::kinds::plugin::condition_scope::STREAM_PARENTS;
 use crate::stored::Entity;
 use crate::stored::checked::Checked;
 use crate::stored::index::sorted_by_id;
 use crate::validate::rejection::Rejection;
-use crate::write::{Intent, misspellings, prepare_standalone, supported};
+use crate::write::{Intent, condition, misspellings, prepare_standalone, supported};
 
 pub use errors::ConfigErrors;
 pub use export::{ExportWriter, export, export_to};
@@ -131,6 +133,10 @@ impl Outline {
         if errors.is_empty() {
             check_together(&entities, &checked, now_s, &mut errors);
         }
+        // An export must load again, also if a route became a stream route after its plugin got a condition.
+        if hashes_secrets {
+            check_condition_scopes(&entities, &checked, &mut errors);
+        }
         pace::drop_all(entities);
         if !errors.is_empty() {
             return Err(errors);
@@ -190,6 +196,23 @@ fn check_together(entities: &[ConfigEntity], checked: &[Option<Checked>], now_s:
         }
     }
     draft.release();
+}
+
+/// Refuses the conditions on plugins of stream routes and stream services.
+fn check_condition_scopes(entities: &[ConfigEntity], checked: &[Option<Checked>], errors: &mut ConfigErrors) {
+    let parents = LazyCell::new(|| {
+        let all = checked.iter().flatten().inspect(|_| pace::yield_point());
+        let parents = all.filter(|checked| STREAM_PARENTS.iter().any(|parent| parent.kind == checked.kind().name));
+        parents.map(|parent| ((parent.kind().name, parent.id()), parent.entity())).collect::<HashMap<_, _>>()
+    });
+    let find = |kind: Kind, id| parents.get(&(kind.declaration().name, id)).copied().cloned();
+    for (at, checked) in checked.iter().enumerate() {
+        pace::yield_point();
+        let Some(checked) = checked else { continue };
+        if let Err(violations) = condition::check_scope(checked.entity(), &find) {
+            errors.add(entities, at, EntityError::from_validation(Rejection::Schema(violations)));
+        }
+    }
 }
 
 /// Whether the entities can be inserted into the empty catalog, in the order in which that is fastest.

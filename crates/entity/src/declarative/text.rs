@@ -13,7 +13,7 @@ use tidegate_base::pace;
 
 use crate::declarative::errors::ConfigErrors;
 use crate::declarative::outline::{Outline, OutlineReader};
-use crate::declarative::stray_text;
+use crate::declarative::{lost_negation, stray_text};
 use crate::doc::Doc;
 use crate::syntax::bounded_tree::repeated_member;
 use crate::syntax::saved_text;
@@ -113,6 +113,9 @@ fn yaml_with_causes(text: &str, reader: NewReader) -> Result<Outline, String> {
     // YAML would read a comment in JSON as part of the next name.
     if let Some(cause) = stray_text::in_json(text) {
         return Err(cause);
+    }
+    if let Some(mistake) = lost_negation::in_yaml(text) {
+        return Err(mistake);
     }
     match (yaml(text, reader), stray_text::in_yaml(text)) {
         (Ok(outline), stray_character) => Ok(Outline { stray_character, ..outline }),

@@ -4,9 +4,10 @@ use serde_json::Value;
 
 use crate::declare::rules::value_at;
 use crate::doc::Doc;
+use crate::kinds::plugin::CONDITION;
 use crate::kinds::service_tags;
 use crate::kinds::setting_tags::{REGION, tags};
-use crate::kinds::streams::{STREAM_MARKERS, STREAM_PROTOCOLS, has_stream_protocol};
+use crate::kinds::streams::{STREAM_MARKERS, STREAM_PROTOCOLS, has_stream_protocol, is_for_streams};
 use crate::kinds::upstream_tags::UpstreamTags;
 use crate::syntax::fly_names::app_of;
 
@@ -25,7 +26,7 @@ pub(crate) struct LinkNotice {
     pub text: &'static str,
 }
 
-pub(crate) static LINK_NOTICES: [LinkNotice; 8] = [
+pub(crate) static LINK_NOTICES: [LinkNotice; 10] = [
     GRPC_BY_HTTP1,
     TARGET_WITHOUT_REGION,
     LinkNotice {
@@ -76,6 +77,22 @@ pub(crate) static LINK_NOTICES: [LinkNotice; 8] = [
         applies: |plugin, service| is_only_for_streams(plugin) && !is_for_streams(service),
         text: "the plugin runs only for streams, so it has no effect on this service, which has none of the protocols tcp, tls and udp",
     },
+    LinkNotice {
+        child: "plugins",
+        field: "route",
+        parent: "routes",
+        markers: STREAM_MARKERS,
+        applies: |plugin, route| value_at(plugin, CONDITION).is_string() && has_stream_protocol(route),
+        text: "a plugin with a condition runs for all streams of this route, because conditions apply only to HTTP requests: remove the condition",
+    },
+    LinkNotice {
+        child: "plugins",
+        field: "service",
+        parent: "services",
+        markers: STREAM_MARKERS,
+        applies: |plugin, service| value_at(plugin, CONDITION).is_string() && is_for_streams(service),
+        text: "a plugin with a condition runs for all streams of this service, because conditions apply only to HTTP requests: remove the condition",
+    },
 ];
 
 const GRPC_BY_HTTP1: LinkNotice = LinkNotice {
@@ -104,10 +121,6 @@ const TARGET_WITHOUT_REGION: LinkNotice = LinkNotice {
     },
     text: REGION.warning,
 };
-
-fn is_for_streams(service: &Doc) -> bool {
-    value_at(service, "protocol").as_str().is_some_and(|protocol| STREAM_PROTOCOLS.contains(&protocol))
-}
 
 fn is_only_for_streams(plugin: &Doc) -> bool {
     let is_of_streams = |protocol: &Value| protocol.as_str().is_some_and(|name| STREAM_PROTOCOLS.contains(&name));

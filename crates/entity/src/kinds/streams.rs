@@ -40,6 +40,11 @@ pub fn has_stream_protocol(entity: &Doc) -> bool {
     strings(entity, "protocols").any(|protocol| STREAM_PROTOCOLS.contains(&protocol))
 }
 
+/// Whether the protocol of a service is one of streams.
+pub(crate) fn is_for_streams(service: &Doc) -> bool {
+    value_at(service, "protocol").as_str().is_some_and(|protocol| STREAM_PROTOCOLS.contains(&protocol))
+}
+
 /// Returns the warning about a service whose tag `proxy-protocol` has no effect.
 pub(crate) fn service_notice(service: &Doc) -> Option<&'static str> {
     PROXY_PROTOCOL.values(service).next()?;

@@ -1,5 +1,6 @@
 //! Decides for each change of a rollout which requests can try it. A kind that is not listed here has no such requests.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -14,6 +15,7 @@ use crate::kind::Kind;
 use crate::kinds::streams::STREAM_PROTOCOLS;
 use crate::rollout::openings::ConsumerEdits;
 use crate::rollout::{additions, changes};
+use crate::syntax::condition::field::{ConditionField, EntityMember};
 use crate::syntax::excerpt::shorten;
 use crate::validate::foreign_id;
 
@@ -43,13 +45,15 @@ pub fn with_separate_routes(
 ) -> Vec<PlannedChange> {
     let consumers = ConsumerEdits::new(edits);
     let additions = additions::of(draft, edits, separate_routes);
+    let credential_tags_matter = LazyCell::new(|| reads_credential_tags(draft, edits));
     let plan = |edit: &EntityEdit| {
         let mut planned = PlannedChange::default();
         planned.id = change_id(edit.kind, edit.id);
         planned.label = label(draft, edit);
         planned.is_triable = tried(edit).is_some();
         let is_without_effect = changes_only_labels(edit);
-        planned.accepts_untried = is_without_effect || additions.contains(&(edit.kind, edit.id));
+        let is_tested = edit.kind.is_credential() && *credential_tags_matter;
+        planned.accepts_untried = (is_without_effect && !is_tested) || additions.contains(&(edit.kind, edit.id));
         planned.opening = consumers.opening(edit).filter(|_| !is_without_effect);
         planned
     };
@@ -113,6 +117,13 @@ fn changes_only_labels(edit: &EntityEdit) -> bool {
         .as_ref()
         .zip(edit.after.as_ref())
         .is_some_and(|(before, after)| is_same(&before.doc(), &after.doc(), labels))
+}
+
+/// Whether a condition reads the tags of credentials, with or without the edits.
+fn reads_credential_tags(draft: &Draft<'_>, edits: &[EntityEdit]) -> bool {
+    let plugins = draft.peek_all(Kind::PLUGINS).chain(edits.iter().filter_map(|edit| edit.after.as_ref()));
+    let mut conditions = plugins.filter_map(|plugin| plugin.condition().ok()?);
+    conditions.any(|it| it.fields().contains(&ConditionField::Credential(EntityMember::Tags)))
 }
 
 /// Whether a service, route or plugin has only protocols of streams, which keep the old configuration until the commit.

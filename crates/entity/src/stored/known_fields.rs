@@ -1,6 +1,7 @@
 //! The fields that a condition reads from entities, and those of a request that nobody has sent.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::stored::Entity;
 use crate::syntax::condition::field::{ConditionField, EntityMember};
@@ -25,6 +26,24 @@ impl<'a> KnownFields<'a> {
     #[must_use]
     pub fn without_login(self) -> Self {
         Self { is_before_login: true, ..self }
+    }
+
+    /// Sets the fields of one entity, such as those of `ConditionField::Consumer`. Without an entity, they are null.
+    #[must_use]
+    pub fn with_entity(mut self, field: fn(EntityMember) -> ConditionField, entity: Option<&Entity>) -> Self {
+        for member in [EntityMember::Id, EntityMember::Name, EntityMember::CustomId, EntityMember::Tags] {
+            self.values.insert(field(member), member.of(entity).detached());
+        }
+        self
+    }
+
+    /// Sets the consumer groups of the client.
+    #[must_use]
+    pub fn with_groups(self, groups: &[Arc<Entity>]) -> Self {
+        let list =
+            |member: EntityMember| ConditionValue::list_or_null(groups.iter().map(|it| member.of(Some(it)).detached()));
+        self.with(ConditionField::GroupNames, list(EntityMember::Name))
+            .with(ConditionField::GroupIds, list(EntityMember::Id))
     }
 
     /// Sets one field, in the form of `FieldSource::value`.

@@ -117,8 +117,14 @@ impl SentValues {
 /// Returns a stored document with the values that were sent in place of the internal member.
 pub(super) fn restored(mut doc: Doc) -> Doc {
     let Some(text) = doc.shift_remove(MEMBER) else { return doc };
+    let mut sent = parse(Some(&text));
+    // A merge with Kong's row or an edit with SQL can set a condition after an empty one was sent.
+    if doc.get(CONDITION).is_some_and(Value::is_string) {
+        sent.shift_remove(&format!("/{CONDITION}"));
+    }
+
     let mut entity = Value::Object(doc);
-    for (pointer, value) in parse(Some(&text)) {
+    for (pointer, value) in sent {
         if let Some((members, name)) = parent(&mut entity, &pointer) {
             members.insert(name.to_owned(), value);
         }

@@ -7,7 +7,7 @@
 
 mod as_sent;
 pub mod child_list;
-mod condition;
+pub mod condition;
 pub mod foreign;
 pub mod idle_blocks;
 pub(crate) mod key_hashing;
@@ -35,6 +35,7 @@ use crate::kind::Kind;
 use crate::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use crate::kinds::credentials::keyauth_credential::HASH_KEY;
 use crate::kinds::link_notices::LINK_NOTICES;
+use crate::kinds::plugin::CONDITION;
 use crate::stored::Entity;
 use crate::stored::checked::{Checked, EXPIRES_AT, expires_at};
 use crate::syntax::excerpt::shorten;
@@ -221,6 +222,9 @@ fn validate_input(
         Intent::Update { stored } => (Some(stored), true),
     };
     let mut warnings = input_warnings(kind, &input);
+    if kind.plugin_fields().is_some() {
+        warnings.extend(condition::boolean_warning(&input));
+    }
     let expiry = take_expiry(kind, &mut input, stored, intent, now_s)?;
     let hashing = take_key_hashing(kind, &mut input, intent, draft)?;
     let is_copy = matches!(intent, Intent::Copy);
@@ -310,7 +314,28 @@ fn validate_input(
     // Peers validate the stored document again, and must not reject it.
     debug_assert_eq!(entity.as_ref().map_or(Ok(()), |entity| recheck(entity, plugins)), Ok(()));
     let entity = entity.ok_or(Rejection::InvalidPrimaryKey)?;
+    if let (Some(sent), Some(draft)) = (&sent, draft)
+        && plugin.is_some()
+    {
+        warnings.extend(review_condition(&entity, sent, intent, draft)?);
+    }
     Ok(Checked::new(entity).with_input_details(clear_key, warnings))
+}
+
+/// Checks the condition of a plugin against the stored entities. Returns a warning if a PUT has omitted it.
+fn review_condition(
+    plugin: &Entity,
+    sent: &Doc,
+    intent: &Intent<'_>,
+    draft: &Draft<'_>,
+) -> Result<Option<String>, Rejection> {
+    // The other fields stay editable after the route has become a stream route.
+    if [CONDITION, "route", "service"].iter().any(|field| sent.contains_key(*field)) {
+        condition::check_scope(plugin, &|kind, id| draft.get(kind, id)).map_err(Rejection::Schema)?;
+    }
+
+    let Intent::Replace { .. } = intent else { return Ok(None) };
+    Ok(draft.get(plugin.kind(), plugin.id()).and_then(|before| condition::omission_warning(&before, plugin)))
 }
 
 /// Returns the `created_at` that a PUT without one keeps, because billing periods follow it.

@@ -8,6 +8,7 @@ mod properties;
 mod schemas;
 #[cfg(feature = "lua")]
 mod with_lua;
+mod written_conditions;
 
 use serde_json::{Value, json};
 use tidegate_core::plugin::tools::Tools;

@@ -414,6 +414,11 @@ impl PluginRun {
         self.scope().chain.instance(selected)
     }
 
+    /// Returns the ids of the instances that take part in the exchange.
+    pub(crate) fn selected_ids(&self) -> Vec<uuid::Uuid> {
+        self.scope().chain.selected_instances(&self.state().run).map(|instance| instance.id).collect()
+    }
+
     /// Returns the instances that can change the body of the response.
     pub(crate) fn filtering(&self) -> Vec<Selected> {
         self.scope().chain.filtering(&self.state().run)

@@ -66,12 +66,19 @@ impl Snapshot {
         Some(WatchedExchange { ticket: sides.trial.counts.begin(parts, side, started), routes })
     }
 
+    /// As `end_in_trial_with`, for an exchange that has met no condition.
     pub fn end_in_trial(&self, exchange: WatchedExchange, end: &WatchedEnd, now: Instant) {
+        self.end_in_trial_with(exchange, end, &[], now);
+    }
+
+    /// Counts an exchange in which the `selected` plugin instances have taken part.
+    pub fn end_in_trial_with(&self, exchange: WatchedExchange, end: &WatchedEnd, selected: &[Uuid], now: Instant) {
         let Some(sides @ TrialSnapshots { trial, is_new, .. }) = self.sides() else { return };
         let request = TriedRequest {
             consumer: end.consumer,
             depth: end.depth,
             failed: &end.failed,
+            selected,
             ..sides.request(&exchange.routes)
         };
         let parts = trial.changes.cohorts(request);

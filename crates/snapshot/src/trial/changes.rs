@@ -10,6 +10,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use tidegate_core::balancer::pool::PoolAddress;
 use tidegate_core::plugin::chain::Instance;
+use tidegate_core::plugin::chain::conditions::OnRoute;
 use tidegate_core::plugin::directory::groups::GroupDirectory;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::EntityEdit;
@@ -41,6 +42,8 @@ pub(crate) struct TriedRequest<'a> {
     pub depth: RequestDepth,
     /// The addresses of its tries that have failed.
     pub failed: &'a [SocketAddr],
+    /// The instances that have taken part, in the configuration that has served it.
+    pub selected: &'a [Uuid],
 }
 
 /// How far a request has got.
@@ -93,7 +96,7 @@ impl TrialChanges {
             }
         }
         for instance in request.old_instances().chain(request.new_instances()) {
-            add((Kind::PLUGINS, instance.id), request.reaches(instance));
+            add((Kind::PLUGINS, instance.id), request.reaches(instance) && request.meets_condition(instance));
         }
         if let Some(consumer) = request.consumer {
             add((Kind::CONSUMERS, consumer), true);
@@ -127,13 +130,14 @@ impl TrialChanges {
 impl<'a> TriedRequest<'a> {
     /// Creates a request that no plugin has seen yet. Both arguments are pairs: old configuration, new configuration.
     pub(crate) fn new([old, new]: [Option<&'a RoutePlan>; 2], groups: [&'a GroupDirectory; 2]) -> Self {
-        Self { old, new, groups, consumer: None, depth: RequestDepth::default(), failed: &[] }
+        Self { old, new, groups, consumer: None, depth: RequestDepth::default(), failed: &[], selected: &[] }
     }
 
     /// Whether the request has passed the plugins of a route that lacks a restriction of its old one.
     pub(crate) fn is_unguarded(self) -> bool {
         let is_lost = |old: &Instance| self.new_instances().all(|new| new.name != old.name);
-        self.old_instances().any(|old| self.reaches(old) && is_lost(old) && controls_access(old))
+        self.old_instances()
+            .any(|old| self.reaches(old) && self.meets_condition(old) && is_lost(old) && controls_access(old))
     }
 
     fn old_instances(self) -> impl Iterator<Item = &'a Instance> {
@@ -150,6 +154,12 @@ impl<'a> TriedRequest<'a> {
             RequestDepth::Plugin(priority) => instance.priority >= priority || instance.plugin.phases().skips_access,
             RequestDepth::Service(_) => true,
         }
+    }
+
+    /// False if a condition has skipped the instance, or might have in the configuration that has not served the request.
+    fn meets_condition(self, instance: &Instance) -> bool {
+        let is_pending = |plan: &RoutePlan| matches!(plan.chain.on_route(instance), OnRoute::Pending(_));
+        self.selected.contains(&instance.id) || !self.old.into_iter().chain(self.new).any(is_pending)
     }
 
     fn has_failed_at(self, target: Uuid) -> bool {

@@ -66,6 +66,9 @@ impl Ledger {
             let _waiting = self.waiting.try_acquire().map_err(|_| WriteError::Store(too_many_writes()))?;
             let decision = self.read(|catalog| Decision::new(catalog, now_s, &decide));
             let Some(proposal) = decision.proposal else { break };
+            if !self.may_forward(&proposal) {
+                break;
+            }
             match self.propose(forwarding, &peer, proposal).await.map_err(WriteError::Store)? {
                 Some(Attempt::Committed(revision)) => {
                     self.await_revision(revision, &peer).await;
@@ -165,7 +168,7 @@ impl Ledger {
             let placed: Vec<_> = changes.iter().map(|change| history::placed(&draft, change)).collect();
             draft.apply(&placed);
             let changes = draft.into_changes();
-            self.check_room(catalog, earlier, &changes)?;
+            self.check_for_members(catalog, earlier, &changes)?;
             transaction.record(id);
             Ok((true, changes))
         };

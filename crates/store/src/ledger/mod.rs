@@ -14,6 +14,7 @@ mod adoption;
 pub(crate) mod catalog_state;
 mod clock;
 mod comparison;
+mod conditions;
 pub mod copy;
 mod forward;
 mod group;
@@ -97,6 +98,8 @@ pub struct Ledger {
     forwarding: OnceLock<WriteForwarding>,
     problems: Arc<ProblemBoard>,
     smallest: Mutex<SmallestMember>,
+    /// Names the members that ignore the conditions of plugins.
+    ignoring_conditions: Mutex<Option<String>>,
     /// Returns the plugins whose configs are validated when a peer sends them.
     plugins: fn() -> Plugins,
 }
@@ -146,6 +149,7 @@ impl Ledger {
             forwarding: OnceLock::new(),
             problems: Arc::default(),
             smallest: Mutex::new(SmallestMember::this_machine()),
+            ignoring_conditions: Mutex::default(),
             #[cfg(feature = "plugins")]
             plugins: tidegate_plugins::installed::common_declarations,
             #[cfg(not(feature = "plugins"))]
@@ -220,7 +224,7 @@ impl Ledger {
             let mut draft = Draft::following(catalog, earlier, now_s);
             let result = decide(&mut draft)?;
             let changes = draft.into_changes();
-            self.check_room(catalog, earlier, &changes)?;
+            self.check_for_members(catalog, earlier, &changes)?;
             Ok((result, changes))
         };
         self.write_in_group(turn, decide).await
@@ -362,7 +366,7 @@ impl Ledger {
     ) -> Result<(T, Revision), WriteError> {
         let decide = |catalog: &Catalog, _: &[Change], _: &mut dyn Transaction| {
             let (result, changes) = decide(catalog)?;
-            self.check_room(catalog, &[], &changes)?;
+            self.check_for_members(catalog, &[], &changes)?;
             Ok((result, changes))
         };
         self.write_in_group(Turn::for_replacing(), decide).await

@@ -1,7 +1,7 @@
 //! `tidegate migrations import-kong` with the tables of Kong in a real PostgreSQL.
 
 mod conversion;
-pub(super) mod shop;
+pub mod shop;
 mod side_by_side;
 mod swap;
 

@@ -1,6 +1,6 @@
 //! Compares the plugins that requests meet at two places, and collects the findings of a review.
 
-use std::cell::RefCell;
+use std::cell::{LazyCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,18 +12,21 @@ use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind::{self, Authentication, Code, Limit, Restriction};
 use tidegate_entity::kind::plugin_facts::stranger::{Stranger, StrangerFate};
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
+use tidegate_entity::syntax::condition::field::ConditionField;
 use tidegate_plugins::installed;
 use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience, PluginIndex};
 use crate::effects::harm::Harm;
-use crate::effects::review::example::Examples;
+use crate::effects::labels::{self, Labels};
+use crate::effects::review::example::{ExampleRequest, Examples};
 use crate::effects::review::finding::{Finding, Loss};
 use crate::effects::review::intent::RouteIntent;
-use crate::effects::review::passage::{guest_named, is_blocked, refusals};
+use crate::effects::review::passage::{guest_named, is_blocked, refusals, singles_out};
+use crate::effects::review::variants::Variants;
 use crate::effects::route_map::{RouteMap, RoutedSet};
 use crate::effects::transition::WriteSide::{self, After, Before};
-use crate::effects::transition::{Attachment, ScopedWrite};
+use crate::effects::transition::{Attachment, STEP_COST, ScopedWrite};
 
 /// Maximum number of routes in a finding: those that a warning names, and one to show that there are more.
 pub(super) const ROUTES_MAX: usize = 4;
@@ -45,6 +48,8 @@ pub(super) struct Analysis<'a> {
     pub routes: RouteMap<'a>,
     pub examples: Examples<'a>,
     pub findings: RefCell<Vec<Finding>>,
+    /// The warnings about conditions that concern no lost protection.
+    pub remarks: RefCell<Vec<String>>,
     /// The position in `findings` for each plugin name and culprit, and whether the finding is a hole.
     positions: RefCell<BTreeMap<(String, Uuid, bool), usize>>,
 }
@@ -57,6 +62,10 @@ pub(super) struct Gap {
     pub clients: PluginAudience,
     /// False if the plugin may not have refused anybody, or if the same clients may still be refused.
     pub is_certain: bool,
+    /// The instance that is selected instead, if its condition skips the requests.
+    pub skipped: Option<Rc<AttachedPlugin>>,
+    /// One of the requests, if conditions confine the gap to some.
+    pub example: Option<ExampleRequest>,
 }
 
 impl Gap {
@@ -78,6 +87,7 @@ impl<'a> Analysis<'a> {
             routes,
             examples: Examples::new(write),
             findings: RefCell::default(),
+            remarks: RefCell::default(),
             positions: RefCell::default(),
         }
     }
@@ -89,7 +99,7 @@ impl<'a> Analysis<'a> {
             let mut names = places.iter().flat_map(|place| self.write.state(side).plugin_names(*place));
             names.any(|name| installed::facts(name).protection.is_some())
         };
-        has_any(Before) || has_any(After)
+        has_any(Before) || has_any(After) || self.plugins.conditional().iter().any(|it| it.facts.protection.is_some())
     }
 
     /// Whether a gap is a finding wherever it occurs. To change or remove a limit is ordinary work, so limits count only
@@ -124,41 +134,134 @@ impl<'a> Analysis<'a> {
         clients: PluginAudience,
     ) -> Result<Vec<Gap>, Harm> {
         let old = self.plugins.running(side, from, clients)?;
-        let new = self.plugins.running(After, to, clients)?;
-        let logins = Vec::from_iter(new.iter().filter(|it| it.facts.protection_kind() == Some(Authentication)));
+        let new = self.plugins.selected(After, to, clients)?;
+        let old_labels = LazyCell::new(|| labels::at(self.write, side, from));
+        let new_labels = LazyCell::new(|| labels::at(self.write, After, to));
         let is_added = |login: &AttachedPlugin| !old.iter().any(|it| it.name == login.name);
-
-        let has_clients = can_occur(clients, &old);
 
         let mut gaps = Vec::new();
         for lost in &old {
             let Some(kind) = lost.facts.protection_kind() else { continue };
-            let successor = match new.iter().find(|it| it.competes_with(lost)) {
-                Some(next) => match next.weakening_of(lost) {
-                    Some(weakening) => Some((Rc::clone(next), weakening)),
-                    None => continue,
-                },
-                None => None,
-            };
+            let next = new.iter().find(|it| it.competes_with(lost));
+            let skipped = next.filter(|it| it.condition.is_some() && !it.covers(lost, [&new_labels, &old_labels]));
+            let successor = next.and_then(|next| Some((Rc::clone(next), next.weakening_of(lost)?)));
+            let is_absent = next.is_none() || skipped.is_some();
+            if !is_absent && successor.is_none() {
+                continue;
+            }
             let has_loophole = lost.facts.loophole(lost.config()).is_some();
             if has_loophole && matches!(kind, Limit | Code) {
                 continue;
             }
 
-            let is_missed = match &successor {
-                Some((next, weakening)) => self.is_clearly_weaker(kind, lost, (next, to), weakening),
-                None if kind != Authentication => true,
-                // Logins with an anonymous consumer are alternatives, so only the loss of the last one opens access.
-                None if has_loophole => logins.is_empty(),
-                None => !logins.iter().any(|login| is_added(login) && self.keeps_out(After, login, to)),
+            let has_refused = can_occur(clients, &old) && self.keeps_out(side, lost, from);
+            let gap = |is_certain| Gap {
+                lost: Rc::clone(lost),
+                successor: None,
+                clients,
+                is_certain,
+                skipped: None,
+                example: None,
             };
-            let is_certain = has_clients && is_missed && self.keeps_out(side, lost, from);
-            gaps.push(Gap { lost: Rc::clone(lost), successor, clients, is_certain });
+            if is_absent {
+                // Logins with an anonymous consumer are alternatives, so only the loss of the last one opens access.
+                let stands_in = |it: &&Rc<AttachedPlugin>| {
+                    lost.is_login()
+                        && it.is_login()
+                        && (has_loophole || (is_added(it) && self.keeps_out(After, it, to)))
+                };
+                let evaded = Vec::from_iter(new.iter().filter(stands_in).chain(skipped).map(Rc::as_ref));
+                gaps.push(self.confirmed(
+                    Gap { skipped: skipped.cloned(), ..gap(has_refused) },
+                    (side, from),
+                    to,
+                    &evaded,
+                )?);
+            }
+            if let Some((next, weakening)) = &successor {
+                let is_certain = has_refused && self.is_clearly_weaker(kind, lost, (next, to), weakening);
+                gaps.push(self.confirmed(Gap { successor, ..gap(is_certain) }, (side, from), to, &[])?);
+            }
         }
         Ok(gaps)
     }
 
-    /// As `gaps`, for all clients: also the consumers and groups that have a plugin of their own at only one place.
+    /// Leaves a gap certain only if a request meets the lost plugin at `from`, and none of the `evaded` ones at `to`.
+    fn confirmed(
+        &self,
+        gap: Gap,
+        (side, from): (WriteSide, Attachment),
+        to: Attachment,
+        evaded: &[&AttachedPlugin],
+    ) -> Result<Gap, Harm> {
+        if !gap.is_certain || self.purpose == Purpose::Rollout || (gap.lost.condition.is_none() && evaded.is_empty()) {
+            return Ok(gap);
+        }
+        let old = self.labels_of(side, from, gap.clients)?;
+        let new = self.labels_of(After, to, gap.clients)?;
+        if evaded.iter().any(|it| it.runs(&new) == Ok(true)) {
+            return Ok(Gap { is_certain: false, ..gap });
+        }
+        if gap.lost.runs(&old) == Ok(true) && evaded.iter().all(|it| it.runs(&new) == Ok(false)) {
+            return Ok(gap);
+        }
+
+        let is_lost = |request: &ExampleRequest| {
+            request.meets(&gap.lost, &old) == Ok(true) && evaded.iter().all(|it| request.meets(it, &new) == Ok(false))
+        };
+        let example = self.find_request((side, from), to, &[evaded, &[&*gap.lost]].concat(), &is_lost)?;
+        Ok(Gap { is_certain: example.is_some(), example, ..gap })
+    }
+
+    /// Returns what conditions can know about all requests of `clients` on a route.
+    pub(super) fn labels_of(
+        &self,
+        side: WriteSide,
+        route: Attachment,
+        clients: PluginAudience,
+    ) -> Result<Labels, Harm> {
+        let labels = labels::at(self.write, side, route);
+        Ok(match clients {
+            _ if !self.plugins.running(side, route, clients)?.iter().any(|it| it.may_identify()) => {
+                labels.without_login()
+            }
+            PluginAudience::Consumer(id) => labels::with_consumer(labels, self.write.state(side), id),
+            PluginAudience::All | PluginAudience::Group(_) => labels,
+        })
+    }
+
+    /// Searches the constants in the conditions of `plugins` for a request that belongs to `from`, and goes to `to`.
+    pub(super) fn find_request(
+        &self,
+        (side, from): (WriteSide, Attachment),
+        to: Attachment,
+        plugins: &[&AttachedPlugin],
+        is_wanted: &dyn Fn(&ExampleRequest) -> bool,
+    ) -> Result<Option<ExampleRequest>, Harm> {
+        let Some(taker) = to.route else { return Ok(None) };
+        let giver = from.route.filter(|id| *id != taker);
+        let belongs = |request: &ExampleRequest| match (giver, side) {
+            (None, _) => Ok(true),
+            (Some(id), Before) => self.examples.gets(Before, id, request),
+            (Some(id), After) => self.examples.matches(id, request),
+        };
+
+        let mut variants = Variants::new(self.write.after.draft.get(Kind::ROUTES, taker).as_deref(), plugins);
+        if let Some(route) = giver.and_then(|id| self.write.state(side).get(Kind::ROUTES, id)) {
+            variants.narrow_to(&route);
+        }
+        let requests = variants.requests(&|_| true);
+        self.write.spend(STEP_COST / 10 * requests.len())?;
+        for request in requests {
+            if is_wanted(&request) && self.examples.gets(After, taker, &request)? && belongs(&request)? {
+                return Ok(Some(request));
+            }
+        }
+        Ok(None)
+    }
+
+    /// As `gaps`, for all clients: also the consumers and groups that have a plugin of their own at only one place, or
+    /// with a condition on the route.
     pub(super) fn gaps_on_move(&self, (side, from): (WriteSide, Attachment), to: Attachment) -> Result<Vec<Gap>, Harm> {
         let mut audiences = BTreeSet::new();
         for (side, own, other) in [(side, from, to), (After, to, from)] {
@@ -173,6 +276,10 @@ impl<'a> Analysis<'a> {
                 }
             }
         }
+
+        let conditional = self.plugins.conditional().iter().filter(|it| it.attachment.includes(to));
+        audiences.extend(conditional.filter(|it| it.tests(ConditionField::is_of_route)).map(|it| it.audience));
+        audiences.remove(&PluginAudience::All);
 
         let mut gaps = self.gaps((side, from), to, PluginAudience::All)?;
         for audience in audiences {
@@ -198,7 +305,10 @@ impl<'a> Analysis<'a> {
     /// Whether the requests of a route reach any server after the write. A redirect or a fixed response opens nothing.
     pub(super) fn reaches_server(&self, route: Attachment) -> Result<bool, Harm> {
         let running = self.plugins.running(After, route, PluginAudience::All)?;
-        Ok(match running.iter().map(|it| it.forwarded_path()).max() {
+        let labels = labels::at(self.write, After, route);
+        let counts =
+            |it: &&Rc<AttachedPlugin>| it.forwarded_path() != ForwardedPath::Answered || it.runs(&labels) == Ok(true);
+        Ok(match running.iter().filter(counts).map(|it| it.forwarded_path()).max() {
             Some(ForwardedPath::Diverted) => true,
             Some(ForwardedPath::Answered) => false,
             _ => route.service.is_some() || running.iter().any(|it| it.facts.protection_kind() == Some(Code)),
@@ -208,9 +318,8 @@ impl<'a> Analysis<'a> {
     /// Whether a login refuses strangers on a route after the write.
     pub(super) fn has_login(&self, route: Attachment, clients: PluginAudience) -> Result<bool, Harm> {
         let running = self.plugins.running(After, route, clients)?;
-        Ok(running
-            .iter()
-            .any(|it| it.facts.protection_kind() == Some(Authentication) && self.keeps_out(After, it, route)))
+        let labels = labels::at(self.write, After, route);
+        Ok(running.iter().any(|it| it.is_login() && it.runs(&labels) == Ok(true) && self.keeps_out(After, it, route)))
     }
 
     /// Adds a finding, or its route to an earlier one. Returns whether the finding takes further routes.
@@ -254,6 +363,10 @@ impl<'a> Analysis<'a> {
         self.positions.borrow_mut().insert(key, findings.len());
         findings.push(finding);
         Ok(self.purpose == Purpose::Warning)
+    }
+
+    pub(super) fn has_finding(&self, plugin: &str, culprit: Uuid) -> bool {
+        self.positions.borrow().contains_key(&(plugin.to_owned(), culprit, false))
     }
 
     /// Returns the findings, and begins again without any.
@@ -333,13 +446,13 @@ impl<'a> Analysis<'a> {
         }
 
         let plugins = self.plugins.applicable(side, at, PluginAudience::Consumer(guest));
-        let mut personal = plugins.iter().filter(|it| it.audience != PluginAudience::All);
+        let labels = labels::with_consumer(labels::at(self.write, side, at).without_login(), state, guest);
+        let mut personal = plugins.iter().filter(|it| singles_out(it) && it.runs(&labels) == Ok(true));
         personal.any(|it| it.facts.fate_of(&stranger, it.config()) == StrangerFate::NobodyPasses)
     }
 }
 
 /// Whether requests that meet these plugins can be those of `clients`. Only a login or code identifies a consumer.
-fn can_occur(clients: PluginAudience, running: &[Rc<AttachedPlugin>]) -> bool {
-    clients == PluginAudience::All
-        || running.iter().any(|it| matches!(it.facts.protection_kind(), Some(Authentication | Code)))
+pub(super) fn can_occur(clients: PluginAudience, running: &[Rc<AttachedPlugin>]) -> bool {
+    clients == PluginAudience::All || running.iter().any(|it| it.may_identify())
 }

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -13,13 +14,20 @@ use tidegate_core::router::flavor::RouteOrder;
 use tidegate_core::router::{RouteQuery, RouteRule, Router};
 use tidegate_entity::kind::plugin_facts::config_view::shown;
 use tidegate_entity::kinds::route::Route;
+use tidegate_entity::syntax::condition::field::ConditionField;
+use tidegate_entity::syntax::condition::field::EntityMember;
+use tidegate_entity::syntax::condition::source::{ConditionBudget, FieldSource, Undecided};
+use tidegate_entity::syntax::condition::value::ConditionValue;
 use tidegate_entity::syntax::path;
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_snapshot::compiled::Snapshot;
 use uuid::Uuid;
 
 use crate::area::{RouteArea, strings};
+use crate::effects::attached::AttachedPlugin;
+use crate::effects::exemptions::names;
 use crate::effects::harm::Harm;
+use crate::effects::labels::Labels;
 use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::route_map::{RouteMap, RoutedSet};
 use crate::effects::transition::WriteSide::{self, After};
@@ -34,10 +42,12 @@ const PATH_ENDS: [&str; 3] = ["", "/x", "x"];
 const TRIED_MAX: usize = 4;
 /// Maximum number of characters that a text shows of a host or a path. A shortened example cannot be tried.
 const SHOWN_CHARS_MAX: usize = 250;
+/// The client IP of an example that names none. It is reserved for benchmarks, so hardly any condition includes it.
+const ANY_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 19, 255, 1));
 
 #[derive(Clone, PartialEq)]
 pub(super) struct ExampleRequest {
-    method: String,
+    pub method: String,
     host: String,
     /// Normalised.
     pub path: String,
@@ -45,6 +55,16 @@ pub(super) struct ExampleRequest {
     sni: Option<String>,
     /// Whether its route serves no request without TLS.
     needs_tls: bool,
+    /// What only conditions read: query arguments, the client IP, and who the client is.
+    details: BTreeMap<ConditionField, String>,
+}
+
+/// The fields of an example for the condition of one plugin.
+struct ExampleFields<'a> {
+    request: &'a ExampleRequest,
+    labels: &'a Labels,
+    /// Whether the client is some consumer, unless the labels or the request say more.
+    is_identified: bool,
 }
 
 pub(super) struct Examples<'a> {
@@ -186,6 +206,7 @@ impl ExampleRequest {
             headers: headers_for([rule].into_iter()),
             sni: rule.snis.first().map(|name| instance_of(name)),
             needs_tls,
+            details: BTreeMap::new(),
         }
     }
 
@@ -195,6 +216,34 @@ impl ExampleRequest {
 
     pub(super) fn with_method(&self, method: &str) -> Self {
         Self { method: method.to_owned(), ..self.clone() }
+    }
+
+    /// Returns the request with another value of a field. A header that the request has stays, because its route needs it.
+    pub(super) fn with_field(&self, field: &ConditionField, value: String) -> Self {
+        let mut request = self.clone();
+        match field {
+            ConditionField::Method => request.method = value,
+            ConditionField::Host => request.host = value,
+            ConditionField::Path => request.path = value,
+            ConditionField::Protocol => request.needs_tls |= value == "https",
+            ConditionField::Header(name) | ConditionField::HeaderList(name) => {
+                if self.header(name).is_none() {
+                    request.headers.insert(name.replace('_', "-"), value);
+                }
+            }
+            ConditionField::QueryList(name) => _ = request.details.insert(ConditionField::Query(name.clone()), value),
+            _ => _ = request.details.insert(field.clone(), value),
+        }
+        request
+    }
+
+    /// Returns the value of a plugin's condition for this request.
+    pub(super) fn meets(&self, plugin: &AttachedPlugin, labels: &Labels) -> Result<bool, Undecided> {
+        plugin.runs(&ExampleFields { request: self, labels, is_identified: !plugin.is_login() })
+    }
+
+    fn header(&self, name: &str) -> Option<&String> {
+        self.headers.iter().find(|(own, _)| names(own, name)).map(|(_, value)| value)
     }
 
     /// Returns the text of the request without the values of its headers, because some routes compare one with a secret.
@@ -221,12 +270,44 @@ impl ExampleRequest {
     }
 }
 
+impl FieldSource for ExampleFields<'_> {
+    fn value(&self, field: &ConditionField, budget: &ConditionBudget) -> Result<ConditionValue<'_>, Undecided> {
+        use ConditionField as Field;
+        if let Ok(known) = self.labels.value(field, budget) {
+            return Ok(known);
+        }
+        let request = self.request;
+        let detail = request.details.get(field);
+        let list = |element: Option<&String>| ConditionValue::list_or_null(element.cloned().map(ConditionValue::text));
+        Ok(match field {
+            Field::Method => ConditionValue::text(&request.method),
+            Field::Host => ConditionValue::text(request.host.split(':').next().unwrap_or_default().to_lowercase()),
+            Field::Path => ConditionValue::text(&request.path),
+            Field::Protocol => ConditionValue::text(if request.needs_tls { "https" } else { "http" }),
+            Field::Header(name) | Field::HeaderList(name) if &**name == "host" => list(Some(&request.host)),
+            Field::Header(name) | Field::HeaderList(name) => list(request.header(name)),
+            Field::Query(name) | Field::QueryList(name) => list(request.details.get(&Field::Query(name.clone()))),
+            Field::SourceIp => ConditionValue::Address(detail.and_then(|it| it.parse().ok()).unwrap_or(ANY_CLIENT)),
+            Field::GroupNames | Field::GroupIds => list(detail),
+            Field::Consumer(EntityMember::Tags) | Field::Credential(EntityMember::Tags) => list(detail),
+            Field::Consumer(EntityMember::Id | EntityMember::Name) if self.is_identified => {
+                ConditionValue::text(detail.map_or("x", String::as_str))
+            }
+            Field::Consumer(_) | Field::Credential(_) => detail.map_or(ConditionValue::Null, ConditionValue::text),
+            _ => return Err(Undecided::Unknown),
+        })
+    }
+}
+
 impl fmt::Display for ExampleRequest {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.needs_tls { "https://" } else { "" };
         write!(out, "{} {scheme}{}{}", shown(&self.method), shown_path(&self.host), shown_path(&self.path))?;
         for (name, value) in &self.headers {
             write!(out, " with {}: {}", shown(name), shown(value))?;
+        }
+        for (field, value) in &self.details {
+            write!(out, " with {field}: {}", shown(value))?;
         }
         Ok(())
     }
@@ -269,6 +350,7 @@ pub(super) fn candidates(sets: [&RoutedSet; 2]) -> Vec<ExampleRequest> {
                 headers: headers.clone(),
                 sni: sni.clone(),
                 needs_tls,
+                details: BTreeMap::new(),
             });
         }
     }

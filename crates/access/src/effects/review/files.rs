@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::review::analysis::{Analysis, Purpose};
-use crate::effects::review::{find_losses, holes, traps, upgrade, wording};
+use crate::effects::review::{condition_traps, find_losses, holes, traps, upgrade, wording};
 use crate::effects::transition::ScopedWrite;
 
 /// The part of a configuration that a review reads. Of the consumers, it has only those that plugins name, so lifting
@@ -94,8 +94,10 @@ impl ReviewedConfig {
         let [before, after] = [earlier, self].map(|config| Draft::new(&config.0, 0));
         let write = ScopedWrite::by(None, [&before, &after], edits).in_order(order);
         let analysis = Analysis::new(&write, Purpose::Warning);
-        let outcome =
-            find_losses(&analysis).and_then(|()| traps::find_all(&analysis)).and_then(|()| holes::find_all(&analysis));
+        let outcome = find_losses(&analysis)
+            .and_then(|()| traps::find_all(&analysis))
+            .and_then(|()| holes::find_all(&analysis))
+            .and_then(|()| condition_traps::find_all(&analysis));
         wording::warnings(&analysis, outcome.is_ok())
     }
 }
@@ -112,5 +114,5 @@ fn is_reloaded_route((before, after): (&Entity, &Entity)) -> bool {
         && has_load_time(before)
         && has_load_time(after)
         && is_same(MATCH_FIELDS)
-        && is_same(&["service"])
+        && is_same(&["service", "name", "tags"])
 }

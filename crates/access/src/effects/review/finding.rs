@@ -50,6 +50,8 @@ pub(super) enum Loss {
         by: Rc<AttachedPlugin>,
         weakening: Weakening,
     },
+    /// The condition of this instance is false for the requests. It is the lost one, or replaces that.
+    Skipped(Rc<AttachedPlugin>),
     /// The consumer that the plugin names as anonymous begins to exist.
     GuestAppears,
     /// That consumer is no longer blocked, or only for a time.

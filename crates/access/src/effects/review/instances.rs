@@ -29,7 +29,9 @@ pub(super) fn find(analysis: &Analysis<'_>) -> Result<(), Harm> {
         let mut places = BTreeSet::new();
         match (&old, &new) {
             (Some(old), Some(new)) if !changes(edit, &PLACE) && new.competes_with(old) => {
-                places.extend(new.weakening_of(old).map(|_| (old.attachment, old.audience)));
+                if new.weakening_of(old).is_some() || !new.always_covers(old) {
+                    places.insert((old.attachment, old.audience));
+                }
             }
             _ => {
                 places.extend(old.iter().map(|old| (old.attachment, old.audience)));
@@ -66,12 +68,15 @@ fn replaced_places(
     let mut places = Vec::new();
     for rival in rivals.iter().filter(|it| it.rank() <= plugin.rank() && it.competes_with(plugin)) {
         let Some(place) = analysis.write.intersection(plugin.attachment, rival.attachment) else { continue };
-        let Some(weakening) = plugin.weakening_of(rival) else { continue };
+        let loss = match plugin.weakening_of(rival) {
+            Some(weakening) => Loss::Replaced { by: Rc::clone(plugin), weakening },
+            None if plugin.always_covers(rival) => continue,
+            None => Loss::Skipped(Rc::clone(plugin)),
+        };
         match (plugin.audience, rival.audience) {
             // Whether two groups have a common member is not searched, so only a rollout assumes it.
             (PluginAudience::Group(one), PluginAudience::Group(other)) if one != other => {
                 if analysis.purpose == Purpose::Rollout {
-                    let loss = Loss::Replaced { by: Rc::clone(plugin), weakening };
                     analysis.add_where_running((edit.kind, edit.id), rival, &loss, plugin.audience, |_| true)?;
                 }
             }
@@ -102,7 +107,7 @@ fn compare(analysis: &Analysis<'_>, edit: &EntityEdit, place: Attachment, client
             }
             let cause = (edit.kind, edit.id);
             let routes = Vec::from_iter(route.route);
-            if !analysis.add(Finding { cause, lost: gap.lost, loss, clients, routes, example: None })? {
+            if !analysis.add(Finding { cause, lost: gap.lost, loss, clients, routes, example: gap.example })? {
                 return Ok(());
             }
         }
@@ -112,6 +117,11 @@ fn compare(analysis: &Analysis<'_>, edit: &EntityEdit, place: Attachment, client
 
 /// `None` if the gap has another cause than the edit.
 fn loss_by(edit: &EntityEdit, gap: &Gap) -> Option<Loss> {
+    if let Some(skipped) = &gap.skipped
+        && skipped.entity.id() == edit.id
+    {
+        return Some(Loss::Skipped(Rc::clone(skipped)));
+    }
     let is_lost = gap.lost.entity.id() == edit.id;
     Some(match gap.successor.clone().filter(|(next, _)| next.entity.id() == edit.id) {
         Some((_, weakening)) if is_lost => Loss::Weakened(weakening),

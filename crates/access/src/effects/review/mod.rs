@@ -1,16 +1,20 @@
 //! The review of a change: which requests lose a protection, and how.
 //!
-//! One `analysis` compares the plugins that requests meet before and after the change. Five searches feed it:
+//! One `analysis` compares the plugins that requests meet before and after the change. Six searches feed it:
 //!
 //! - `moves`: requests go to another route or service.
 //! - `instances`: a plugin is deleted, disabled, moved, weakened or replaced.
 //! - `consumers`: an anonymous consumer appears, or the groups of a consumer change.
+//! - `skips`: a name, a tag or a group makes the condition of a plugin false.
 //! - `traps`: a protection never applies where its author expects it. This and the next need no earlier state.
 //! - `holes`: a request arrives at a server like one that a protection would have checked.
+//!
+//! `condition_traps` adds warnings about conditions that do not work as their author expects.
 //!
 //! A warning must be true, so it reports only a certain loss. A `rollout` waits for every possible one.
 
 mod analysis;
+mod condition_traps;
 mod consumers;
 mod example;
 pub mod files;
@@ -23,8 +27,10 @@ mod passage;
 pub mod rollout;
 mod route_traps;
 pub mod routes;
+mod skips;
 mod traps;
 mod upgrade;
+mod variants;
 mod wording;
 
 use tidegate_core::router::flavor::RouteOrder;
@@ -49,8 +55,10 @@ pub fn warnings(order: RouteOrder, draft: &Draft<'_>, edits: &[EntityEdit], scop
     let write = ScopedWrite::by(scope, [&before, &after], edits).in_order(order);
 
     let analysis = Analysis::new(&write, Purpose::Warning);
-    let outcome =
-        find_losses(&analysis).and_then(|()| traps::find_new(&analysis)).and_then(|()| holes::find_new(&analysis));
+    let outcome = find_losses(&analysis)
+        .and_then(|()| traps::find_new(&analysis))
+        .and_then(|()| holes::find_new(&analysis))
+        .and_then(|()| condition_traps::find_new(&analysis));
     wording::warnings(&analysis, outcome.is_ok())
 }
 
@@ -75,6 +83,7 @@ pub(super) fn check_intentions(write: &ScopedWrite<'_>) -> Result<(), Harm> {
 fn find_losses(analysis: &Analysis<'_>) -> Result<(), Harm> {
     instances::find(analysis)?;
     moves::find(analysis)?;
+    skips::find(analysis)?;
     consumers::find(analysis)
 }
 
@@ -82,6 +91,7 @@ fn find_losses(analysis: &Analysis<'_>) -> Result<(), Harm> {
 fn may_matter(edit: &EntityEdit, draft: &Draft<'_>) -> bool {
     match edit.kind {
         kind if [Kind::ROUTES, Kind::PLUGINS, Kind::UPSTREAMS, Kind::TARGETS].contains(&kind) => true,
+        _ if skips::changes_known_client(edit, draft) => true,
         kind if kind == Kind::BLOCKS => !consumers::logins_with_unblocked_guest(edit, draft).is_empty(),
         kind if kind == Kind::CONSUMERS => !consumers::logins_with_new_guest(edit, draft).is_empty(),
         kind => edit.before.is_some() && (kind == Kind::SERVICES || consumers::GROUPING.contains(&kind)),

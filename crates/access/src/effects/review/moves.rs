@@ -65,7 +65,7 @@ fn judge(analysis: &Analysis<'_>, from: &RoutedSet, to: &RoutedSet, changed: &Ro
             loss,
             clients: gap.clients,
             routes,
-            example: example.clone(),
+            example: gap.example.or_else(|| example.clone()),
         })?;
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! What a client without a credential meets on a route, and what the plugins there do to the forwarded request.
 
+use std::cell::LazyCell;
 use std::rc::Rc;
 
 use serde_json::Value;
@@ -9,11 +10,16 @@ use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
 use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind::{Authentication, Code, Limit, Restriction};
 use tidegate_entity::kind::plugin_facts::stranger::{AnonymousGroups, Stranger, StrangerFate};
+use tidegate_entity::syntax::condition::field::ConditionField;
+use tidegate_entity::syntax::condition::source::Undecided;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience, PluginIndex};
 use crate::effects::harm::Harm;
+use crate::effects::labels::{self, Labels};
+use crate::effects::review::example::ExampleRequest;
+use crate::effects::review::variants::Coverage;
 use crate::effects::transition::{Attachment, ScopedWrite, WriteSide};
 
 /// The ends of the names that Lua code has for the statuses 401 and 403.
@@ -30,6 +36,10 @@ pub(super) struct Passage {
     /// The anonymous consumer as whom the client passes the logins.
     pub guest: Option<Uuid>,
     pub path: ForwardedPath,
+    /// The protections above that only some requests meet, because of their conditions.
+    partial: Vec<Rc<AttachedPlugin>>,
+    /// The passage without these.
+    weakest: Option<Box<Self>>,
 }
 
 impl Passage {
@@ -39,14 +49,75 @@ impl Passage {
         side: WriteSide,
         route: Attachment,
     ) -> Result<Self, Harm> {
+        let entity = route.route.and_then(|id| write.state(side).get(Kind::ROUTES, id));
+        let coverage = |plugin: &AttachedPlugin, labels: &Labels| Coverage::of(plugin, entity.as_deref(), labels);
+        let mut passage = Self::with(write, plugins, (side, route), &coverage)?;
+        if !passage.partial.is_empty() {
+            let least = |plugin: &AttachedPlugin, labels: &Labels| match coverage(plugin, labels) {
+                Coverage::Part => Coverage::Nothing,
+                whole => whole,
+            };
+            passage.weakest = Some(Box::new(Self::with(write, plugins, (side, route), &least)?));
+        }
+        Ok(passage)
+    }
+
+    /// Returns the passage of one request.
+    pub(super) fn of_request(
+        write: &ScopedWrite<'_>,
+        plugins: &PluginIndex<'_>,
+        (side, route): (WriteSide, Attachment),
+        request: &ExampleRequest,
+    ) -> Result<Self, Harm> {
+        let coverage = |plugin: &AttachedPlugin, labels: &Labels| {
+            if request.meets(plugin, labels) == Ok(false) { Coverage::Nothing } else { Coverage::All }
+        };
+        let mut passage = Self::with(write, plugins, (side, route), &coverage)?;
+
+        let labels = passage.with_client(labels::at(write, side, route), write.state(side));
+        let ends_request = |plugin: &Rc<AttachedPlugin>| match request.meets(plugin, &labels) {
+            Ok(false) => false,
+            Ok(true) | Err(Undecided::Unknown) => !plugin.forwarded_path().reaches_service(),
+            Err(_) => true,
+        };
+        if passage.running.iter().any(ends_request) {
+            passage.path = ForwardedPath::Answered;
+        }
+        Ok(passage)
+    }
+
+    /// `coverage` decides for the plugins that have a condition.
+    fn with(
+        write: &ScopedWrite<'_>,
+        plugins: &PluginIndex<'_>,
+        (side, route): (WriteSide, Attachment),
+        coverage: &dyn Fn(&AttachedPlugin, &Labels) -> Coverage,
+    ) -> Result<Self, Harm> {
         let state = write.state(side);
+        let labels = LazyCell::new(|| labels::at(write, side, route));
+        let always_runs = |plugin: &AttachedPlugin| plugin.condition.is_none() || plugin.runs(&*labels) == Ok(true);
         let running = plugins.running(side, route, PluginAudience::All)?;
-        let path = running.iter().map(|it| it.forwarded_path()).max().unwrap_or(ForwardedPath::Unchanged);
+        let path = running.iter().map(|it| if always_runs(it) { it.forwarded_path() } else { it.occasional_path() });
+        let path = path.max().unwrap_or(ForwardedPath::Unchanged);
+        let mut passage = Self {
+            running: running.clone(),
+            login: None,
+            restrictions: Vec::new(),
+            guest: None,
+            path,
+            partial: Vec::new(),
+            weakest: None,
+        };
 
         let mut stranger = Stranger::default();
         let mut login = None;
         let mut optional_login = None;
-        for plugin in running.iter().filter(|it| it.facts.protection_kind() == Some(Authentication)) {
+        for plugin in running.iter().filter(|it| it.is_login()) {
+            match if always_runs(plugin) { Coverage::All } else { coverage(plugin, &labels) } {
+                Coverage::Nothing => continue,
+                Coverage::Part => passage.partial.push(Rc::clone(plugin)),
+                Coverage::All => {}
+            }
             match plugin.facts.fate_of(&stranger, plugin.config()) {
                 StrangerFate::Passes | StrangerFate::Undecided => {}
                 StrangerFate::Refused | StrangerFate::NobodyPasses => login = Some(plugin),
@@ -64,14 +135,56 @@ impl Passage {
             Some(guest) => plugins.running(side, route, PluginAudience::Consumer(guest))?,
             None => running.clone(),
         };
-        let mut restrictions = Vec::from_iter(met.into_iter().filter(|plugin| restricts(plugin, &stranger)));
-        // A plugin that refuses only the anonymous consumer makes the optional logins mandatory.
-        if restrictions.iter().any(|it| it.audience != PluginAudience::All) {
-            restrictions.retain(|it| it.audience == PluginAudience::All);
-            login = optional_login.map(|(plugin, _)| plugin);
+        passage.login = login.cloned();
+        passage.guest = guest;
+        for plugin in met.into_iter().filter(|plugin| restricts(plugin, &stranger)) {
+            let is_for_guest = guest.is_some() && singles_out(&plugin);
+            if !always_runs(&plugin) {
+                // A fixed response for some requests retires or hides them. It admits no clients that a hole could mimic.
+                if plugin.fixed_status().is_some() && !is_for_guest {
+                    continue;
+                }
+                match coverage(&plugin, &passage.with_client(labels.clone(), state)) {
+                    Coverage::Nothing => continue,
+                    Coverage::Part => passage.partial.push(Rc::clone(&plugin)),
+                    Coverage::All => {}
+                }
+            }
+            // A plugin that refuses only the anonymous consumer makes the optional logins mandatory.
+            if is_for_guest {
+                passage.login = optional_login.map(|(login, _)| Rc::clone(login));
+            } else {
+                passage.restrictions.push(plugin);
+            }
         }
-        let login = login.cloned();
-        Ok(Self { running, login, restrictions, guest, path })
+        Ok(passage)
+    }
+
+    /// Adds what is known about a client that has passed the logins.
+    fn with_client(&self, labels: Labels, state: &Draft<'_>) -> Labels {
+        match self.guest {
+            Some(guest) => labels::with_consumer(labels.without_login(), state, guest),
+            None if self.login.is_none() => labels.without_login(),
+            None => labels,
+        }
+    }
+
+    pub(super) fn weakest(&self) -> &Self {
+        self.weakest.as_deref().unwrap_or(self)
+    }
+
+    /// As `lacks`, for any two requests of the routes that have the same method and client.
+    pub(super) fn may_lack<'o>(&self, other: &'o Self) -> Option<&'o Rc<AttachedPlugin>> {
+        let [own, others] = [self, other].map(|passage| {
+            passage.partial.iter().map(|it| (&it.name, it.condition.as_ref().map(|it| it.text()))).collect::<Vec<_>>()
+        });
+        let tests_target =
+            |it: &Rc<AttachedPlugin>| it.tests(|field| matches!(field, ConditionField::Path | ConditionField::Host));
+        // Both requests then skip the same plugins.
+        if own == others && !self.partial.iter().any(tests_target) {
+            return self.lacks(other).or_else(|| self.weakest().lacks(other.weakest()));
+        }
+        self.weakest().lacks(other)
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -101,6 +214,12 @@ impl Passage {
     fn has_restriction(&self, name: &str) -> bool {
         self.restrictions.iter().any(|it| it.name == name)
     }
+}
+
+/// Whether a plugin is there for certain consumers: by its scope, or as a fixed response with a condition on them.
+pub(super) fn singles_out(plugin: &AttachedPlugin) -> bool {
+    plugin.audience != PluginAudience::All
+        || (plugin.tests(ConditionField::is_of_login) && plugin.fixed_status().is_some())
 }
 
 /// Whether a plugin other than a login refuses a stranger.

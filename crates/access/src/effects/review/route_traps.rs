@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use tidegate_entity::Kind;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind::Authentication;
+use tidegate_entity::syntax::condition::field::ConditionField;
 use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
@@ -27,7 +28,10 @@ pub(super) fn find_as_protected(
     routes: impl Iterator<Item = Uuid>,
     plugin: Option<Uuid>,
 ) -> Result<(), Harm> {
-    let is_local = |it: &Rc<AttachedPlugin>| it.attachment != Attachment::default() && it.facts.protection.is_some();
+    let is_local = |it: &Rc<AttachedPlugin>| {
+        (it.attachment != Attachment::default() || it.tests(ConditionField::is_of_route))
+            && it.facts.protection.is_some()
+    };
     let mut roots = 0;
     for route in routes {
         let Some(attachment) = analysis.write.served(After, route) else { continue };
@@ -151,7 +155,7 @@ fn report(
             loss: Loss::Rerouted { to, trap: Some(trap), is_exception: false },
             clients: PluginAudience::All,
             routes: vec![route],
-            example: Some(example.clone()),
+            example: gap.example.or_else(|| Some(example.clone())),
         })?;
     }
     Ok(())

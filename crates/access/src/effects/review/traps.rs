@@ -13,6 +13,7 @@ use tidegate_entity::Kind;
 use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind::{Authentication, Limit, Restriction};
+use tidegate_entity::syntax::condition::field::ConditionField;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::harm::Harm;
@@ -63,7 +64,8 @@ pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
         if begins && kind == Authentication {
             find_displaced_by_login(analysis, &plugin)?;
         }
-        if begins && plugin.attachment != Attachment::default() {
+        let selects_routes = plugin.tests(ConditionField::is_of_route) && (begins || changes(edit, &["condition"]));
+        if selects_routes || (begins && plugin.attachment != Attachment::default()) {
             let routes = analysis.write.routes_within(plugin.attachment).filter_map(|it| it.route);
             route_traps::find_as_protected(analysis, routes, Some(edit.id))?;
         }

@@ -7,6 +7,7 @@ use tidegate_entity::kind::plugin_facts::weakening::Weakening;
 use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
+use crate::effects::labels;
 use crate::effects::review::analysis::{Analysis, ROUTES_MAX};
 use crate::effects::review::example::shown_path;
 use crate::effects::review::finding::{Finding, Hole, HoleFix, Loss, RouteTrap};
@@ -19,7 +20,7 @@ const INCOMPLETE: &str = "the review stopped early, because it concerns too many
 pub(super) fn warnings(analysis: &Analysis<'_>, is_complete: bool) -> Vec<String> {
     let findings = analysis.findings.borrow();
     let texts = findings.iter().map(|finding| warning(analysis, finding));
-    (!is_complete).then(|| INCOMPLETE.to_owned()).into_iter().chain(texts).collect()
+    (!is_complete).then(|| INCOMPLETE.to_owned()).into_iter().chain(texts).chain(analysis.remarks.take()).collect()
 }
 
 /// Returns how the cause of a finding may open access, as the end of a sentence. It is stored, so it names no entity.
@@ -41,6 +42,7 @@ pub(super) fn opening(finding: &Finding) -> String {
         Loss::Moved(field) => format!("it changes {field}, and so where the plugin runs"),
         Loss::Weakened(weakening) => format!("it changes config.{}", weakening.field),
         Loss::Replaced { .. } => "it replaces a plugin with a wider scope".to_owned(),
+        Loss::Skipped(_) => format!("a condition may skip {} for more requests", finding.lost.name),
         Loss::GuestAppears => "a login admits strangers as this consumer".to_owned(),
         Loss::GuestUnblocked => "a login admits strangers as the blocked consumer".to_owned(),
         Loss::Regrouped { .. } => "it changes the groups of a consumer".to_owned(),
@@ -57,17 +59,33 @@ fn warning(analysis: &Analysis<'_>, finding: &Finding) -> String {
     let routes = route_list(write, &finding.routes);
     let part = if is_partial(analysis, finding) { "part of " } else { "" };
     let lose = if finding.lost.is_custom() { "may lose" } else { "lose" };
+    let some = if is_for_some_requests(write, finding) { "some " } else { "" };
     let plugin = shown(&finding.lost.name);
     let (reason, fix) = reason_and_fix(write, finding);
 
     let taker = if let Loss::Rerouted { to, .. } = finding.loss { Some(to) } else { None };
     let is_visible = match (&finding.loss, finding.routes.first()) {
         (Loss::Exposed { by, .. }, Some(route)) => shows_paths(write, [*by, *route]),
+        _ if tests_request_unseen(&finding.lost) => false,
         _ => !finding.routes.iter().chain(&taker).any(|id| write.is_foreign(Kind::ROUTES, *id)),
     };
     let example = if is_visible { finding.example.as_ref().map(|it| format!(" (example: {it})")) } else { None };
     let example = example.unwrap_or_default();
-    format!("requests{clients} to {routes} {lose} {part}the protection of {plugin}{example}, because {reason}: {fix}")
+    format!(
+        "{some}requests{clients} to {routes} {lose} {part}the protection of {plugin}{example}, because {reason}: {fix}"
+    )
+}
+
+/// Whether a condition skips only a part of the requests of the first route.
+fn is_for_some_requests(write: &ScopedWrite<'_>, finding: &Finding) -> bool {
+    let Loss::Skipped(by) = &finding.loss else { return false };
+    let route = finding.routes.first().and_then(|id| write.served(After, *id));
+    route.is_some_and(|route| by.runs(&labels::at(write, After, route)) != Ok(false))
+}
+
+/// Whether an example could show a constant of a foreign condition.
+fn tests_request_unseen(plugin: &AttachedPlugin) -> bool {
+    plugin.is_foreign && plugin.tests(|field| !field.is_of_route())
 }
 
 /// Whether some of the protection remains. A login with an anonymous consumer refuses nobody, but another login may.
@@ -124,6 +142,17 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String
         Loss::OtherService => {
             ("the route gets another service".to_owned(), "add the plugin to that service".to_owned())
         }
+        Loss::Skipped(by) if by.entity.id() != lost.entity.id() => {
+            let [winner, loser] = [by, lost].map(|plugin| place(write, plugin));
+            (format!("{winner} replaces {loser} even where its condition is false"), "remove that condition".to_owned())
+        }
+        Loss::Skipped(_) if finding.cause.0 == Kind::PLUGINS => {
+            ("the plugin's new condition is false for them".to_owned(), "keep the condition as it was".to_owned())
+        }
+        Loss::Skipped(by) => (
+            format!("a name, tag or group makes the condition of {} false for them", place(write, by)),
+            "choose another, or change the condition".to_owned(),
+        ),
         Loss::Deleted => ("the plugin is deleted".to_owned(), "keep or restore the plugin".to_owned()),
         Loss::Disabled => ("the plugin is disabled".to_owned(), "set enabled to true".to_owned()),
         Loss::Moved(field) => {
@@ -259,7 +288,7 @@ fn how(weakening: &Weakening, is_foreign: bool) -> String {
 }
 
 /// Returns words such as `the instance of the service 'orders'`.
-fn place(write: &ScopedWrite<'_>, plugin: &AttachedPlugin) -> String {
+pub(super) fn place(write: &ScopedWrite<'_>, plugin: &AttachedPlugin) -> String {
     let owner = match (plugin.audience, plugin.attachment.route, plugin.attachment.service) {
         _ if plugin.is_foreign => return "an instance outside the scope".to_owned(),
         (PluginAudience::Consumer(id), ..) => label(write, Kind::CONSUMERS, id),

@@ -174,7 +174,7 @@ fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
             li {
                 h2 { "Plugins" }
                 @if let Some(consumer) = consumer { p { "For the consumer " (stored.link(Kind::CONSUMERS, consumer.id)) "." } }
-                (plugin_table(stored, plugins))
+                (plugin_table(stored, plugins, &explanation.skipped))
                 @if let Some(cache) = &explanation.cache { p { "Cache: " (parts::text(cache)) "." } }
                 @if let Some(note) = note { p.hint { "Note: " (parts::text(note)) "." } }
             }

@@ -70,6 +70,7 @@ fn row(route: &ListedRoute) -> Markup {
     let (tone, word) = match route.access.known() {
         Some(RouteAccess::Open) if route.intended && !route.has_hole() => (Tone::Neutral, "Public"),
         Some(RouteAccess::Protected) if !route.exposed_by.is_empty() => (Tone::Bad, "Exposed"),
+        Some(RouteAccess::Protected) if route.except.is_some() => (Tone::Good, "Protected, except"),
         Some(RouteAccess::Open) => (Tone::Bad, access_word(route)),
         Some(RouteAccess::Unknown) | None => (Tone::Warn, access_word(route)),
         Some(RouteAccess::Protected) => (Tone::Good, access_word(route)),
@@ -90,6 +91,7 @@ fn row(route: &ListedRoute) -> Markup {
                 }
             }
             td.applies {
+                @if let Some(except) = &route.except { div { strong { "Protected, except " } (parts::condition(except)) } }
                 @if let Some(reason) = &route.reason { div { (access_word(route)) " because " (parts::text(reason)) } }
                 @for finding in route.findings() { div { strong { (parts::sentence(&finding)) } } }
                 @for plugin in &route.plugins { div { (described(plugin)) } }
@@ -106,6 +108,7 @@ fn described(plugin: &RoutePlugin) -> Markup {
         a href={ "/console/config/plugins/" (plugin.id) } { (parts::text(&plugin.name)) }
         " (" (plugin.scope) ")"
         @if let Some(summary) = &plugin.summary { ": " (parts::text(summary)) }
+        @if let Some(text) = &plugin.condition { "; only if " (parts::condition(text)) }
         @if let Some(remark) = &plugin.remark { "; " (remark) }
     }
 }

@@ -82,6 +82,11 @@ pub(crate) fn text(text: &str) -> Markup {
     html! { bdi.text { (visible(text)) } }
 }
 
+/// Returns the condition of a plugin, with its line breaks.
+pub(crate) fn condition(condition: &str) -> Markup {
+    html! { code.condition { (text(condition.trim())) } }
+}
+
 /// Returns a text that is meant to be pasted elsewhere, with a button that copies it. `what` names it for screen readers.
 pub(crate) fn copyable(id: &str, what: &str, value: &str) -> Markup {
     html! { div.copyable { pre id=(id) { (text(value)) } (copy_button(what, value)) } }

@@ -14,38 +14,52 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
 use tidegate_store::ledger::Ledger;
+use uuid::Uuid;
 
 use crate::endpoints::explain::request::ExplainedRequest;
 
-/// Returns the consumer, and a sentence about it if the caller has not named it. `plan`: the route that matches.
-/// `looks_up_keys`: whether the caller may learn that a key is valid.
+#[derive(Default)]
+pub(super) struct ExplainedClient {
+    pub consumer: Option<Arc<Principal>>,
+    /// The id of the request's API key, if that is valid.
+    pub credential: Option<Uuid>,
+    /// The instance that finds an API key in the request.
+    pub key_auth: Option<Uuid>,
+    /// A sentence about a consumer that the caller has not named.
+    pub note: Option<String>,
+}
+
+/// `plan`: the route that matches. `looks_up_keys`: whether the caller may learn that a key is valid.
 pub(super) fn find(
     snapshot: &Snapshot,
     ledger: &Ledger,
     plan: Option<&RoutePlan>,
     request: &ExplainedRequest,
     looks_up_keys: bool,
-) -> Result<(Option<Arc<Principal>>, Option<String>), InvalidArgument> {
+) -> Result<ExplainedClient, InvalidArgument> {
     let directory = &*snapshot.directory;
     let chain = plan.map_or(&snapshot.unmatched, |plan| &plan.chain);
     if let Some(name) = &request.consumer {
         let unknown = || InvalidArgument::new("consumer", &format!("there is no consumer '{name}'"));
-        return Ok((Some(directory.find_by_id_or_username(name).ok_or_else(unknown)?), None));
+        let consumer = directory.find_by_id_or_username(name).ok_or_else(unknown)?;
+        return Ok(ExplainedClient { consumer: Some(consumer), ..ExplainedClient::default() });
     }
     let key_auth = chain.applicable(None).find(|instance| looks_up_keys && &*instance.name == "key-auth");
     let entity = key_auth.and_then(|it| ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::PLUGINS, it.id)));
     let Some((place, keys)) = entity.and_then(|entity| sent_key(entity.doc().get("config")?, request)) else {
         let note =
             "the plugins for single consumers and groups are left out: name the consumer (--consumer) to see them";
-        return Ok((None, chain.depends_on_consumer().then(|| note.to_owned())));
+        let note = chain.depends_on_consumer().then(|| note.to_owned());
+        return Ok(ExplainedClient { note, ..ExplainedClient::default() });
     };
     let credential = keys.iter().find_map(|key| valid_credential(directory, key, unix_s()));
-    let consumer = credential.map(|credential| Arc::clone(&credential.consumer));
+    let consumer = credential.as_ref().map(|credential| Arc::clone(&credential.consumer));
     let note = match consumer {
         Some(_) => format!("the consumer is the owner of the API key in {place}"),
         None => format!("the API key in {place} is unknown or has expired, so key-auth does not accept it"),
     };
-    Ok((consumer, Some(note)))
+    let credential = credential.map(|credential| credential.reference.id);
+    Ok(ExplainedClient { consumer, credential, key_auth: key_auth.map(|instance| instance.id), note: Some(note) })
 }
 
 /// Returns where `key-auth` with this config finds a key, and the readings of the key in their order.

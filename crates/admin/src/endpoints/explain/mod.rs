@@ -2,7 +2,10 @@
 //!
 //! The route, the plugins and the targets are determined by the code that serves requests.
 
+mod conditions;
 mod consumer;
+mod earlier;
+mod fields;
 mod probes;
 mod request;
 mod scoped;
@@ -22,8 +25,10 @@ use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
 use tidegate_core::balancer::selector::{ChoiceInput, Selector};
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::chain::blocked::BlockRefusal;
+use tidegate_core::plugin::chain::conditions::OnRoute;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::kinds::plugin::CONDITION;
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
 use tidegate_snapshot::affinity::{AffinityRequest, TargetKey, target_key};
@@ -36,11 +41,13 @@ use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
 use crate::answers::explanation::{
-    ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation, HostOrTarget, OtherRoute, ReplacedPlugin,
-    RouteLoss, RoutedRequest,
+    ConditionOutcome, ExplainedCondition, ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation,
+    HostOrTarget, OtherRoute, ReplacedPlugin, RouteLoss, RoutedRequest,
 };
 use crate::answers::shared::NamedEntity;
 use crate::caller::Caller;
+use crate::endpoints::explain::conditions::ChainWalk;
+use crate::endpoints::explain::consumer::ExplainedClient;
 use crate::endpoints::explain::request::ExplainedRequest;
 use crate::handles::AdminHandles;
 use crate::rollouts::{header, notice};
@@ -126,13 +133,27 @@ fn explanation(
     let query = request.route_query();
     let found = snapshot.find(&query);
     let plan = found.as_ref().map(|found| &**found.plan);
-    let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
-    let (consumer, note) = consumer::find(snapshot, ledger, plan, request, looks_up_keys)?;
-    let consumer = consumer.as_deref();
+    let walk = ChainWalk { snapshot, ledger, team, plan, request };
+    let mut client = consumer::find(snapshot, ledger, plan, request, looks_up_keys)?;
+    let mut walked = walk.run(&client);
+    if walked.skips_login && (client.consumer.is_some() || client.key_auth.is_some()) {
+        let note = "a condition skips the login, so the credential is not checked and names no consumer";
+        client = ExplainedClient { note: Some(note.to_owned()), ..ExplainedClient::default() };
+        walked = walk.run(&client);
+    }
+    let consumer = client.consumer.as_deref();
+
+    let mut plugins = Vec::new();
+    let mut cache = None;
+    for &(instance, on_route) in &walked.instances {
+        let mut shown = plugin(instance, on_route, ledger, plan.map(|it| it.route_id), consumer.map(|it| it.id));
+        shown.condition = walked.evaluated.remove(&instance.id).or(shown.condition);
+        cache = cache.or_else(|| cache_use(instance, shown.outcome(), plan?, request));
+        plugins.push(shown);
+    }
+    let skipped = plugins.extract_if(.., |plugin| plugin.outcome() == ConditionOutcome::False).collect();
+
     let service = plan.and_then(|plan| plan.service.as_ref());
-    let route_id = plan.map(|plan| plan.route_id);
-    let consumer_id = consumer.map(|consumer| consumer.id);
-    let plugins: Vec<_> = chain.applicable_to(consumer_id, &snapshot.directory.groups).collect();
     let target = found.as_ref().zip(service);
     let upstream = target.map(|(found, service)| upstream(snapshot, found, service, consumer, request));
     let result = match found.as_ref().and_then(|found| snapshot.evaded_route(&query, found)) {
@@ -141,9 +162,10 @@ fn explanation(
             Err("status 500: the route cannot be served: an operator sees why".into())
         }
         Some(other) => Err(format!("status 400: once it is decoded, the path belongs to the route {}", other.route_id)),
-        None => result(plan, request),
+        None => result(plan, request, walked.failure),
     };
-    let result = block(snapshot, consumer.filter(|_| plan.is_some()), request).map_or(result, Err);
+    let identified = if plan.is_some() && !walked.fails_before_login { consumer } else { None };
+    let result = block(snapshot, identified, request).map_or(result, Err);
     Ok(Explanation {
         request: RoutedRequest {
             method: request.method.clone(),
@@ -154,12 +176,13 @@ fn explanation(
         route: plan.map(route),
         service: service.map(|service| NamedEntity { id: service.id, name: service.name.as_deref().map(Into::into) }),
         consumer: consumer.map(|it| NamedEntity { id: it.id, name: it.username.as_deref().map(Into::into) }),
-        note,
+        note: client.note,
         is_forwarded: result.is_ok(),
         result: result.map_or_else(|refusal| refusal, str::to_owned),
         candidates: candidates(snapshot, ledger, plan, request, team),
-        cache: plan.and_then(|plan| cache(&plugins, plan, request)),
-        plugins: plugins.iter().map(|instance| plugin(instance, ledger, route_id, consumer_id)).collect(),
+        cache,
+        plugins,
+        skipped,
         upstream,
         rollout: None,
     })
@@ -176,23 +199,43 @@ fn block(snapshot: &Snapshot, consumer: Option<&Principal>, request: &ExplainedR
     Some(format!("status 403: {}, once a plugin has identified the consumer", BlockRefusal(id)))
 }
 
-fn cache(plugins: &[&Instance], plan: &RoutePlan, request: &ExplainedRequest) -> Option<String> {
-    let cache = plugins.iter().find_map(|instance| instance.plugin.as_stand_in())?;
-    Some(cache.explain(Some(plan.route_id), &request.method.parse().ok()?, &request.path, &request.headers))
+/// Returns `None` unless the instance is a cache. `outcome`: that of its condition.
+fn cache_use(
+    instance: &Instance,
+    outcome: ConditionOutcome,
+    plan: &RoutePlan,
+    request: &ExplainedRequest,
+) -> Option<String> {
+    let cache = instance.plugin.as_stand_in()?;
+    let text = cache.explain(Some(plan.route_id), &request.method.parse().ok()?, &request.path, &request.headers);
+    Some(match outcome {
+        ConditionOutcome::True => text,
+        ConditionOutcome::False => "not used, because its condition is false".to_owned(),
+        ConditionOutcome::Error => "not used, because its condition fails".to_owned(),
+        ConditionOutcome::Unknown => format!("if its condition is true: {text}"),
+    })
 }
 
 fn route(plan: &RoutePlan) -> NamedEntity {
     NamedEntity { id: plan.route_id, name: plan.route_name.as_deref().map(Into::into) }
 }
 
-/// Returns what happens to the request after the plugins, in words: an error if it is not forwarded.
-fn result(plan: Option<&RoutePlan>, request: &ExplainedRequest) -> Result<&'static str, String> {
+/// Returns what happens to the request after the plugins, in words: an error if it is not forwarded. `failure`: that of a
+/// condition.
+fn result(
+    plan: Option<&RoutePlan>,
+    request: &ExplainedRequest,
+    failure: Option<String>,
+) -> Result<&'static str, String> {
     let Some(plan) = plan else { return Err("status 404: no Route matched with those values".to_owned()) };
     if let Some(reason) = &plan.build_error {
         return Err(format!("status 500: the route cannot be served: {reason}"));
     }
     if plan.protocols.https_only() && !request.is_https {
         return Err(format!("status {}: the route needs HTTPS", plan.https_redirect_status_code.as_u16()));
+    }
+    if let Some(failure) = failure {
+        return Err(failure);
     }
     if plan.protocols.any_grpc() {
         return Ok("forwarded if it is a gRPC request, else status 415");
@@ -244,22 +287,31 @@ pub(crate) fn has_disabled_service(route: &Entity, ledger: &Ledger) -> bool {
     service.is_some_and(|service| service.doc().get("enabled").is_some_and(|enabled| enabled == false))
 }
 
-/// Returns a plugin instance with its scope, and with the instances that it replaces for a consumer on a route.
+/// Returns a plugin instance with its scope, and with the instances that it replaces for a consumer on a route. Its
+/// condition has the value that the route alone gives it.
 pub(crate) fn plugin(
     instance: &Instance,
+    on_route: OnRoute<'_>,
     ledger: &Ledger,
     route: Option<Uuid>,
     consumer: Option<Uuid>,
 ) -> ExplainedPlugin {
+    let value = match on_route {
+        OnRoute::Runs => ConditionOutcome::True,
+        OnRoute::Skipped(_) => ConditionOutcome::False,
+        OnRoute::Pending(_) => ConditionOutcome::Unknown,
+    };
     ledger.read(|catalog| {
         let draft = Draft::new(catalog, unix_s());
         let replaced = review::replaced_by(&draft, instance.id, route, consumer).into_iter();
+        let text = catalog.get(Kind::PLUGINS, instance.id).and_then(|entity| entity.text_member(CONDITION));
         ExplainedPlugin {
             name: instance.name.clone(),
             id: instance.id,
             priority: instance.priority,
             scope: scope_of(&draft, instance.id),
             replaces: replaced.map(|id| ReplacedPlugin { id, scope: scope_of(&draft, id) }).collect(),
+            condition: text.map(|text| ExplainedCondition { text: text.into(), value: value.into(), reason: None }),
         }
     })
 }

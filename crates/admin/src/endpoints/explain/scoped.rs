@@ -19,11 +19,12 @@ pub(super) fn reply(team: Option<&TeamView>, mut explained: Explanation) -> Repl
     if explained.consumer.take_if(|consumer| !team.has(Kind::CONSUMERS, consumer.id)).is_some() {
         hidden.push("the consumer");
     }
-    let plugins = Vec::from_iter(explained.plugins.extract_if(.., |plugin| !team.has(Kind::PLUGINS, plugin.id)));
+    let mut plugins = Vec::from_iter(explained.plugins.extract_if(.., |plugin| !team.has(Kind::PLUGINS, plugin.id)));
     if !plugins.is_empty() {
         hidden.push("further plugins that run");
     }
-    for plugin in &mut explained.plugins {
+    plugins.extend(explained.skipped.extract_if(.., |plugin| !team.has(Kind::PLUGINS, plugin.id)));
+    for plugin in explained.plugins.iter_mut().chain(&mut explained.skipped) {
         plugin.replaces.retain(|replaced| team.has(Kind::PLUGINS, replaced.id));
     }
     explained.cache.take_if(|_| plugins.iter().any(|plugin| plugin.name.starts_with("proxy-cache")));

@@ -3,6 +3,7 @@
 //! The plugin chains of the snapshot say which instances run, and `PluginFacts` what each of them does. The path is not
 //! below `/routes`, where every segment is the name of a route.
 
+mod exemption;
 mod plugins;
 mod row;
 mod source;

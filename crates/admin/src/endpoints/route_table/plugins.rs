@@ -13,7 +13,7 @@ use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_facts::PluginFacts;
 use tidegate_entity::kind::plugin_facts::stranger::{Stranger, StrangerFate};
-use tidegate_entity::kinds::plugin::is_for_streams_only;
+use tidegate_entity::kinds::plugin::{CONDITION, is_for_streams_only};
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_plugins::bundled::runs_for_streams;
 use tidegate_plugins::installed;
@@ -193,6 +193,7 @@ impl StoredPlugin {
             scope: self.scope().to_owned(),
             summary: self.facts.summary(self.config()),
             remark: self.facts.loophole(self.config()).map(str::to_owned),
+            condition: self.entity.text_member(CONDITION).map(Into::into),
         };
         self.shown.get_or_init(describe).clone()
     }

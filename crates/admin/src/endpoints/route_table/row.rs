@@ -9,7 +9,7 @@ use tidegate_entity::{Entity, Kind};
 use tidegate_plugins::installed;
 use tidegate_snapshot::plan::RoutePlan;
 
-use crate::answers::route_table::{ListedRoute, RouteExposure, RouteMatches, RoutePlugin};
+use crate::answers::route_table::{ListedRoute, RouteAccess, RouteExposure, RouteMatches, RoutePlugin};
 use crate::answers::shared::NamedEntity;
 use crate::endpoints::route_table::plugins::StoredPlugin;
 use crate::endpoints::route_table::survey::RouteSurvey;
@@ -30,6 +30,9 @@ pub(super) fn of(survey: &RouteSurvey<'_>, route: &Entity, verdict: AccessVerdic
         reason: verdict.reason,
         ..ListedRoute::default()
     };
+    if verdict.access == RouteAccess::Protected && !verdict.admitted.is_none() {
+        row.except = Some(verdict.admitted.to_string());
+    }
     let mut hidden = Vec::new();
 
     if let Some(plan) = survey.plan(route) {
@@ -41,7 +44,12 @@ pub(super) fn of(survey: &RouteSurvey<'_>, route: &Entity, verdict: AccessVerdic
         }
         row.plugins = running.iter().filter(|it| it.is_visible).map(|it| shown_running(survey, it)).collect();
         row.inactive = inactive(survey, route, plan, &running);
-        if !is_for_streams(plan) {
+        if is_for_streams(plan) {
+            // A plugin runs for all streams, whatever its condition says.
+            for plugin in &mut row.plugins {
+                plugin.condition = None;
+            }
+        } else {
             row.per_consumer = survey.plugins.personal(route);
             row.per_consumer.retain(|it| it.consumers + it.groups > 0 && is_protection(&it.name));
         }
@@ -88,21 +96,25 @@ fn inactive(
     plan: &RoutePlan,
     running: &[Rc<StoredPlugin>],
 ) -> Vec<RoutePlugin> {
+    let in_scope = plan.chain.in_scope(None, &survey.snapshot.directory.groups);
+    let selected = Vec::from_iter(in_scope.iter().filter_map(|(instance, _)| survey.plugins.get(instance.id)));
     let mut attached = survey.plugins.general(route);
     attached.retain(|it| it.is_visible && is_protection(&it.name) && running.iter().all(|other| other.id != it.id));
-    let shown = |it: &Rc<StoredPlugin>| RoutePlugin { remark: Some(why_inactive(it, plan, running)), ..it.shown() };
+    let shown = |it: &Rc<StoredPlugin>| RoutePlugin { remark: Some(why_inactive(it, plan, &selected)), ..it.shown() };
     attached.iter().map(shown).collect()
 }
 
-fn why_inactive(plugin: &StoredPlugin, plan: &RoutePlan, running: &[Rc<StoredPlugin>]) -> String {
+/// `selected`: the instances with the narrowest scopes, also if their conditions skip them.
+fn why_inactive(plugin: &StoredPlugin, plan: &RoutePlan, selected: &[Rc<StoredPlugin>]) -> String {
     let layer = plugin.facts.layer(plugin.config());
-    let replacement = running.iter().find(|it| it.name == plugin.name && it.facts.layer(it.config()) == layer);
+    let replacement = selected.iter().find(|it| it.name == plugin.name && it.facts.layer(it.config()) == layer);
     match replacement {
         _ if !plugin.is_enabled() => "it is disabled".to_owned(),
         _ if is_for_streams(plan) && !plugin.runs_for_streams() => "it does not run for streams".to_owned(),
         _ if !is_for_streams(plan) && !plugin.runs_for_requests() => {
             "its protocols are only those of streams".to_owned()
         }
+        Some(other) if other.id == plugin.id => "its condition is false on this route".to_owned(),
         Some(other) if other.is_visible => format!("the instance of the {} replaces it", other.scope()),
         Some(_) => "an instance outside the scope of this token replaces it".to_owned(),
         None => "it is stored without effect".to_owned(),

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tidegate_entity::declarative;
+use tidegate_entity::syntax::condition::PluginCondition;
 use tidegate_plugins::bundled;
 
 use super::*;
@@ -197,4 +198,59 @@ fn the_instances_of_customers_are_only_counted() {
     let route = row(json!({"paths": ["/"]}), plugins);
     assert!(route.plugins.is_empty() && route.inactive.is_empty());
     assert_eq!(json!(route.per_consumer), json!([{"name": "rate-limiting-advanced", "consumers": 2, "groups": 1}]));
+}
+
+fn exception(route: Value, condition: &str) -> Option<String> {
+    row(route, json!([{"name": "key-auth", "condition": condition}])).except
+}
+
+#[test]
+fn an_exception_is_the_opposite_of_what_the_route_leaves_of_a_condition() {
+    let check = |condition: &str, expected: &str| {
+        let route = json!({"methods": ["GET", "POST"]});
+        assert_eq!(exception(route, condition).as_deref().unwrap_or("-"), expected, "{condition}");
+    };
+    check("http.method != 'OPTIONS'", "-");
+    check("http.method != 'GET' // reads\n", "http.method == 'GET'");
+    check("route.name == 'r' ? http.path.startsWith('/a') : true", "!http.path.startsWith('/a')");
+    check("default(http.headers.a.contains('b'), false)", "default(!http.headers.a.contains('b'), true)");
+    check(
+        "http.path != '/a' && (http.host != 'b' || net.dst.port < 2)",
+        "http.path == '/a' || (http.host == 'b' && !(net.dst.port < 2))",
+    );
+    for test in [
+        r"http.path in ['/a', '/it\'s']",
+        r"http.path.matches('^/v\\d+')",
+        "http.path_segments.exists(x, ['a', http.host].all(xx, x != xx && (x == 'a' || has(http.queries['a-b']))))",
+        "(size(http.path_segments[0]) - (net.dst.port - 1)) > 2",
+        "(http.host == 'a' ? has(kong.ctx.shared.a.b) : false)",
+    ] {
+        check(&format!("!({test})"), test);
+    }
+}
+
+#[test]
+fn a_further_exception_applies_to_the_whole_condition() {
+    for existing in [
+        "route.name == 'r'",
+        "route.name == 'r' || false",
+        "route.name == 'r' ? true : false",
+        "true\n|| false // why",
+        "default(route.name == 'r' || 'a' in route.tags, true) // why",
+    ] {
+        let extended = PluginCondition::parse(existing).unwrap().text_with("http.path != '/a'");
+        assert_eq!(exception(json!({"paths": ["/"]}), &extended).as_deref(), Some("http.path == '/a'"), "{extended}");
+    }
+}
+
+#[test]
+fn a_skipped_instance_still_replaces_a_wider_one() {
+    let plugins = json!([{"name": "key-auth"}, {"name": "key-auth", "service": "s", "condition": "route.name != 'r'"}]);
+    let route = row(json!({"paths": ["/"]}), plugins);
+    let expected = [
+        "key-auth (global): the instance of the service replaces it",
+        "key-auth (service): its condition is false on this route",
+    ];
+    assert!(route.is_open_by_mistake() && route.plugins.is_empty());
+    assert_eq!(remarks(&route.inactive), expected);
 }

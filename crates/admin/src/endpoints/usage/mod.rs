@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use serde_json::{Value, json};
+use tidegate_access::right::Right;
 use tidegate_admin_http::reply::Reply;
 use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_ms;
@@ -114,7 +115,12 @@ async fn execute(
     let rows = |credits: &Credits| {
         let row = |reading: &ConsumptionReading| {
             let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
-            reading.row(credits, &plugin.map_or(Value::Null, |plugin| plugin.doc().into()))
+            let mut row = reading.row(credits, &plugin.map_or(Value::Null, |plugin| plugin.doc().into()));
+            // The answer to a credit is stored with it, where tokens that may not read plugins can read it.
+            if action != ConsumptionAction::Show || !caller.identity.has(Right::of_kind(Kind::PLUGINS), false) {
+                row.plugin.condition = None;
+            }
+            row
         };
         ConsumptionList {
             data: readings.iter().map(row).collect(),

@@ -13,15 +13,20 @@ use tidegate_base::order::Order;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::chain::Instance;
+use tidegate_core::plugin::chain::conditions::OnRoute;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::exchange::details::WithoutConnection;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::syntax::condition::field::ConditionField;
+use tidegate_entity::syntax::condition::source::ConditionBudget;
+use tidegate_entity::syntax::condition::value::ConditionValue;
 use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::{AnyPeriod, Counters};
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
+use crate::condition_fields;
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError, ConsumptionSelection};
 use crate::endpoints::usage::token_users::{TokenUsers, distance_from_last_limit, is_in_use, was_credited_under};
 use crate::endpoints::usage::user_names;
@@ -168,11 +173,13 @@ impl MeterSearch {
                 continue;
             }
             for instance in instances(plan) {
-                if !finished.insert(instance.id)
+                if finished.contains(&instance.id)
                     || plugin.as_ref().is_some_and(|key| **key != *instance.name && *key != instance.id.to_string())
+                    || self.is_exempt(instance, plan)
                 {
                     continue;
                 }
+                finished.insert(instance.id);
                 for meter in credentials.iter().flat_map(|id| self.ask(instance, plan, &request, id.copied())) {
                     if meter.limit_by.iter().any(|attribute| ["route", "service"].contains(attribute)) {
                         finished.remove(&instance.id);
@@ -192,6 +199,24 @@ impl MeterSearch {
             }
         }
         Ok(found)
+    }
+
+    /// Whether the condition of an instance is false for all requests of the selected client on a route.
+    fn is_exempt(&self, instance: &Instance, plan: &RoutePlan) -> bool {
+        let OnRoute::Pending(condition) = plan.chain.on_route(instance) else { return false };
+        let directory = &self.snapshot.directory;
+        let consumer = self.selection.consumer.and_then(|id| directory.find_consumer(id));
+        let mut known = condition_fields::of_route(plan);
+        if let Some(consumer) = &consumer {
+            known = condition_fields::with_consumer(known, consumer);
+            if !self.users.claims_groups() {
+                known = condition_fields::with_groups(known, consumer, directory);
+            }
+        }
+        if let Some(ip) = self.selection.ip.filter(|ip| ip.prefix_length.is_none()) {
+            known = known.with(ConditionField::SourceIp, ConditionValue::Address(ip.address.to_canonical()));
+        }
+        condition.runs_for(&known, &ConditionBudget::default()) == Ok(false)
     }
 
     pub(super) fn ask(

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use serde_json::Value;
 use tidegate_cluster::core::view::{Cluster, MemberState};
+use tidegate_entity::kinds::plugin::CONDITION;
 use tidegate_limits::counter::consumption::credits::{Credit, Credits};
 use tidegate_limits::counter::consumption::{CountQuery, NodeCounts};
 use tidegate_limits::counter::{AnyWindow, Consistency, Counters, WindowCounts};
@@ -123,8 +124,9 @@ impl ConsumptionReading {
             used = used.max(meter.limit.saturating_sub(remaining));
         }
         let instance_name = plugin["instance_name"].as_str().map(str::to_owned);
+        let condition = plugin[CONDITION].as_str().map(str::to_owned);
         ConsumptionRow {
-            plugin: CountingPlugin { id: *plugin_id, name: plugin_name.clone(), instance_name },
+            plugin: CountingPlugin { id: *plugin_id, name: plugin_name.clone(), instance_name, condition },
             route: EntityId::of(&plugin["route"]),
             service: EntityId::of(&plugin["service"]),
             limit_by: meter.limit_by.join("+"),

@@ -61,7 +61,7 @@ pub(super) struct ConsumptionSelection {
 #[derive(Clone, Copy)]
 pub(crate) struct ClientIp {
     pub address: IpAddr,
-    prefix_length: Option<u8>,
+    pub prefix_length: Option<u8>,
 }
 
 impl ClientIp {

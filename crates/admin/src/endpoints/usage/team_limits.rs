@@ -81,6 +81,7 @@ impl<'a> TeamLimits<'a> {
     pub(super) fn redact(&self, row: &mut ConsumptionRow) {
         if !self.team.has(Kind::PLUGINS, row.plugin.id) {
             row.plugin.instance_name = None;
+            row.plugin.condition = None;
         }
         if row.counted == 0 {
             row.user = None;

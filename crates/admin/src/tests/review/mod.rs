@@ -1,5 +1,6 @@
 //! The warnings about requests that lose a protection.
 
+mod conditions;
 mod examples;
 mod holes;
 

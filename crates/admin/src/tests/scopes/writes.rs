@@ -26,6 +26,8 @@ pub(super) const SECOND_TEAMS: [Party; 4] = [
 pub(super) const PATHS: [&str; 5] = ["/shop", "/shop/refunds", "/shop-admin", "/blog", "/docs"];
 const HOSTS: [&str; 6] = ["api.a.test", "www.a.test", "*.a.test", "api.*", "api.a.test:8443", "b.test"];
 const ALLOW_LISTS: [&[&str]; 3] = [&["127.0.0.1"], &["127.0.0.2"], &["127.0.0.1", "127.0.0.2"]];
+/// Each depends only on the route, so that the chain of a route shows its value.
+const CONDITIONS: [&str; 4] = ["route.name != 'up'", "route.name in ['up', 'pay']", "service.name != 'up'", "false"];
 const BACKENDS: [&str; 6] = ["127.0.0.1", "127.0.0.2", "pool-1", "pool-2", "pool-3", "pool-4"];
 
 pub(super) struct RandomWrites<'a> {
@@ -74,7 +76,12 @@ impl RandomWrites<'_> {
         let is_guard = party == OPERATOR && self.random.chance(0.5);
         let (kind, doc) = match if is_guard { 0 } else { self.random.below(20) } {
             0..6 => (Kind::PLUGINS, self.plugin(party)),
-            6..14 => (Kind::ROUTES, self.route(party)),
+            6..12 => (Kind::ROUTES, self.route(party)),
+            12..14 => {
+                let mut route = self.route(party);
+                route["name"] = self.random.pick(&["up", "pay", "other"]).into();
+                (Kind::ROUTES, route)
+            }
             14..17 => (Kind::SERVICES, self.service()),
             17 => (Kind::UPSTREAMS, json!({"name": self.random.pick(&BACKENDS[2..])})),
             18 => return self.target(party),
@@ -118,7 +125,8 @@ impl RandomWrites<'_> {
 
     fn service(&mut self) -> Value {
         let random = &mut self.random;
-        json!({"host": random.pick(&BACKENDS), "port": random.pick(&[80, 81]), "enabled": random.chance(0.7)})
+        let name = random.chance(0.15).then_some("up");
+        json!({"name": name, "host": random.pick(&BACKENDS), "port": random.pick(&[80, 81]), "enabled": random.chance(0.7)})
     }
 
     fn target(&mut self, party: Party) -> Option<Value> {
@@ -170,6 +178,7 @@ impl RandomWrites<'_> {
             if name == "key-auth" { "" } else { self.random.pick(&["", "", "", "", "consumer", "consumer_group"]) };
 
         let mut plugin = json!({"name": name, "config": config, "enabled": self.random.chance(0.9)});
+        plugin["condition"] = self.random.chance(0.25).then(|| self.random.pick(&CONDITIONS)).into();
         for field in ["route", "service", "consumer", "consumer_group"] {
             let kind = Kind::named(&format!("{field}s")).unwrap();
             let is_set = fields.contains(&field) || field == audience;

@@ -10,7 +10,7 @@ use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
 use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 
-use crate::facts::{NAMES_CONSUMER, server_of, without_tokens};
+use crate::facts::{NAMES_CONSUMER, identity_headers_and, server_of, without_tokens};
 use crate::openid_connect::community::NO_DISCOVERY;
 
 /// Maximum number of old patterns that are compared with each new one, so that long lists take no quadratic time.
@@ -35,7 +35,7 @@ pub static FACTS: PluginFacts = PluginFacts {
     reach: Reach::OwnRequests,
     secrets: SecretUse::PassesOn,
     skips_streams: false,
-    forwarding: Some(Forwarding { identity_headers, ..NAMES_CONSUMER }),
+    forwarding: Some(Forwarding { identity_headers, removed_headers, ..NAMES_CONSUMER }),
     protection: Some(Protection {
         kind: ProtectionKind::Authentication,
         summary,
@@ -78,6 +78,12 @@ fn identity_headers(config: ConfigView<'_>) -> Vec<&str> {
     }
     headers.push("X-Credential-Identifier");
     without_tokens(headers)
+}
+
+/// The plugin also removes the headers that it is told not to set.
+fn removed_headers(config: ConfigView<'_>) -> Vec<&str> {
+    let fields = ["userinfo_header_name", "id_token_header_name", "access_token_header_name"];
+    identity_headers_and(fields.into_iter().filter_map(|field| config.text(field)).collect())
 }
 
 fn summary(config: ConfigView<'_>) -> String {

@@ -373,7 +373,7 @@ impl PluginChain {
         }
     }
 
-    fn selected_instances<'c>(&'c self, run: &'c ChainRun) -> impl Iterator<Item = &'c Instance> {
+    pub fn selected_instances<'c>(&'c self, run: &'c ChainRun) -> impl Iterator<Item = &'c Instance> {
         run.selected.iter().filter_map(|selected| self.instance(*selected))
     }
 

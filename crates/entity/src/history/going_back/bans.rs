@@ -1,10 +1,12 @@
 //! Keeps the blocks, and the bans of single consumers.
 //!
 //! Any change of a consumer's ACLs, memberships and plugins may be a ban: a group can be allowed or denied, and a plugin can
-//! refuse or replace a stricter one. So such a change is undone only if that cannot give access.
+//! refuse or replace a stricter one. So such a change is undone only if that cannot give access. The same holds for the
+//! names and tags of consumers and credentials, if a condition reads them.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::catalog::draft::Draft;
 use crate::declare::rules::value_at;
@@ -13,6 +15,10 @@ use crate::history::going_back::terms::StayReason;
 use crate::history::states::is_same;
 use crate::kind::Kind;
 use crate::stored::Entity;
+use crate::stored::known_fields::KnownFields;
+use crate::syntax::condition::PluginCondition;
+use crate::syntax::condition::field::ConditionField;
+use crate::syntax::condition::source::ConditionBudget;
 
 /// The kinds with which a consumer can be banned.
 const BANNING: [Kind; 3] = [Kind::ACLS, Kind::CONSUMER_GROUP_CONSUMERS, Kind::PLUGINS];
@@ -29,6 +35,8 @@ struct AccessRules {
     replaceable: BTreeSet<(String, Option<PlanKey>)>,
     /// Whether a login finds consumers by their names, so that they need no credential.
     finds_names: bool,
+    /// The conditions that read who the client is, by their text.
+    conditions: BTreeMap<Arc<str>, Arc<PluginCondition>>,
 }
 
 pub(super) fn keep_bans(plan: &mut ReturnPlan, draft: &Draft<'_>) {
@@ -42,6 +50,14 @@ pub(super) fn keep_bans(plan: &mut ReturnPlan, draft: &Draft<'_>) {
     });
 
     leave_out(plan, |plan, kind, planned| {
+        if (kind == Kind::CONSUMERS || kind.is_credential()) && planned.current.is_some() && planned.earlier.is_some() {
+            let field = if kind == Kind::CONSUMERS { ConditionField::Consumer } else { ConditionField::Credential };
+            let [current, earlier] =
+                [&planned.current, &planned.earlier].map(|it| KnownFields::default().with_entity(field, it.as_deref()));
+            if rules.may_exempt(&current, &earlier) {
+                return Some(StayReason::Ban);
+            }
+        }
         if kind == Kind::CONSUMERS {
             let names = |consumer: &Entity| ["username", "custom_id"].map(|member| text(consumer, member));
             let regains_name = planned.current.as_deref().map(names) != Some(names(planned.earlier.as_deref()?));
@@ -77,10 +93,21 @@ impl AccessRules {
             _ => is_set("config.consumer_claim") || is_set("config.consumer_claims"),
         };
 
+        if let Ok(Some(condition)) = plugin.condition()
+            && condition.fields().iter().any(ConditionField::is_of_login)
+        {
+            self.conditions.insert(Arc::clone(condition.text()), condition);
+        }
+
         let consumer = parent(plugin, Kind::CONSUMERS);
         if is_current || consumer.is_none() {
             self.replaceable.insert((name.to_owned(), consumer));
         }
+    }
+
+    /// Whether a condition may skip its plugin for more requests of a client whose fields change.
+    fn may_exempt(&self, from: &KnownFields<'_>, to: &KnownFields<'_>) -> bool {
+        self.conditions.values().any(|it| !it.covers(it, [to, from], &ConditionBudget::default()))
     }
 
     /// Whether going back gives the consumer no access that it lacks now.
@@ -100,7 +127,13 @@ impl AccessRules {
             Some(group) if self.groups_with_plugins.contains(&group) => return false,
             Some((kind, id)) => {
                 let earlier = plan.get(&(kind, id)).and_then(|group| group.earlier.clone());
-                draft.get(kind, id).into_iter().chain(earlier).map(|group| text(&group, "name")).collect()
+                let states = Vec::from_iter(draft.get(kind, id).into_iter().chain(earlier));
+                let [member, outsider] = [&states[..], &[]].map(|groups| KnownFields::default().with_groups(groups));
+                let (from, to) = if planned.creates() { (outsider, member) } else { (member, outsider) };
+                if self.may_exempt(&from, &to) {
+                    return false;
+                }
+                states.iter().map(|group| text(group, "name")).collect()
             }
             None => vec![text(entity, "group")],
         };

@@ -1,6 +1,7 @@
 //! The kind `plugins`: each entity is one configured instance of a plugin. The plugin's own declaration
 //! (`PluginDeclaration`) describes the fields of `config`.
 
+pub(crate) mod condition_scope;
 pub(crate) mod plan_overlaps;
 
 use std::ops::RangeInclusive;

@@ -44,6 +44,11 @@ impl<'a> Evaluation<'a> {
         }
     }
 
+    /// Returns the value of a part of the condition that is outside all loops.
+    pub(super) fn truth_of(&self, term: &'a Term) -> Result<bool, Undecided> {
+        self.truth(term, None)
+    }
+
     fn truth(&self, term: &'a Term, bindings: Bindings<'a>) -> Result<bool, Undecided> {
         self.budget.spend(VALUE_COST)?;
         match term {

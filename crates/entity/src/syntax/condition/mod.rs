@@ -12,12 +12,15 @@ mod check;
 mod evaluate;
 pub mod field;
 mod grammar;
+mod implication;
+pub mod mentions;
 mod mistake;
 mod readings;
 pub mod source;
 mod traps;
 mod tree;
 pub mod value;
+pub mod wording;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -25,6 +28,7 @@ use std::sync::{Arc, Mutex, Weak};
 use tidegate_base::lock::Lock;
 
 use crate::syntax::condition::field::ConditionField;
+use crate::syntax::condition::mentions::FieldMentions;
 use crate::syntax::condition::source::{ConditionBudget, FieldSource, Undecided};
 use crate::syntax::condition::tree::Tree;
 
@@ -85,8 +89,23 @@ impl PluginCondition {
         readings::holds(&self.tree, source, budget, true)
     }
 
+    /// Whether this condition provably skips only requests that `other` skips too. Each has its own source, which must
+    /// not know the path, a header or an argument, because these have several readings.
+    pub fn covers(&self, other: &Self, [own, others]: [&dyn FieldSource; 2], budget: &ConditionBudget) -> bool {
+        implication::covers([(&self.tree, own), (&other.tree, others)], budget)
+    }
+
+    /// Returns the constants with which the condition tests a field.
+    pub fn mentions(&self, field: &ConditionField) -> FieldMentions {
+        let mut mentions = FieldMentions::default();
+        if let Some(slot) = self.fields().iter().position(|other| other == field) {
+            mentions.collect(&self.tree.root, slot);
+        }
+        mentions
+    }
+
     /// Returns warnings about the parts that are valid, but cannot do what their author expects.
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         traps::warnings(&self.tree)
     }
 

@@ -16,12 +16,29 @@ pub(super) fn warnings(tree: &Tree) -> Vec<String> {
         let found = constants.iter().find_map(|constant| Some((constant, why_never_equal(field, constant)?)));
         warnings.extend(found.map(|(constant, fix)| format!("in the condition, {field} is never {constant}: {fix}")));
     }
+    warnings.extend(terms.iter().filter_map(|term| wrong_junction(tree, term)));
     if tree.fallback.is_none() {
         let untested = |slot: &usize| terms.iter().all(|term| term.tested_slot() != Some(*slot));
         let slots = terms.iter().flat_map(|term| needed_slots(tree, term)).filter(untested);
         warnings.extend(slots.filter_map(|slot| absence_warning(&tree.fields[slot])));
     }
     warnings.into_iter().collect()
+}
+
+/// Returns a warning for `x != A || x != B`, which is always true, and for `x == A && x == B`, which never is.
+fn wrong_junction(tree: &Tree, term: &Term) -> Option<String> {
+    let (both, operator, outcome) = match term {
+        Term::Or(both) => (both, BinaryOperator::NotEqual, "always true: join exceptions with &&"),
+        Term::And(both) => (both, BinaryOperator::Equal, "never true: join alternatives with ||"),
+        _ => return None,
+    };
+    let (slot, one) = both[0].comparison()?;
+    let (other_slot, other) = both[1].comparison()?;
+    let has_operator = both.iter().all(|part| matches!(part, Term::Binary(own, _) if *own == operator));
+    if !has_operator || slot != other_slot || one == other {
+        return None;
+    }
+    Some(format!("in the condition, the two tests of {} together are {outcome}", tree.fields[slot]))
 }
 
 /// Returns the fix if no request can give the field this value.

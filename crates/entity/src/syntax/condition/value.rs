@@ -69,7 +69,7 @@ impl<'a> ConditionValue<'a> {
     }
 
     /// Returns a copy that borrows nothing.
-    pub(super) fn detached(&self) -> ConditionValue<'static> {
+    pub fn detached(&self) -> ConditionValue<'static> {
         match self {
             Self::Null => ConditionValue::Null,
             Self::Bool(value) => ConditionValue::Bool(*value),

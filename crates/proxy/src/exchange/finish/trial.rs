@@ -31,5 +31,5 @@ pub(in crate::exchange) fn end(record: &ExchangeRecord, now: Instant) {
     let consumer = record.plugins.state().consumer;
     let units = record.plugins.settlement().map_or(0, |settlement| settlement.units());
     let end = WatchedEnd { status: record.outcome(), is_whole, depth, failed, consumer, units };
-    record.plugins.snapshot().end_in_trial(watched, &end, now);
+    record.plugins.snapshot().end_in_trial_with(watched, &end, &record.plugins.selected_ids(), now);
 }

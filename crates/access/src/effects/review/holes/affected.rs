@@ -16,6 +16,7 @@ use crate::effects::review::holes::servers::{
     Address, ServiceHost, hosts_beside_upstream, hosts_reaching, upstream_host,
 };
 use crate::effects::review::intent::RouteIntent;
+use crate::effects::review::skips;
 use crate::effects::transition::WriteSide::{After, Before};
 use crate::effects::transition::changes;
 
@@ -50,6 +51,9 @@ pub(super) fn routes(analysis: &Analysis<'_>) -> Result<AffectedRoutes, Harm> {
             let routes = states.iter().flatten().flat_map(|(place, _)| write.routes_within(*place));
             affected.extend(routes.filter_map(|it| Some((it.route?, (edit.kind, edit.id)))));
         }
+    }
+    for (edit, place) in skips::relabelled_routes(analysis)? {
+        affected.extend(place.route.map(|route| (route, (edit.kind, edit.id))));
     }
     for edit in write.edits(Kind::SERVICES).filter(|edit| changes(edit, SERVICE_FIELDS)) {
         affected.extend(write.attachments_of(edit.id).filter_map(|it| Some((it.route?, (edit.kind, edit.id)))));

@@ -8,6 +8,7 @@ use tidegate_base::pace;
 use tidegate_core::router::flavor::RouteOrder;
 use tidegate_entity::catalog::arrival_index::{RouteArrival, RouteClass};
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_facts::PluginFacts;
 use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
@@ -20,9 +21,11 @@ use uuid::Uuid;
 
 use crate::area::{RouteArea, strings};
 use crate::effects::attached::AttachedPlugin;
+use crate::effects::labels;
 use crate::effects::review::holes::servers::Address;
-use crate::effects::review::holes::way::{Joining, replace_expression};
+use crate::effects::review::holes::way::Joining;
 use crate::effects::review::passage::restricts;
+use crate::effects::review::variants::{Coverage, replace_expression};
 
 /// The members of a route, besides its service, on which its arrival depends.
 const ROUTE_MEMBERS: &[&str] = &["protocols", "paths", "expression", "strip_path", "path_handling"];
@@ -44,6 +47,8 @@ struct Locating<'d> {
     /// By a hash of the plugin's members. Most routes have plugins with the same few configs.
     plugins: HashMap<u64, Option<Outline>>,
     services: HashMap<Uuid, Option<ServedBy>>,
+    /// The plugins with a condition, by their route or else their service. `None` has the global ones.
+    conditional: HashMap<Option<Uuid>, Vec<AttachedPlugin>>,
 }
 
 #[derive(Clone)]
@@ -55,7 +60,16 @@ struct ServedBy {
 
 /// The `Locator` of the index.
 pub(super) fn locate(draft: &Draft<'_>, routes: &[Uuid], add: &mut dyn FnMut(Uuid, RouteArrival)) {
-    let mut locating = Locating { draft, plugins: HashMap::new(), services: HashMap::new() };
+    let mut locating =
+        Locating { draft, plugins: HashMap::new(), services: HashMap::new(), conditional: HashMap::new() };
+    for id in draft.plugins_with_condition(&[PluginPlace::Global, PluginPlace::Attached]) {
+        if let Some(plugin) = draft.get(Kind::PLUGINS, id).and_then(|it| AttachedPlugin::read(&it, false))
+            && can_matter(plugin.facts)
+        {
+            let owner = plugin.attachment.route.or(plugin.attachment.service);
+            locating.conditional.entry(owner).or_default().push(plugin);
+        }
+    }
     for id in routes.iter().copied() {
         pace::yield_point();
         if let Some(arrival) = locating.arrival(id) {
@@ -75,7 +89,7 @@ impl Outline {
         let stranger = Stranger::default();
         let fate = plugin.facts.fate_of(&stranger, plugin.config());
         let guest = if let StrangerFate::PassesAs(guest) = &fate { Some(guest) } else { None };
-        let path = plugin.forwarded_path();
+        let path = if plugin.condition.is_some() { plugin.occasional_path() } else { plugin.forwarded_path() };
 
         let mut hasher = DefaultHasher::new();
         // A plugin with a route and a service runs only while that route has that service.
@@ -83,6 +97,7 @@ impl Outline {
         (&plugin.name, plugin.traffic, required_service).hash(&mut hasher);
         (std::mem::discriminant(&fate), guest, restricts(plugin, &stranger)).hash(&mut hasher);
         (std::mem::discriminant(&path), plugin.identity_headers()).hash(&mut hasher);
+        plugin.condition.as_ref().map(|it| (it.text(), plugin.forwarded_path())).hash(&mut hasher);
         Self { hash: hasher.finish(), path }
     }
 }
@@ -98,7 +113,7 @@ impl Locating<'_> {
         let is_expression = replace_expression(&mut members);
         let own = self.plugins_of(id);
         // The rotation tells a plugin of the route from the same plugin of the service.
-        let plugins = own.hash.rotate_left(1) ^ service.plugins.hash;
+        let plugins = own.hash.rotate_left(1) ^ service.plugins.hash ^ self.conditions_on(&route, &service.entity);
         let class = RouteClass { host: service.address.host_hash(), port: service.address.port, plugins };
 
         let joining = Joining::of(&members, &service.entity, RouteOrder::ByPriority);
@@ -124,6 +139,20 @@ impl Locating<'_> {
         });
         let beginnings = beginnings.iter().map(|beginning| beginning.as_bytes().into()).collect();
         Some(RouteArrival { class, family, beginnings })
+    }
+
+    /// Returns a hash of what a route makes of the conditions of its plugins.
+    fn conditions_on(&self, route: &Entity, service: &Entity) -> u64 {
+        let owners = [Some(route.id()), Some(service.id()), None];
+        let mut sum = 0_u64;
+        for plugin in owners.iter().filter_map(|owner| self.conditional.get(owner)).flatten() {
+            let labels = labels::of_route(route, Some(service));
+            let mut hasher = DefaultHasher::new();
+            (&plugin.name, plugin.rank(), plugin.runs(&labels).ok()).hash(&mut hasher);
+            Coverage::of(plugin, Some(route), &labels).hash(&mut hasher);
+            sum = sum.wrapping_add(hasher.finish());
+        }
+        sum
     }
 
     /// `None` for a disabled service.
@@ -160,7 +189,7 @@ impl Locating<'_> {
         }
         let mut hasher = DefaultHasher::new();
         plugin.reference("route").is_some().hash(&mut hasher);
-        plugin.hash_members(&["name", "enabled", "protocols", "service", "config"], &mut hasher);
+        plugin.hash_members(&["name", "enabled", "protocols", "service", "config", "condition"], &mut hasher);
         let key = hasher.finish();
         if let Some(known) = self.plugins.get(&key) {
             return known.clone();

@@ -101,7 +101,8 @@ pub(super) fn check_intentions(analysis: &Analysis<'_>) -> Result<(), Harm> {
 pub(super) fn can_exist(analysis: &Analysis<'_>) -> bool {
     let state = analysis.write.after.draft;
     let places = [PluginPlace::Attached, PluginPlace::Consumer, PluginPlace::Group];
-    let mut names = places.into_iter().flat_map(|place| state.plugin_names(place));
+    let conditional = analysis.plugins.conditional().iter().map(|it| it.name.as_str());
+    let mut names = places.into_iter().flat_map(|place| state.plugin_names(place)).chain(conditional);
     names.any(|name| installed::facts(name).protection_kind().is_some_and(|kind| kind != ProtectionKind::Limit))
 }
 

@@ -5,7 +5,6 @@
 
 use tidegate_base::order::Order;
 use tidegate_core::router::flavor::RouteOrder;
-use tidegate_entity::syntax::path;
 
 use crate::effects::harm::Harm;
 use crate::effects::request_set::RequestSet;
@@ -13,10 +12,9 @@ use crate::effects::review::analysis::Analysis;
 use crate::effects::review::example::{ExampleRequest, hosts_for};
 use crate::effects::review::finding::{Hole, HoleFix};
 use crate::effects::review::holes::way::{Joining, Way};
+use crate::effects::review::variants::{ANY_METHOD, normalised};
 use crate::effects::transition::WriteSide::After;
 
-/// The methods that are tried if neither route names any.
-const ANY_METHOD: [&str; 5] = ["GET", "POST", "DELETE", "PUT", "PATCH"];
 /// What is tried after a sample of a route's paths, because a third route may have the sample itself.
 const PATH_ENDS: [&str; 4] = ["", "/x", "/x/y", "x"];
 /// Maximum number of the methods, and of the hosts of one route, that are tried.
@@ -39,8 +37,8 @@ struct Door<'w> {
     joining: &'w Joining,
 }
 
-/// Tests the request to the open route, and its path at the server.
-pub(super) type Wanted<'w> = &'w dyn Fn(&ExampleRequest, &str) -> Result<bool, Harm>;
+/// Tests the requests to the open and to the protected route, and their path at the server.
+pub(super) type Wanted<'w> = &'w dyn Fn([&ExampleRequest; 2], &str) -> Result<bool, Harm>;
 
 impl RoutePair<'_> {
     pub(super) fn find(&self, is_wanted: Wanted<'_>) -> Result<Option<Hole>, Harm> {
@@ -143,10 +141,14 @@ impl RoutePair<'_> {
             }
             let users =
                 self.requests_to(protected, &clients[1], &protected.paths_towards(&arrival, false), &arrival)?;
-            let Some(like) = self.first_routed(self.protected, users, &|_| Ok(true))? else { continue };
-            if let Some(example) = self.first_routed(self.open, strangers, &|it| is_wanted(it, &arrival))? {
-                let whole_paths = doors.map(|door| door.whole_path());
-                return Ok(Some(Hole { example, like, arrival, fix: self.fix(doors)?, whole_paths }));
+            for like in users {
+                if self.analysis.examples.gets(After, self.protected.id(), &like)?
+                    && let Some(example) =
+                        self.first_routed(self.open, &strangers, &|it| is_wanted([it, &like], &arrival))?
+                {
+                    let whole_paths = doors.map(|door| door.whole_path());
+                    return Ok(Some(Hole { example, like, arrival, fix: self.fix(doors)?, whole_paths }));
+                }
             }
         }
         Ok(None)
@@ -163,7 +165,7 @@ impl RoutePair<'_> {
         for (door, clients) in sides {
             let samples = door.set.sample_paths();
             let paths = PATH_ENDS.iter().flat_map(|end| samples.iter().map(move |sample| format!("{sample}{end}")));
-            self.add_arrivals(&mut arrivals, door, clients, paths)?;
+            self.add_arrivals(&mut arrivals, door, clients, paths.chain(door.way.tested_paths.iter().cloned()))?;
         }
 
         // A regex may match only after the path of the other door, as `/.*\.png` does after `/admin`.
@@ -222,12 +224,12 @@ impl RoutePair<'_> {
     fn first_routed(
         &self,
         way: &Way,
-        requests: Vec<ExampleRequest>,
+        requests: &[ExampleRequest],
         is_wanted: &dyn Fn(&ExampleRequest) -> Result<bool, Harm>,
     ) -> Result<Option<ExampleRequest>, Harm> {
         for request in requests {
-            if self.analysis.examples.gets(After, way.id(), &request)? && is_wanted(&request)? {
-                return Ok(Some(request));
+            if self.analysis.examples.gets(After, way.id(), request)? && is_wanted(request)? {
+                return Ok(Some(request.clone()));
             }
         }
         Ok(None)
@@ -235,6 +237,9 @@ impl RoutePair<'_> {
 
     /// Returns the smallest change after which the two routes have no hole.
     fn fix(&self, [open, protected]: [Door<'_>; 2]) -> Result<HoleFix, Harm> {
+        if self.open.id() == self.protected.id() {
+            return Ok(HoleFix::KeepOpenPath);
+        }
         if open.beginning().len() > protected.beginning().len() {
             return Ok(HoleFix::Declare);
         }
@@ -307,11 +312,8 @@ impl Door<'_> {
             tails.extend(["/x", "/x/"]);
         }
         let samples = self.set.sample_paths();
-        tails.iter().flat_map(|tail| samples.iter().map(move |sample| normalised(&format!("{sample}{tail}")))).collect()
+        let paths =
+            tails.iter().flat_map(|tail| samples.iter().map(move |sample| normalised(&format!("{sample}{tail}"))));
+        paths.chain(self.way.tested_paths.iter().cloned()).collect()
     }
-}
-
-/// Returns a path as the router gets it.
-fn normalised(path: &str) -> String {
-    String::from_utf8_lossy(&path::normalise(format!("/{path}").as_bytes())).into_owned()
 }

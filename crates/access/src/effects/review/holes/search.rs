@@ -12,10 +12,12 @@ use tidegate_entity::catalog::arrival_index::{RouteArrival, RouteClass};
 use tidegate_entity::catalog::arrivals::Arrivals;
 use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
+use tidegate_entity::syntax::condition::field::ConditionField;
 use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::harm::Harm;
+use crate::effects::labels;
 use crate::effects::review::analysis::Analysis;
 use crate::effects::review::example::ExampleRequest;
 use crate::effects::review::finding::Hole;
@@ -24,6 +26,7 @@ use crate::effects::review::holes::pair::RoutePair;
 use crate::effects::review::holes::servers::hosts_beside;
 use crate::effects::review::holes::way::Way;
 use crate::effects::review::passage::Passage;
+use crate::effects::review::variants::Variants;
 use crate::effects::transition::WriteSide::{self, After, Before};
 use crate::effects::transition::{Attachment, STEP_COST};
 
@@ -123,6 +126,10 @@ impl<'s> HoleSearch<'s> {
         let skips_wider = obeys_tags && own.way.intent.is_public;
 
         let mut holes = Vec::new();
+        // With a condition on the path, a route can offer its own protected paths.
+        if !own.way.tested_paths.is_empty() && own.passage.path == ForwardedPath::Unchanged {
+            holes.extend(self.hole_between([&own; 2], selection)?);
+        }
         let mut seen = BTreeSet::from([route]);
         for class in rivals {
             for other in self.near(class.key, arrival, skips_wider) {
@@ -145,12 +152,17 @@ impl<'s> HoleSearch<'s> {
     pub(in crate::effects::review) fn forgeable_headers(&self, route: Uuid) -> Result<Vec<String>, Harm> {
         let Some(arrival) = self.arrivals.of_route(route) else { return Ok(Vec::new()) };
         let own = self.passage(After, route)?;
-        if !own.is_open() || !own.path.reaches_service() {
+        if !own.weakest().is_open() || !own.path.reaches_service() {
             return Ok(Vec::new());
         }
 
+        // A login or a restriction removes its headers also from a request that skips it.
+        let place = self.analysis.write.served(After, route).unwrap_or_default();
+        let labels = labels::at(self.analysis.write, After, place);
+        let mut removing = self.analysis.plugins.selected(After, place, PluginAudience::All)?;
+        removing.retain(|it| it.facts.controls_access() || it.runs(&labels) == Ok(true));
         let mut known =
-            Vec::from_iter(own.running.iter().flat_map(|it| [it.identity_headers(), it.removed_headers()].concat()));
+            Vec::from_iter(removing.iter().flat_map(|it| [it.identity_headers(), it.removed_headers()].concat()));
         let mut forgeable = Vec::new();
         let classes = self.classes_beside(route, arrival.class)?;
         let forwarding = classes.iter().filter(|class| class.passage.path.reaches_service());
@@ -202,7 +214,7 @@ impl<'s> HoleSearch<'s> {
     fn depends_on_guest(&self, passage: &Passage) -> bool {
         let Some(guest) = passage.guest else { return false };
         let is_local = |plugin: &Rc<AttachedPlugin>| {
-            plugin.attachment != Attachment::default()
+            (plugin.attachment != Attachment::default() || plugin.condition.is_some())
                 && plugin.facts.protection_kind() == Some(ProtectionKind::Restriction)
         };
         passage.running.iter().any(is_local)
@@ -213,7 +225,41 @@ impl<'s> HoleSearch<'s> {
     fn member(&self, route: Uuid, class: &Class) -> Result<Option<Member>, Harm> {
         let is_shared = class.is_uniform && !matches!(class.passage.path, ForwardedPath::Fixed(_));
         let passage = if is_shared { Rc::clone(&class.passage) } else { Rc::new(self.passage(After, route)?) };
-        Ok(Way::read(self.analysis.write, After, route, &passage.path)?.map(|way| Member { way, passage }))
+        let Some(mut way) = Way::read(self.analysis.write, After, route, &passage.path)? else { return Ok(None) };
+        let testing = Vec::from_iter(
+            passage.running.iter().map(Rc::as_ref).filter(|it| it.tests(|field| *field == ConditionField::Path)),
+        );
+        if !testing.is_empty() {
+            way.tested_paths = Variants::new(Some(&way.route), &testing).values(&ConditionField::Path);
+        }
+        Ok(Some(Member { way, passage }))
+    }
+
+    fn passage_of(&self, request: &ExampleRequest, side: WriteSide, route: Uuid) -> Result<Passage, Harm> {
+        let write = self.analysis.write;
+        Passage::of_request(
+            write,
+            &self.analysis.plugins,
+            (side, write.served(side, route).unwrap_or_default()),
+            request,
+        )
+    }
+
+    /// Returns a protection that only the second of two requests meets, each on its own route.
+    fn evaded(
+        &self,
+        routes: [Uuid; 2],
+        [example, like]: [&ExampleRequest; 2],
+    ) -> Result<Option<Rc<AttachedPlugin>>, Harm> {
+        // Whoever exempts `/health` does not mean to protect `/health/`.
+        if routes[0] == routes[1] && example.path.trim_end_matches('/') == like.path.trim_end_matches('/') {
+            return Ok(None);
+        }
+        let open = self.passage_of(example, After, routes[0])?;
+        if !open.path.reaches_service() {
+            return Ok(None);
+        }
+        Ok(open.lacks(&self.passage_of(like, After, routes[1])?).cloned())
     }
 
     fn passage(&self, side: WriteSide, route: Uuid) -> Result<Passage, Harm> {
@@ -230,31 +276,39 @@ impl<'s> HoleSearch<'s> {
 
         let allows_exceptions = intent.is_public && !selection.ignores_tags;
         let pair = RoutePair { analysis: self.analysis, open: &open.way, protected: &protected.way, allows_exceptions };
-        let is_wanted = |request: &ExampleRequest, arrival: &str| {
-            Ok(!selection.only_new || !self.has_passed_before([open, protected], request, arrival)?)
+        let routes = [open.way.id(), protected.way.id()];
+        let is_wanted = |requests: [&ExampleRequest; 2], arrival: &str| {
+            if selection.only_new && self.has_passed_before([open, protected], requests[0], arrival)? {
+                return Ok(false);
+            }
+            Ok(self.evaded(routes, requests)?.is_some())
         };
         let has_expression = open.way.is_expression || protected.way.is_expression;
         // For a rollout or a scope, `moves` and `routing` assume the worst of an expression anyway.
         let outranking = if has_expression && !selection.only_new { pair.find_outranking()? } else { None };
         let evidence = match outranking {
-            Some(request) => Some(Evidence::Outranking(request)),
-            None if [open, protected].iter().any(|it| it.passage.path == ForwardedPath::Unknown) => {
+            Some(request) if self.evaded(routes, [&request; 2])?.is_some() => Some(Evidence::Outranking(request)),
+            _ if [open, protected].iter().any(|it| it.passage.path == ForwardedPath::Unknown) => {
                 pair.may_overlap(open.passage.path != ForwardedPath::Unknown).then_some(Evidence::None)
             }
-            None => pair.find(&is_wanted)?.map(|hole| Evidence::Arrivals(Box::new(hole))),
+            _ => pair.find(&is_wanted)?.map(|hole| Evidence::Arrivals(Box::new(hole))),
         };
         let Some(evidence) = evidence else { return Ok(None) };
 
         // The passage of a class has the plugins of one of its members, so the finding needs that of this route.
-        let guarded = self.passage(After, protected.way.id())?;
-        let Some(lost) = open.passage.lacks(&guarded) else { return Ok(None) };
+        let lost = match &evidence {
+            Evidence::Arrivals(hole) => self.evaded(routes, [&hole.example, &hole.like])?,
+            Evidence::Outranking(request) => self.evaded(routes, [request; 2])?,
+            Evidence::None => open.passage.may_lack(&self.passage(After, routes[1])?).cloned(),
+        };
+        let Some(lost) = lost else { return Ok(None) };
         if selection.only_foreign && !lost.is_foreign {
             return Ok(None);
         }
         Ok(Some(FoundHole {
             open: open.way.id(),
             protected: protected.way.id(),
-            lost: Rc::clone(lost),
+            lost,
             is_wide_open: open.passage.is_open(),
             evidence,
         }))
@@ -274,7 +328,7 @@ impl<'s> HoleSearch<'s> {
         else {
             return Ok(false);
         };
-        let passage = self.passage(Before, route)?;
+        let passage = self.passage_of(request, Before, route)?;
         let Some(way) = Way::read(write, Before, route, &passage.path)? else { return Ok(false) };
 
         let hosts = hosts_beside(write.before.draft, &service);
@@ -283,7 +337,7 @@ impl<'s> HoleSearch<'s> {
             class.is_some_and(|it| hosts.contains(&(it.host, None)) || hosts.contains(&(it.host, Some(it.port))));
         Ok(has_server
             && passage.path < ForwardedPath::Unknown
-            && passage.is_within(&open.passage)
+            && passage.is_within(&self.passage_of(request, After, route)?)
             && way.arrival(self.analysis, request)?.as_deref() == Some(arrival)
             && self.analysis.examples.gets(Before, route, request)?)
     }
@@ -298,7 +352,7 @@ impl Selection {
             ForwardedPath::Unknown => self.includes_possible,
             ForwardedPath::Answered | ForwardedPath::Diverted => false,
         };
-        is_judged && open.lacks(protected).is_some()
+        is_judged && open.may_lack(protected).is_some()
     }
 }
 

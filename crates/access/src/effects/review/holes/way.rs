@@ -4,8 +4,6 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use serde_json::json;
-use tidegate_core::router::expression::outline::outline;
 use tidegate_core::router::flavor::RouteOrder;
 use tidegate_core::router::{RouteRule, Router};
 use tidegate_entity::declare::rules::value_at;
@@ -21,6 +19,7 @@ use crate::effects::request_set::{MATCH_FIELDS, RequestSet};
 use crate::effects::review::analysis::Analysis;
 use crate::effects::review::example::{ExampleRequest, needs_tls};
 use crate::effects::review::intent::RouteIntent;
+use crate::effects::review::variants::replace_expression;
 use crate::effects::transition::{STEP_COST, ScopedWrite, WriteSide};
 
 pub(super) struct Way {
@@ -33,6 +32,8 @@ pub(super) struct Way {
     /// One set for each alternative of each path. They all have the first host.
     pub paths: Vec<RequestSet>,
     pub joining: Joining,
+    /// Paths of the route that the conditions of its plugins may tell apart.
+    pub tested_paths: Vec<String>,
     side: WriteSide,
     /// A router with only this route.
     router: OnceCell<Router>,
@@ -80,6 +81,7 @@ impl Way {
             needs_tls: needs_tls(&members),
             paths,
             joining,
+            tested_paths: Vec::new(),
             side,
             router: OnceCell::new(),
         }))
@@ -185,16 +187,4 @@ impl Joining {
         }
         String::from_utf8_lossy(&arrival).into_owned()
     }
-}
-
-/// Replaces the expression among the members of a route by its outline. Returns whether there was one.
-pub(super) fn replace_expression(route: &mut Doc) -> bool {
-    let Some(rule) = value_at(route, "expression").as_str().and_then(outline) else { return false };
-    let headers = Doc::from_iter(rule.headers.into_iter().map(|(name, values)| (name, json!(values))));
-    route.remove("expression");
-    for (field, values) in [("methods", rule.methods), ("hosts", rule.hosts), ("paths", rule.paths)] {
-        route.insert(field.to_owned(), json!(values));
-    }
-    route.insert("headers".to_owned(), headers.into());
-    true
 }

@@ -14,6 +14,7 @@ use tidegate_entity::Kind;
 use tidegate_entity::descriptions::of_kind;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::credentials::keyauth_credential::HASH_KEY;
+use tidegate_entity::kinds::plugin::CONDITION;
 use tidegate_entity::syntax::key_hash::is_stored_form;
 use tidegate_entity::validate::{foreign_id, foreign_key};
 use tidegate_plugins::descriptions::of_plugin;
@@ -31,7 +32,7 @@ use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::listing::EntityListing;
 use crate::console::pages::config::progress::{after_write, require_writable};
 use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, if_match, new_key, page_below};
-use crate::console::pages::config::{effects, plugin_choice};
+use crate::console::pages::config::{effects, exceptions, plugin_choice};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 
@@ -130,6 +131,12 @@ impl Editor<'_> {
         let Some(step @ ("review" | "save")) = visit.field(STEP) else {
             return self.form_page(&FormProblems::default(), focus.as_deref()).await;
         };
+        // Only before the review, so that no exception is saved unseen.
+        if step == "review"
+            && let Err(problems) = exceptions::expand(StoredEntities(visit), &mut self.entries)
+        {
+            return Ok(self.form_page(&problems, None).await?.status(StatusCode::BAD_REQUEST));
+        }
         let edited = self.entries.value(self.form, "", &self.base);
         let body = match self.body(&edited) {
             Ok(body) => body,
@@ -274,15 +281,18 @@ impl Editor<'_> {
     }
 
     async fn form_page(&self, problems: &FormProblems, focus: Option<&str>) -> Outcome {
-        let suggestions = self.suggestions().await?;
+        let exceptions = self.plugin.map(exceptions::fields).unwrap_or_default();
+        let suggestions = self.suggestions(&exceptions).await?;
         let shown = FormView { entries: &self.entries, problems, focus };
         let members = self.form.members();
         let leading = self.view.leading;
         let config = self.plugin.and_then(|_| members.iter().find(|field| field.name == "config"));
+        let condition = members.iter().find(|field| field.name == CONDITION);
         let url = service_url::field();
         let first = leading.iter().filter_map(|name| members.iter().chain([&url]).find(|field| field.name == *name));
-        let is_other =
-            |field: &&FormField| !leading.contains(&field.name) && config.is_none_or(|c| c.name != field.name);
+        let is_other = |field: &&FormField| {
+            !leading.contains(&field.name) && config.iter().chain(&condition).all(|it| it.name != field.name)
+        };
         let others: Vec<&FormField> = members.iter().filter(is_other).collect();
         let content = html! {
             // The key Enter presses the first button of a form.
@@ -304,6 +314,12 @@ impl Editor<'_> {
                     }
                     (shown.members("", first))
                 }
+                @if let Some(condition) = condition {
+                    (parts::card("Condition", html! {
+                        p.hint { "Write a condition, or enter exceptions. The review shows them as part of the condition." }
+                        (shown.members("", [condition].into_iter().chain(&exceptions)))
+                    }))
+                }
                 details.card open[others.iter().any(|field| shown.is_open(field, field.name))] {
                     summary { "More options" }
                     (shown.members("", others))
@@ -316,11 +332,13 @@ impl Editor<'_> {
     }
 
     /// Returns a `datalist` for each kind to which the form refers.
-    async fn suggestions(&self) -> Result<Markup, ApiAnswer> {
-        let mut listings = Vec::new();
-        for field in self.form.members() {
+    async fn suggestions(&self, exceptions: &[FormField]) -> Result<Markup, ApiAnswer> {
+        let mut listings = Vec::<EntityListing>::new();
+        for field in self.form.members().iter().chain(exceptions) {
             let FormControl::Reference(kind) = field.control else { continue };
-            if let Some(view) = KindView::of(kind) {
+            if let Some(view) = KindView::of(kind)
+                && listings.iter().all(|listing| listing.view.kind != kind)
+            {
                 listings.push(EntityListing::search(self.visit, view, None, "", |_, _| 0..SUGGESTIONS_MAX).await?);
             }
         }

@@ -1,12 +1,16 @@
 //! States what a write does to requests, where a comparison of values does not show that.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
+use std::sync::Arc;
 
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_entity::Kind;
 use tidegate_entity::kind::plugin_facts::PluginFacts;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
+use tidegate_entity::kinds::plugin::CONDITION;
+use tidegate_entity::stored::known_fields::KnownFields;
+use tidegate_entity::syntax::condition::PluginCondition;
 use tidegate_entity::validate::foreign_id;
 use tidegate_plugins::installed;
 use uuid::Uuid;
@@ -28,7 +32,12 @@ pub(super) fn of_write(stored: StoredEntities<'_>, view: &KindView, before: &Val
     let is_ended = is_active(before) && !is_active(after);
     let sentences = match view.kind {
         kind if kind == Kind::PLUGINS => {
-            scope_change(stored, view, before, after).into_iter().chain(first_login(stored, before, after)).collect()
+            let sentences = [
+                scope_change(stored, view, before, after),
+                first_login(stored, before, after),
+                condition_change(before, after),
+            ];
+            sentences.into_iter().flatten().collect()
         }
         kind if kind == Kind::BLOCKS && is_ended => {
             vec![html! { "This lifts the block. The client is then admitted again, unless it has another block." }]
@@ -82,6 +91,25 @@ fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, aft
     }
 }
 
+/// Says which requests a changed condition exempts.
+fn condition_change(before: &Value, after: &Value) -> Option<Markup> {
+    if !is_active(after) || (is_active(before) && before[CONDITION] == after[CONDITION]) {
+        return None;
+    }
+    let Some(condition) = condition_of(after) else {
+        return condition_of(before).map(|_| html! { "The plugin then also runs for the requests that were exempt." });
+    };
+    let exempt = condition.exception(&KnownFields::default());
+    if exempt.is_all() {
+        return Some(html! { "The plugin is then skipped for " strong { "all requests" } "." });
+    }
+    (!exempt.is_none()).then(|| html! { "The plugin is then skipped if " (parts::condition(&exempt.to_string())) "." })
+}
+
+fn condition_of(plugin: &Value) -> Option<Arc<PluginCondition>> {
+    PluginCondition::parse(plugin[CONDITION].as_str()?).ok()
+}
+
 /// Names the routes that get their first authentication plugin. The Admin API warns of those that lose a protection.
 fn first_login(stored: StoredEntities<'_>, before: &Value, after: &Value) -> Option<Markup> {
     let new = guarded_scope(after)?;
@@ -91,14 +119,25 @@ fn first_login(stored: StoredEntities<'_>, before: &Value, after: &Value) -> Opt
     }
     let plugins = stored.all(Kind::PLUGINS);
     let logins = plugins.iter().filter(|plugin| authenticates(&plugin.indexed_members().into()));
-    let guarded: HashSet<RouteScope> = logins.filter_map(|plugin| guarded_scope(&plugin.doc().into())).collect();
+    let mut guarded = HashMap::<RouteScope, Vec<_>>::new();
+    for login in logins.map(|plugin| Value::from(plugin.doc())) {
+        if let Some(scope) = guarded_scope(&login) {
+            guarded.entry(scope).or_default().push(condition_of(&login));
+        }
+    }
 
+    let condition = condition_of(after);
     let mut routes = stored.all(Kind::ROUTES);
     routes.retain(|route| {
         let id = Some(route.id());
         let service = route.reference("service");
         let scopes = [(None, None), (None, service), (id, None), (id, service)];
-        scopes.contains(&new) && !scopes.iter().any(|scope| guarded.contains(scope))
+        let skips = |condition: &PluginCondition| {
+            let service = service.and_then(|id| stored.entity(Kind::SERVICES, id));
+            condition.exception(&KnownFields::of_route(route, service.as_deref())).is_all()
+        };
+        let runs = |condition: &Option<Arc<PluginCondition>>| !condition.as_deref().is_some_and(skips);
+        scopes.contains(&new) && runs(&condition) && !scopes.iter().filter_map(|it| guarded.get(it)).flatten().any(runs)
     });
     (!routes.is_empty()).then(|| {
         html! {

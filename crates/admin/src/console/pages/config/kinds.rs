@@ -34,7 +34,7 @@ pub(crate) static GROUPS: &[(&str, &[KindView])] = &[
                 "plugin",
                 "Plugins",
                 &["name"],
-                &["instance_name", "service", "route", "consumer", "consumer_group"],
+                &["instance_name", "service", "route", "consumer", "consumer_group", "condition"],
             )
             .leading(&["service", "route", "consumer", "consumer_group", "enabled"]),
             view(Kind::UPSTREAMS, "upstream", "Upstreams", &["name"], &["algorithm", "hash_on"]).leading(&[

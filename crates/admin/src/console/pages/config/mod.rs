@@ -8,6 +8,7 @@ mod delete;
 mod detail;
 mod edit;
 mod effects;
+mod exceptions;
 pub(super) mod form;
 pub(super) mod kinds;
 mod list;

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use tidegate_entity::Kind;
 use uuid::Uuid;
 
-use crate::answers::explanation::ExplainedPlugin;
+use crate::answers::explanation::{ConditionOutcome, ExplainedPlugin};
 use crate::answers::traffic::FailureList;
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::request_rows::FAILURES_PATH;
@@ -42,9 +42,22 @@ pub(super) async fn cards(visit: &Visit, route: Uuid) -> Markup {
     }
 }
 
-/// Returns a table of plugins in the order in which they run.
-pub(crate) fn plugin_table(stored: StoredEntities<'_>, plugins: &[ExplainedPlugin]) -> Markup {
-    let rows = html! {
+/// Returns a table of plugins in the order in which they run, and the `skipped` ones.
+pub(crate) fn plugin_table(
+    stored: StoredEntities<'_>,
+    plugins: &[ExplainedPlugin],
+    skipped: &[ExplainedPlugin],
+) -> Markup {
+    let none = if stored.0.caller.identity.scope().is_some() { "None in the scope applies." } else { "None applies." };
+    html! {
+        @if plugins.is_empty() { p.muted { (none) } }
+        @else { (parts::table("Plugins in their order", &["In this order", "Scope", ">Priority"], rows(stored, plugins))) }
+        @if !skipped.is_empty() { (parts::table("Skipped plugins", &["Skipped", "Scope", ">Priority"], rows(stored, skipped))) }
+    }
+}
+
+fn rows(stored: StoredEntities<'_>, plugins: &[ExplainedPlugin]) -> Markup {
+    html! {
         @for plugin in plugins {
             tr {
                 td { (stored.link(Kind::PLUGINS, plugin.id)) }
@@ -56,12 +69,15 @@ pub(crate) fn plugin_table(stored: StoredEntities<'_>, plugins: &[ExplainedPlugi
                 }
                 td.num { (plugin.priority) }
             }
+            @if let Some(condition) = &plugin.condition {
+                // The page of a route is about no single request.
+                @let has_value = condition.value != ConditionOutcome::Unknown || condition.reason.is_some();
+                tr.continued { td colspan="3" {
+                    "Only if " (parts::condition(&condition.text))
+                    @if has_value { div { "Value: " strong { (parts::text(&condition.phrase())) } } }
+                } }
+            }
         }
-    };
-    let none = if stored.0.caller.identity.scope().is_some() { "None in the scope applies." } else { "None applies." };
-    html! {
-        @if plugins.is_empty() { p.muted { (none) } }
-        @else { (parts::table("Plugins in their order", &["In this order", "Scope", ">Priority"], rows)) }
     }
 }
 
@@ -69,13 +85,23 @@ pub(crate) fn plugin_table(stored: StoredEntities<'_>, plugins: &[ExplainedPlugi
 fn plugins(visit: &Visit, route: Uuid) -> Option<Markup> {
     let handles = visit.handles();
     let snapshot = handles.live.load()?;
-    let chain = &snapshot.plans().find(|plan| plan.route_id == route)?.chain;
+    let plan = snapshot.plans().find(|plan| plan.route_id == route)?;
+    let chain = &plan.chain;
     let is_seen =
         |id| visit.caller.identity.scope().is_none() || StoredEntities(visit).entity(Kind::PLUGINS, id).is_some();
-    let seen = chain.applicable(None).filter(|instance| is_seen(instance.id));
-    let plugins: Vec<_> = seen.map(|instance| plugin(instance, &handles.ledger, Some(route), None)).collect();
+    let seen =
+        chain.in_scope(None, &snapshot.directory.groups).into_iter().filter(|(instance, _)| is_seen(instance.id));
+    let mut plugins =
+        Vec::from_iter(seen.map(|(it, on_route)| plugin(it, on_route, &handles.ledger, Some(route), None)));
+    // A plugin runs for all streams, whatever its condition says.
+    if plan.protocols.is_empty() {
+        for plugin in &mut plugins {
+            plugin.condition = None;
+        }
+    }
+    let skipped = Vec::from_iter(plugins.extract_if(.., |plugin| plugin.outcome() == ConditionOutcome::False));
     let content = html! {
-        (plugin_table(StoredEntities(visit), &plugins))
+        (plugin_table(StoredEntities(visit), &plugins, &skipped))
         @if visit.caller.identity.scope().is_some() {
             p.hint { "Plugins outside the scope of your token may run, too." }
         } @else if chain.depends_on_consumer() {

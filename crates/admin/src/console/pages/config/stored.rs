@@ -12,6 +12,7 @@ use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::linked::LinkedEntities;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::plugin::CONDITION;
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
@@ -159,6 +160,10 @@ impl StoredEntities<'_> {
             if let Some(id) = foreign_id(&doc[field]) {
                 named[field] = self.key(parent, id).into();
             }
+        }
+        // Kong's files have `false` for no condition. As a text, it would be a condition that skips the plugin.
+        if let Some(condition) = named.get_mut(CONDITION).filter(|value| **value == false) {
+            *condition = Value::Null;
         }
         named
     }

@@ -108,6 +108,7 @@ fn table(visit: &Visit, client: &ClientSearch, counters: &[ConsumptionRow]) -> M
                         (visit.link(&format!("/console/config/plugins/{}", plugin.id), name))
                     } @else { (name) }
                     span.below { "by " (row.limit_by) @if let Some(unit) = &row.unit { ", " (parts::name(unit)) } }
+                    @if let Some(text) = &plugin.condition { p.hint.condition-note { "only if " (parts::condition(text)) } }
                 }
                 td { (cells::scope(visit, row.route, row.service)) }
                 td.wide {

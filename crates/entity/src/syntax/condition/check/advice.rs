@@ -37,8 +37,12 @@ pub(super) fn unknown_field(name: &str) -> String {
         return format!("{name} needs a fixed key: write {name}.my_key or {name}['my-key']");
     }
 
-    // The key of a map is no part of a misspelling.
     let key = name.rsplit('.').next().unwrap_or_default();
+    if matches!(key, "path" | "method" | "host") && name.matches('.').count() <= 1 {
+        return format!("unknown field {name}: did you mean http.{key}?");
+    }
+
+    // The key of a map is no part of a misspelling.
     let mut known = Vec::from_iter(NAMED.iter().map(|(name, _)| *name).chain([PATH_SEGMENTS]).map(str::to_owned));
     let key = if name.matches('.').count() > 1 { key } else { "NAME" };
     known.extend(MAPS.iter().map(|(map, _)| format!("{map}.{key}")));

@@ -16,6 +16,7 @@ const LONG_NAMES: &[&str] = &[
     "body",
     "cert",
     "cert_alt",
+    "condition",
     "content",
     "custom_fields_by_lua",
     "expression",
