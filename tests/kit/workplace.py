@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kit.database import Database
-from kit.fly import cgroups
+from kit.fly import cgroups, volumes
 from kit.fly.machines import App
 from kit.host import FOLDER, IS_ROOT, isolated, prepare_folder
 from kit.network import Network
@@ -89,5 +89,8 @@ def run_isolated(options: Namespace, month_left_s: int | None) -> int:
     with tempfile.TemporaryDirectory(dir=options.work) as disk:
         Path(disk).chmod(0o755)
         os.environ[DISK] = Path(disk).name
-        with isolated(sys.argv, has_cgroup=True, month_left_s=month_left_s) as process:
-            return process.wait()
+        try:
+            with isolated(sys.argv, has_cgroup=True, month_left_s=month_left_s) as process:
+                return process.wait()
+        finally:
+            volumes.remove_all(Path(disk))

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from kit.fly import gauges
+from kit.fly import gauges, volumes
 from kit.fly.cgroups import Cgroup
 from kit.fly.machines import App, Machine
 from kit.host import create_certificate, give, log_path
@@ -119,15 +119,16 @@ class Gateways:
 
     @contextlib.contextmanager
     def running(self, gateway: Gateway) -> Iterator[Target]:
-        gateway.start()
-        try:
-            cgroup = gauges.cgroup_of(gateway)
-            yield Target(gateway.ipv4, gateway.setup.protocol, cgroup, f"host{gateway.number}", gateway.log)
-            gauges.require_alive(gateway)
-        finally:
-            gateway.end()
-            self.app.started.discard(gateway)
-            run("find", gateway.volume, "-delete")
+        with volumes.limited(gateway):
+            gateway.start()
+            try:
+                cgroup = gauges.cgroup_of(gateway)
+                yield Target(gateway.ipv4, gateway.setup.protocol, cgroup, f"host{gateway.number}", gateway.log)
+                gauges.require_alive(gateway)
+            finally:
+                gateway.end()
+                self.app.started.discard(gateway)
+                run("find", gateway.volume, "-mindepth", 1, "-delete")
 
 
 def declarative() -> Document:

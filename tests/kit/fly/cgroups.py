@@ -1,4 +1,4 @@
-"""Limits the memory and the CPU time of Machines with cgroups of version 1 or 2. Needs root."""
+"""Limits the memory, the CPU time and the disk bandwidth of Machines with cgroups of version 1 or 2. Needs root."""
 
 import contextlib
 import shlex
@@ -52,6 +52,15 @@ class Cgroup(NamedTuple):
         if swap.exists():
             swap.write_text("0")
 
+    def limit_bandwidth(self, device: str, bytes_per_s: int) -> None:
+        """Limits reads and writes of the block device `MAJOR:MINOR`. In version 1, the limit outlasts the group."""
+        if self.is_version_2:
+            for ancestor in [self.cpu.parent.parent, self.cpu.parent]:
+                (ancestor / "cgroup.subtree_control").write_text("+io")
+            (self.cpu / "io.max").write_text(f"{device} rbps={bytes_per_s} wbps={bytes_per_s}")
+        else:
+            limit_version_1_bandwidth(device, bytes_per_s)
+
     def anonymous_bytes(self) -> int:
         """Returns the memory of all processes that the kernel cannot reclaim."""
         return counters(self.memory / "memory.stat")["anon" if self.is_version_2 else "rss"]
@@ -76,6 +85,16 @@ class Cgroup(NamedTuple):
                 remove_when_empty(members.parent)
 
 
+def limit_version_1_bandwidth(device: str, bytes_per_s: int) -> None:
+    """Limits a device in the root group and in that of this process, which Machines inherit. 0 lifts the limit.
+
+    Not in a group of the Machine, because version 1 charges the writeback of dirty pages to the root group.
+    """
+    for group in {ROOT / "blkio", ROOT / "blkio" / own_groups().get("blkio", "")}:
+        for direction in ["read", "write"]:
+            (group / f"blkio.throttle.{direction}_bps_device").write_text(f"{device} {bytes_per_s}")
+
+
 def remove_when_empty(group: Path) -> None:
     wait_for(f"{group} is empty", lambda: not (group / "cgroup.procs").read_text())
     group.rmdir()
@@ -85,13 +104,18 @@ def counters(file: Path) -> dict[str, int]:
     return {name: int(value) for name, value in map(str.split, file.read_text().splitlines())}
 
 
-def named(name: str) -> Cgroup:
-    """Returns the place of a group that belongs to this process."""
+def own_groups() -> dict[str, Path]:
+    """Returns the groups of this process by controller. That of version 2 has the empty name."""
     own: dict[str, Path] = {}
     for line in Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
         own |= dict.fromkeys(controllers.split(","), Path(path.lstrip("/")))
+    return own
 
+
+def named(name: str) -> Cgroup:
+    """Returns the place of a group that belongs to this process."""
+    own = own_groups()
     if "memory" in own:
         return Cgroup(ROOT / "memory" / own["memory"], ROOT / "cpu" / own["cpu"]).child(name)
     # In version 2, a group with processes cannot give controllers to children, so the new one is a sibling.
