@@ -50,7 +50,7 @@ pub fn without_dot_segment(rest: &[u8]) -> &[u8] {
 
 /// Reads eight bytes at a time. On paths of usual length, `memchr3` takes three times the instructions.
 #[inline]
-fn has_one_reading(path: &[u8]) -> bool {
+pub(crate) fn has_one_reading(path: &[u8]) -> bool {
     const EACH_BYTE: u64 = 0x0101_0101_0101_0101;
     let is_plain = |word: &[u8; 8]| {
         let zeros = |byte: u8| {

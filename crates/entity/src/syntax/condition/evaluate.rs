@@ -55,10 +55,44 @@ impl<'a> Evaluation<'a> {
             Term::Not(operand) => Ok(!self.truth(operand, bindings)?),
             Term::And(both) => decided_by(false, both.iter().map(|it| self.truth(it, bindings))),
             Term::Or(both) => decided_by(true, both.iter().map(|it| self.truth(it, bindings))),
-            _ => match &*self.computed(term, bindings)? {
-                Bool(value) => Ok(*value),
-                other => Err(self.failure(format_args!("expected a boolean, but got {}", self.describe(term, other)))),
+            _ => match self.simple_test(term) {
+                Some((holds, cost)) => self.budget.spend(cost).map(|()| holds),
+                None => self.computed_truth(term, bindings),
             },
+        }
+    }
+
+    /// Returns the result and the cost of a test of a field against a constant. Most conditions consist of such tests, which
+    /// need no intermediate value.
+    #[inline(always)]
+    fn simple_test(&self, term: &'a Term) -> Option<(bool, usize)> {
+        match term {
+            Term::Binary(operator, operands) => {
+                let [Term::Field(slot), Term::Constant(Text(constant))] = &**operands else { return None };
+                let Ok(Text(text)) = &self.inputs[*slot] else { return None };
+                let holds = match operator {
+                    BinaryOperator::Equal => text == constant,
+                    BinaryOperator::NotEqual => text != constant,
+                    BinaryOperator::StartsWith => text.starts_with(constant),
+                    BinaryOperator::EndsWith => text.ends_with(constant),
+                    _ => return None,
+                };
+                Some((holds, 2 * VALUE_COST + text.len() + constant.len()))
+            }
+            Term::Unary(UnaryOperator::InNetwork(network), operand) => {
+                let Term::Field(slot) = &**operand else { return None };
+                let Ok(ConditionValue::Address(address)) = &self.inputs[*slot] else { return None };
+                Some((network.contains(address), VALUE_COST))
+            }
+            _ => None,
+        }
+    }
+
+    #[inline(never)]
+    fn computed_truth(&self, term: &'a Term, bindings: Bindings<'a>) -> Result<bool, Undecided> {
+        match &*self.computed(term, bindings)? {
+            Bool(value) => Ok(*value),
+            other => Err(self.failure(format_args!("expected a boolean, but got {}", self.describe(term, other)))),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::syntax::condition::source::{ConditionBudget, FieldSource, Undecided};
 use crate::syntax::condition::tree::Tree;
 use crate::syntax::condition::value::ConditionValue;
 use crate::syntax::path::escape;
-use crate::syntax::path_readings::other_readings;
+use crate::syntax::path_readings::{has_one_reading, other_readings};
 
 /// A field with more than one reading.
 struct Ambiguity<'a> {
@@ -28,16 +28,27 @@ pub(super) fn holds(
     tries_all: bool,
 ) -> Result<bool, Undecided> {
     let mut inputs = SmallVec::<[Input<'_>; 4]>::new();
-    let mut ambiguities = Vec::new();
-    for (slot, field) in tree.fields.iter().enumerate() {
-        let mut input = source.value(field, budget);
-        if let Ok(value) = &mut input {
-            let others = split(field, value, source);
-            if tries_all && !others.is_empty() {
-                ambiguities.push(Ambiguity { slot, others });
-            }
-        }
+    let mut needs_split = false;
+    for field in &tree.fields {
+        let input = source.value(field, budget);
+        needs_split |= match (field, &input) {
+            (ConditionField::Path, Ok(ConditionValue::Text(path))) => !has_one_reading(path) || path.contains(&b'\n'),
+            (ConditionField::Header(_) | ConditionField::HeaderList(_) | ConditionField::Query(_), _) => true,
+            _ => false,
+        };
         inputs.push(input);
+    }
+    if !needs_split {
+        return Evaluation { tree, inputs: &inputs, budget }.result();
+    }
+
+    let mut ambiguities = Vec::new();
+    for (slot, (field, input)) in tree.fields.iter().zip(&mut inputs).enumerate() {
+        let Ok(value) = input else { continue };
+        let others = split(field, value, source);
+        if tries_all && !others.is_empty() {
+            ambiguities.push(Ambiguity { slot, others });
+        }
     }
     holds_in_any(tree, &mut inputs, &mut ambiguities, budget)
 }

@@ -27,18 +27,35 @@ pub(super) struct ExchangeFields<'e, 'a> {
 
 impl FieldSource for ExchangeFields<'_, '_> {
     fn value(&self, field: &ConditionField, budget: &ConditionBudget) -> Result<ConditionValue<'_>, Undecided> {
+        match field {
+            ConditionField::Path => Ok(Text(self.exchange.path.into())),
+            ConditionField::SourceIp => Ok(ConditionValue::Address(self.exchange.client_ip.to_canonical())),
+            _ => self.other_value(field, budget),
+        }
+    }
+
+    fn is_withheld(&self, header: &str) -> bool {
+        let is_listed =
+            self.exchange.request.fields().values(&CONNECTION).flat_map(members).any(|it| is_alias(it, header));
+        // Clients must list these two, and the proxy passes on what they ask for.
+        is_listed && !matches!(header, "upgrade" | "te")
+    }
+}
+
+impl<'e> ExchangeFields<'e, '_> {
+    /// Not inlined, so that the two most frequent fields do not pay for its stack frame.
+    #[inline(never)]
+    fn other_value(&self, field: &ConditionField, budget: &ConditionBudget) -> Result<ConditionValue<'e>, Undecided> {
         let exchange = self.exchange;
         let details = exchange.details;
         let address = |ip: IpAddr| ConditionValue::Address(ip.to_canonical());
         Ok(match field {
             ConditionField::Method => ConditionValue::text(exchange.method().as_str()),
             ConditionField::Host => ConditionValue::text(details.host().trim_end_matches('.').to_owned()),
-            ConditionField::Path => Text(exchange.path.into()),
             ConditionField::Header(name) | ConditionField::HeaderList(name) => self.header(name, budget)?,
             ConditionField::Query(name) | ConditionField::QueryList(name) => self.argument(name, budget)?,
             ConditionField::Protocol => ConditionValue::text(details.forwarded_scheme()),
             ConditionField::Sni => details.server_name().map_or(Null, ConditionValue::text),
-            ConditionField::SourceIp => address(exchange.client_ip),
             ConditionField::SourcePort => Int(details.peer_port().into()),
             ConditionField::DestinationIp => details.local_ip().map_or(Null, address),
             ConditionField::DestinationPort => Int(details.external_port().into()),
@@ -59,15 +76,6 @@ impl FieldSource for ExchangeFields<'_, '_> {
         })
     }
 
-    fn is_withheld(&self, header: &str) -> bool {
-        let is_listed =
-            self.exchange.request.fields().values(&CONNECTION).flat_map(members).any(|it| is_alias(it, header));
-        // Clients must list these two, and the proxy passes on what they ask for.
-        is_listed && !matches!(header, "upgrade" | "te")
-    }
-}
-
-impl<'e> ExchangeFields<'e, '_> {
     /// Returns the values of a header in all spellings that servers take for the same.
     fn header(&self, name: &str, budget: &ConditionBudget) -> Result<ConditionValue<'e>, Undecided> {
         let request = self.exchange.request;
