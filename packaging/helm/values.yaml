@@ -8,6 +8,11 @@ replicaCount: 3
 # Longer than the 15 s of the chart's hook and drain_timeout together.
 terminationGracePeriodSeconds: 50
 
+deployment:
+  prefixDir:
+    # Kubernetes evicts a pod beyond the chart's 256Mi, which the node cannot see. Buffered bodies take at most 16Gi.
+    sizeLimit: 20Gi
+
 env:
   # UDP, for IPv4 and IPv6. Without this value the chart sets "off".
   cluster_listen: "[::]:8005"
