@@ -179,6 +179,7 @@ impl ListenerResources {
         let mut extras = ProxyExtras::default();
         (extras.bodies, extras.streams) = (body_options(settings), self.stream_options(settings)?);
         extras.warms_connections = settings.node.warms_connections;
+        extras.ignores_cpu_lag = !settings.node.sheds_for_cpu;
         extras.charset = settings.proxy.charset.clone();
         extras.next_upstream = settings.next_upstream.clone();
         extras.error_templates = Arc::clone(&settings.error_templates);
@@ -218,7 +219,9 @@ impl ListenerResources {
 fn body_options(settings: &Settings) -> BodyOptions {
     BodyOptions {
         spool_folder: settings.node.prefix.clone(),
-        spool_bytes_max: BodyOptions::default().spool_bytes_max.max(settings.proxy.client_max_body_size),
+        spool_bytes_max: BodyOptions::default()
+            .spool_bytes_max
+            .max(settings.proxy.client_max_body_size.saturating_mul(4)),
         gzip: settings.proxy.gzip.clone(),
     }
 }

@@ -64,6 +64,8 @@ pub struct NodeSettings {
     pub(crate) tombstones_max: usize,
     /// Whether connections to far services are opened in advance.
     pub(crate) warms_connections: bool,
+    /// Whether clients take turns while a worker lacks CPU time.
+    pub(crate) sheds_for_cpu: bool,
     /// What Lua code in plugin configs can use.
     pub lua: Arc<LuaPolicy>,
     pub traces: TraceSettings,
@@ -163,6 +165,7 @@ impl NodeSettings {
             usage_len_max: reader.parsed("usage_max_size", "a size such as 500m or 20g", size),
             history: history_limits(reader),
             tombstones_max: reader.whole("tombstones_max", 1_000..=10_000_000).unwrap_or(0) as usize,
+            sheds_for_cpu: reader.flag("cpu_shedding"),
             warms_connections: reader.flag("upstream_warm_connections"),
             lua: Arc::new(lua_policy(reader)),
             traces: trace_settings(reader),

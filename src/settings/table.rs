@@ -100,6 +100,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("nginx_http_large_client_header_buffers", ValueType::Text, ""),
     supported("proxy_cache_memory_max", ValueType::Text, ""),
     supported("proxy_cache_body_max", ValueType::Text, ""),
+    supported("cpu_shedding", ValueType::Flag, "on"),
     supported("client_memory_max", ValueType::Text, ""),
     supported("connection_memory_max", ValueType::Text, "2m"),
     supported("error_default_type", MEDIA_TYPES, "text/plain"),

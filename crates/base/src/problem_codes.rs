@@ -31,6 +31,11 @@ declare! {
                   names these nodes",
         way_out: "Upgrade the nodes. They have stored the blocks, and enforce them from then on",
     }
+    BUFFERING_FULL = "buffering_full" {
+        meaning: "In at least 5 of the last 20 s, bodies have found no room in memory or under `prefix`. Their rest is \
+                  streamed, so slow clients occupy their services",
+        way_out: "Put `prefix` on a larger disk, which must be writable and no tmpfs, or free some space",
+    }
     BUILD_FAILED = "build_failed" {
         meaning: "The node cannot build an entity, for example because `{vault://env/x}` refers to a variable that it \
                   lacks. Requests that need the entity fail there. The sentence names the entity, and the log the reason",

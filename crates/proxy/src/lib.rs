@@ -10,6 +10,7 @@
 
 #[doc(hidden)]
 pub mod benchmark;
+mod buffering;
 mod cache;
 mod cause_notes;
 pub mod charset;
@@ -55,12 +56,12 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{oneshot, watch};
 use tokio_rustls::TlsAcceptor;
 
+use crate::buffering::spool::Spool;
 use crate::charset::ResponseCharset;
 use crate::client::certificates::CertificateSelection;
 use crate::error_templates::ErrorTemplates;
 use crate::exchange::connection::client_memory::ClientMemory;
 use crate::exchange::connection::context::{Listener, SharedResources, WorkerContext};
-use crate::io::spool::Spool;
 use crate::next_upstream::NextUpstreamOptions;
 use crate::options::{BodyOptions, ProxyOptions};
 use crate::stream::listener::{StreamListener, StreamSocket};
@@ -91,6 +92,8 @@ pub struct ProxyExtras {
     pub streams: Option<StreamOptions>,
     /// Whether connections to far upstreams are opened in advance.
     pub warms_connections: bool,
+    /// If set, clients take no turns and get no refusal while a worker lacks CPU time.
+    pub ignores_cpu_lag: bool,
     pub next_upstream: NextUpstreamOptions,
     pub charset: ResponseCharset,
     /// Lets client connections hold more than `ClientLimits::memory_bytes` while the memory is unused.
@@ -146,8 +149,16 @@ impl Proxy {
         traffic: Arc<Traffic>,
         probe_sharing: Arc<ProbeSharing>,
     ) -> Result<Self> {
-        let ProxyExtras { bodies, streams, warms_connections, next_upstream, memory_loan, error_templates, charset } =
-            extras;
+        let ProxyExtras {
+            bodies,
+            streams,
+            warms_connections,
+            ignores_cpu_lag,
+            next_upstream,
+            memory_loan,
+            error_templates,
+            charset,
+        } = extras;
         let (sockets, addresses) = bind_all(&options, streams.as_ref(), &live)?;
         let (shutdown, shutdown_receiver) = watch::channel(None);
         let has_successor = watch::Sender::new(false);
@@ -159,6 +170,7 @@ impl Proxy {
             error_templates,
             charset,
             retries: Arc::new(NodeRetries::new(next_upstream)),
+            sheds_for_cpu: !ignores_cpu_lag,
             pools: NodePools {
                 warms: warms_connections,
                 workers: options.workers,

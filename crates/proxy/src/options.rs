@@ -54,9 +54,9 @@ pub struct ProxyOptions {
 
 /// Options for the bodies of requests and responses.
 pub struct BodyOptions {
-    /// The folder for the temporary files of bodies.
+    /// The folder for the temporary file of bodies.
     pub spool_folder: PathBuf,
-    /// Maximum size in bytes of the files for request bodies without a length, and of the file for slow clients.
+    /// Maximum size in bytes of all bodies in the temporary file. One body gets at most a quarter of it.
     pub spool_bytes_max: u64,
     /// `None`: responses are not compressed.
     pub gzip: Option<GzipOptions>,

@@ -32,9 +32,9 @@ const ACCEPT_PAUSES: ExponentialBuilder = retry_pauses(Duration::from_millis(10)
 /// Maximum number of connections accepted per round of the event loop. A thousand connections accepted at once would
 /// delay all exchanges.
 const ACCEPTS_PER_ROUND: usize = 16;
-/// While requests wait for their turn, a round may accept this many connections per turn instead. The accept queue has to
-/// drain, because it would keep a new client behind all connections of the heaviest one.
-const ACCEPTS_PER_TURN: usize = 2;
+/// The same number while the worker lags. The accept queue has to drain then, because it would keep a new client behind all
+/// connections of the heaviest one.
+const ACCEPTS_PER_LAGGING_ROUND: usize = 128;
 /// Pause after which a worker that is ahead of the others looks into the accept queue again.
 const AHEAD_PAUSE: Duration = Duration::from_millis(5);
 /// Time after the limit of the shutdown in which the requests that still wait for a plugin get their refusal.
@@ -96,7 +96,7 @@ impl Worker {
         for (socket, listener) in sockets {
             self.context.tasks.spawn_local(Rc::clone(&self).listen(socket, Carried::Requests(listener)));
         }
-        let _shedding = AbortOnDropHandle::new(tokio::task::spawn_local(Rc::clone(&self).shed_for_plugins()));
+        let _shedding = AbortOnDropHandle::new(tokio::task::spawn_local(Rc::clone(&self).return_sockets()));
         let limit = drain_limit.await;
         self.context.shutdown.request();
         self.context.detached_fills.close();
@@ -155,7 +155,7 @@ impl Worker {
                     self.spawn_connection(stream, peer, &listener);
                     accepts += 1;
                     let turns = &self.context.turns;
-                    if accepts >= ACCEPTS_PER_ROUND.max(ACCEPTS_PER_TURN * turns.turns_max()) {
+                    if accepts >= if turns.lags() { ACCEPTS_PER_LAGGING_ROUND } else { ACCEPTS_PER_ROUND } {
                         accepts = 0;
                         let now = Instant::now();
                         turns.report_accept_backlog(*backlog_since.get_or_insert(now), now);
@@ -184,11 +184,12 @@ impl Worker {
         // A request that begins to wait sends no signal.
         while connections.is_full() && tokio::time::timeout(SURVEY_INTERVAL, connections.wait_for_room()).await.is_err()
         {
+            connections.sockets.reclaim();
             self.count_accept_pause();
         }
         loop {
             // Workers that share a socket get very unequal parts of its connections, and each has only its part of the
-            // node's limits. So one that is ahead does not wait for the socket, and takes only what the others leave.
+            // node's CPU. So one that is ahead does not wait for the socket, and takes only what the others leave.
             let accepting = poll_fn(|cx| {
                 let Poll::Ready(accepted) = socket.poll_accept(cx) else {
                     *backlog_since = None;
@@ -209,6 +210,7 @@ impl Worker {
     async fn make_room(&self) {
         let connections = &self.context.open_connections;
         while connections.is_full() && !self.context.shutdown.is_requested() {
+            connections.sockets.reclaim();
             if !connections.shed_for_connection(Instant::now()) && connections.close_longest_idle() {
                 // The runtime closes the socket of the aborted task before it polls this one again.
                 return tokio::task::yield_now().await;
@@ -222,12 +224,22 @@ impl Worker {
         self.context.traffic.shed().accept_pauses.fetch_add(1, Relaxed);
     }
 
-    /// Frees sockets whenever plugins lack them because of a stalled service. Never returns.
-    async fn shed_for_plugins(self: Rc<Self>) {
-        let sockets_max = self.context.options.upstream.connections_max;
+    /// Frees sockets whenever plugins or other workers lack them. Never returns.
+    async fn return_sockets(self: Rc<Self>) {
+        let WorkerContext { open_connections: clients, connector, .. } = &*self.context;
+        let outgoing = connector.sockets();
         loop {
-            SOCKETS.plugin_crowded_out().await;
-            self.context.open_connections.shed_for_plugins(sockets_max, Instant::now());
+            tokio::select! {
+                () = SOCKETS.plugin_crowded_out() => clients.shed_for_others(outgoing.open(), Instant::now()),
+                () = outgoing.common.scarce.notified() => connector.close_scarce_idle(),
+                () = outgoing.common.owed.notified() => {
+                    connector.close_scarce_idle();
+                    if outgoing.exceeds_share() {
+                        clients.shed_for_others(outgoing.open(), Instant::now());
+                    }
+                }
+                () = clients.sockets.common.owed.notified() => clients.return_borrowed(Instant::now()),
+            }
             tokio::time::sleep(SURVEY_INTERVAL).await;
         }
     }

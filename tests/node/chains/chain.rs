@@ -14,6 +14,7 @@ use crate::chains::plugins::{COMPANIES, HOST, Row, TABLE};
 use crate::chains::promises::{Input, Instance, Promise};
 use crate::chains::requests::{self, Protocol, Request};
 use crate::chains::service::{Ports, Style};
+use crate::chains::uploads::UploadPlan;
 
 /// Number of requests for a chain without and with a cache.
 const REQUESTS: [usize; 2] = [4, 10];
@@ -51,6 +52,8 @@ pub enum Route {
     Billed,
     /// All plugins, one of them with the `Condition`.
     Conditional,
+    /// All plugins, for the upload.
+    Paced,
     /// The plugins that run if the `Condition` has this value.
     Decided(bool),
 }
@@ -111,6 +114,7 @@ impl Chain {
             Route::Whole => format!("whole.{}.test", self.seed),
             Route::Billed => format!("billed.{}.test", self.seed),
             Route::Uncached => format!("uncached.{}.test", self.seed),
+            Route::Paced => format!("paced.{}.test", self.seed),
             Route::Conditional => format!("conditional.{}.test", self.seed),
             Route::Decided(value) => format!("decided-{value}.{}.test", self.seed),
             Route::Alone(at) => format!("alone-{at}.{}.test", self.seed),
@@ -127,6 +131,7 @@ impl Chain {
         let routes = [Route::Whole, Route::Billed].into_iter().chain(self.cache().map(|_| Route::Uncached));
         let of_condition = [Route::Conditional, Route::Decided(true), Route::Decided(false)];
         let routes = routes.chain(self.condition.iter().flat_map(move |_| of_condition));
+        let routes = routes.chain(UploadPlan::of(self).map(|_| Route::Paced));
         let services = routes.chain(self.guards().into_iter().map(Route::Alone)).map(move |route| {
             let plugins = self.plugins.iter().enumerate().filter(|(at, _)| self.has(route, *at));
             let (names, mut plugins): (Vec<_>, Vec<_>) =
@@ -162,7 +167,7 @@ impl Chain {
             _ => false,
         };
         match route {
-            Route::Whole | Route::Conditional | Route::Decided(true) => true,
+            Route::Whole | Route::Paced | Route::Conditional | Route::Decided(true) => true,
             Route::Decided(false) => self.condition.as_ref().is_none_or(|condition| condition.at != at),
             Route::Billed => {
                 !["quota", "metering", "oidc"].contains(&self.plugins[at].0)

@@ -17,13 +17,13 @@ use crate::scenario::client::{Client, Response};
 use crate::scenario::http2;
 
 /// Maximum time for a response, or for a new configuration. Only a fault makes the test wait this long.
-const LIMIT: Duration = Duration::from_secs(60);
+pub const LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Gateway {
     pub node: Node,
     pub services: Services,
     http1: Client,
-    http2: http2::Connection,
+    pub http2: http2::Connection,
 }
 
 /// What became of a request.
@@ -41,6 +41,7 @@ impl Gateway {
             ("proxy_listen", &format!("{http1}, {http2} http2")),
             ("nginx_worker_processes", "1"),
             ("nginx_http_keepalive_requests", "0"),
+            ("nginx_http_client_body_timeout", "1h"),
             ("nginx_proxy_gzip", "on"),
             ("nginx_proxy_gzip_types", "application/json"),
             ("untrusted_lua_sandbox_requires", "cjson.safe"),

@@ -1,5 +1,5 @@
 //! Plugins together: random chains of two to five plugins get odd requests on a real node, and must obey the [`laws`].
-//! Some also get a [`crowd`] of concurrent requests, or [`conditions`]. All must get the right [`bills`].
+//! Some also get a [`crowd`] of concurrent requests, [`conditions`], or slow [`uploads`]. All must get the right [`bills`].
 //!
 //! A seed determines one chain with its requests. To run one chain, or another range of seeds:
 //!
@@ -23,6 +23,7 @@ pub mod requests;
 pub mod service;
 mod stored;
 mod tally;
+mod uploads;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -39,6 +40,7 @@ use crate::chains::plugins::{ABSENT, TABLE};
 use crate::chains::promises::Promise;
 use crate::chains::service::{Outcome, Style};
 use crate::chains::tally::Tally;
+use crate::chains::uploads::PacedUpload;
 use crate::harness::process::Node;
 use crate::scenario::client::Response;
 
@@ -114,9 +116,16 @@ fn run_batch(batch: &[Chain], gateway: &mut Gateway, charges: &mut Charges, tall
     gateway.configure(batch);
     // First, so that the worker has ended these exchanges when the charges are read.
     let billed = Vec::from_iter(batch.iter().map(|chain| run_billed(chain, gateway)));
+    let mut uploads = Vec::from_iter(batch.iter().filter_map(|chain| PacedUpload::begin(chain, gateway)));
     for chain in batch {
         run(chain, gateway, tally);
         run_conditional(chain, gateway, tally);
+        uploads.iter_mut().for_each(PacedUpload::advance);
+    }
+    for upload in uploads {
+        let (chain, plan) = (upload.chain, upload.plan);
+        let verdict = upload.finish(gateway);
+        tally.lock().unwrap().add_upload(chain, plan, verdict);
     }
     *charges = check_bills(batch, &billed, charges, &gateway.node, tally);
     gateway.services.record(Style::default(), Outcome::Success, || run_crowds(batch, &gateway.node, tally));

@@ -4,7 +4,7 @@
 //! response also has a secret header and a secret member, which some plugins remove.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, UdpSocket};
 use std::sync::{Arc, Mutex};
 
@@ -92,6 +92,8 @@ struct State {
     outcome: Outcome,
     /// The requests that reached the service, as text without codings.
     received: Vec<String>,
+    /// The starts of the requests for `Route::Paced`, as soon as they have arrived.
+    upload_heads: Vec<String>,
 }
 
 impl Ports {
@@ -156,8 +158,15 @@ impl Services {
     /// Runs `send`, and returns its result with the requests that reached the service meanwhile.
     pub fn record<T>(&self, style: Style, outcome: Outcome, send: impl FnOnce() -> T) -> (T, Vec<String>) {
         self.directory.clear();
-        *self.state.lock().unwrap() = State { style, outcome, received: Vec::new() };
+        let mut state = self.state.lock().unwrap();
+        *state = State { style, outcome, received: Vec::new(), upload_heads: std::mem::take(&mut state.upload_heads) };
+        drop(state);
         (send(), std::mem::take(&mut self.state.lock().unwrap().received))
+    }
+
+    /// Whether the service has seen a byte of the upload to this host.
+    pub fn has_seen_upload(&self, host: &str) -> bool {
+        self.state.lock().unwrap().upload_heads.iter().any(|head| head.contains(host))
     }
 }
 
@@ -194,6 +203,10 @@ fn header<'r>(request: &'r Request, name: &str) -> &'r str {
 fn serve_http(socket: TcpStream, state: &Mutex<State>) -> io::Result<()> {
     let mut reader = BufReader::new(Stream::Plain(socket));
     loop {
+        let start = String::from_utf8_lossy(reader.fill_buf()?);
+        if start.starts_with("POST /v1/") && start.contains("paced.") {
+            state.lock().unwrap().upload_heads.push(start.into_owned());
+        }
         let request = read_request(&mut reader)?;
         if let Some(body) = answer_to_plugin(&request) {
             let head = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());

@@ -11,6 +11,7 @@ use crate::chains::crowd::{self, Crowd};
 use crate::chains::laws::{Case, LAWS, Violation};
 use crate::chains::plugins::TABLE;
 use crate::chains::requests::Protocol;
+use crate::chains::uploads::{self, UploadPlan};
 
 /// Minimum number of requests to which each law applies, for each protocol.
 const APPLICATIONS_MIN: usize = 20;
@@ -23,6 +24,8 @@ pub struct Tally {
     successes: BTreeMap<&'static str, usize>,
     /// Number of crowds, by the plugin of their limit.
     crowds: BTreeMap<String, usize>,
+    /// Number of uploads to which their law applied.
+    uploads: usize,
     /// The violations by their law, summary and protocol.
     findings: BTreeMap<String, Finding>,
 }
@@ -66,6 +69,15 @@ impl Tally {
         if let Err(summary) = verdict {
             let kind = format!("{}: {summary} ({})", crowd::LAW, crowd.plugin);
             self.add_finding(kind, chain, || format!("  {}\n{record}", serde_json::to_string(crowd).unwrap()));
+        }
+    }
+
+    pub fn add_upload(&mut self, chain: &Chain, plan: UploadPlan, verdict: Result<bool, &str>) {
+        match verdict {
+            Ok(applies) => self.uploads += usize::from(applies),
+            Err(summary) => {
+                self.add_finding(format!("{}: {summary}", uploads::LAW), chain, || format!("{chain}\n  {plan:?}\n"));
+            }
         }
     }
 
@@ -115,6 +127,7 @@ impl Tally {
             assert!(self.applications.get(&key) >= Some(&APPLICATIONS_MIN), "too few cases for {key:?}");
         }
         assert!(self.crowds.values().sum::<usize>() >= APPLICATIONS_MIN, "too few crowds");
+        assert!(self.uploads >= APPLICATIONS_MIN, "too few uploads");
         for (name, ..) in TABLE {
             assert!(self.successes.get(name) > Some(&0), "no request succeeded in a chain with {name}");
         }
@@ -126,6 +139,7 @@ impl fmt::Display for Tally {
         for ((law, protocol), count) in &self.applications {
             writeln!(out, "{count:>7} cases with {protocol:?}: {law}")?;
         }
+        writeln!(out, "{:>7} cases: {}", self.uploads, uploads::LAW)?;
         writeln!(out, "crowds by plugin: {:?}", self.crowds)?;
         write!(out, "successful requests by plugin: {:?}", self.successes)
     }

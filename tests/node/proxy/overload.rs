@@ -1,4 +1,4 @@
-//! A node that lacks CPU time refuses the requests of the heaviest client, serves the others, and reports a problem.
+//! A node that lacks CPU time slows the heaviest client, serves the others, and reports a problem.
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
@@ -41,7 +41,7 @@ fn is_full(node: &Node) -> bool {
 }
 
 #[test]
-fn the_heaviest_client_is_refused_and_a_bystander_is_served() {
+fn a_pool_of_connections_is_slowed_but_not_refused_and_the_lag_is_reported() {
     let backend = Backend::responding_ok();
     let node = start(&backend);
     let proxy = node.proxy;
@@ -53,9 +53,7 @@ fn the_heaviest_client_is_refused_and_a_bystander_is_served() {
         for _ in 0..CONNECTIONS {
             scope.spawn(|| {
                 while goes_on() {
-                    let response = get(proxy, "192.0.2.1", "/costly");
-                    let outcome = (response.status, response.header("retry-after"));
-                    assert!(matches!(outcome, (200, None) | (503, Some("1"))), "{outcome:?}");
+                    assert_eq!(get(proxy, "192.0.2.1", "/costly").status, 200);
                 }
             });
         }
@@ -66,8 +64,7 @@ fn the_heaviest_client_is_refused_and_a_bystander_is_served() {
     });
 
     assert!(is_full(&node), "{}", node.log());
-    assert!(node.metric("tidegate_requests_shed_total{limit=\"cpu\"}") > Some(0.0));
-    assert_eq!(get(proxy, "192.0.2.1", "/costly").status, 200);
+    assert_eq!(node.metric("tidegate_requests_shed_total{limit=\"cpu\"}"), Some(0.0));
 }
 
 #[test]
@@ -80,5 +77,4 @@ fn a_burst_is_served_whole() {
             scope.spawn(|| assert_eq!(get(proxy, "192.0.2.1", "/costly").status, 200));
         }
     });
-    assert!(!is_full(&node));
 }

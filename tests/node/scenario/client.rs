@@ -267,6 +267,12 @@ fn converse(stream: &mut Stream, texts: &[String], received: &mut Vec<u8>) -> io
     }
 }
 
+/// Reads the response to a request that the test has written itself.
+#[allow(dead_code, reason = "only the chains use it, and they need Lua")]
+pub fn read_last_response(socket: TcpStream, method: &str, limit: Duration) -> io::Result<Response> {
+    Ok(read_response(&mut BufReader::new(Stream::Plain(socket)), method, Instant::now() + limit)?.0)
+}
+
 /// Reads one response, skipping interim responses. Returns it, and whether the connection can be reused.
 fn read_response(reader: &mut BufReader<Stream>, method: &str, deadline: Instant) -> io::Result<(Response, bool)> {
     let (version, status, headers) = loop {

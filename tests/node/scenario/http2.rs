@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use h2::client::SendRequest;
+use h2::client::{ResponseFuture, SendRequest};
+use h2::{Reason, SendStream};
 use http::{HeaderValue, Request, Version};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
@@ -21,6 +22,10 @@ pub struct Connection {
     sender: SendRequest<Bytes>,
     runtime: Runtime,
 }
+
+/// A request whose body the test sends in pieces. They move while the connection waits for any response.
+#[allow(dead_code, reason = "only the chains use it, and they need Lua")]
+pub struct PartialRequest(ResponseFuture, SendStream<Bytes>);
 
 impl Connection {
     pub fn open(address: SocketAddr, limit: Duration) -> io::Result<Self> {
@@ -38,6 +43,16 @@ impl Connection {
         body: &[u8],
         limit: Duration,
     ) -> io::Result<Response> {
+        let mut request = self.head(method, path, headers)?;
+        if let Some(length) = content_length(method, headers, body) {
+            request = request.header("content-length", length);
+        }
+        let request = request.body(()).map_err(io::Error::other)?;
+        self.runtime
+            .block_on(async { tokio::time::timeout(limit, exchange(self.sender.clone(), request, body)).await? })
+    }
+
+    fn head(&self, method: &str, path: &str, headers: &[(String, String)]) -> io::Result<http::request::Builder> {
         let host = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("host"));
         let authority = host.map_or_else(|| self.address.to_string(), |(_, value)| value.clone());
         let uri = format!("http://{authority}{path}");
@@ -45,12 +60,33 @@ impl Connection {
         for (name, value) in headers.iter().filter(|(name, _)| !OMITTED.contains(&name.to_lowercase().as_str())) {
             request = request.header(name, HeaderValue::from_bytes(value.trim().as_bytes()).map_err(io::Error::other)?);
         }
-        if let Some(length) = content_length(method, headers, body) {
-            request = request.header("content-length", length);
-        }
-        let request = request.body(()).map_err(io::Error::other)?;
-        self.runtime
-            .block_on(async { tokio::time::timeout(limit, exchange(self.sender.clone(), request, body)).await? })
+        Ok(request)
+    }
+}
+
+#[allow(dead_code, reason = "only the chains use it, and they need Lua")]
+impl Connection {
+    pub fn begin(&self, method: &str, path: &str, headers: &[(String, String)]) -> io::Result<PartialRequest> {
+        let request = self.head(method, path, headers)?.body(()).map_err(io::Error::other)?;
+        let mut sender = self.runtime.block_on(self.sender.clone().ready()).map_err(io::Error::other)?;
+        let (response, upload) = sender.send_request(request, false).map_err(io::Error::other)?;
+        Ok(PartialRequest(response, upload))
+    }
+
+    pub fn finish(&self, request: PartialRequest, limit: Duration) -> io::Result<Response> {
+        self.runtime.block_on(async { tokio::time::timeout(limit, receive(request.0)).await? })
+    }
+}
+
+#[allow(dead_code, reason = "only the chains use it, and they need Lua")]
+impl PartialRequest {
+    /// Does nothing after the server has reset the stream.
+    pub fn send(&mut self, piece: Vec<u8>, is_last: bool) {
+        let _ = self.1.send_data(piece.into(), is_last);
+    }
+
+    pub fn cancel(&mut self) {
+        self.1.send_reset(Reason::CANCEL);
     }
 }
 
@@ -68,6 +104,10 @@ async fn exchange(sender: SendRequest<Bytes>, request: Request<()>, body: &[u8])
     if !body.is_empty() {
         upload.send_data(Bytes::copy_from_slice(body), true).map_err(io::Error::other)?;
     }
+    receive(response).await
+}
+
+async fn receive(response: ResponseFuture) -> io::Result<Response> {
     let (head, mut parts) = response.await.map_err(io::Error::other)?.into_parts();
     let mut headers = Vec::new();
     for (name, value) in &head.headers {

@@ -30,7 +30,7 @@ pub static SOCKETS: LazyLock<SocketBudget> = LazyLock::new(|| SocketBudget::new(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SocketUse {
-    /// A request or a stream to a service, or the temporary file of a request.
+    /// A request or a stream to a service.
     Upstream,
     /// A socket of Lua code.
     Lua,

@@ -23,7 +23,7 @@ use crate::traffic::connection_waits::ConnectionWaits;
 use crate::traffic::durations::{self, BUCKETS, Durations};
 use crate::traffic::failures::RecentFailures;
 use crate::traffic::models::ModelHistory;
-use crate::traffic::shed::ShedRequests;
+use crate::traffic::shed::{ShedRequests, UnbufferedBodies};
 use crate::traffic::streams::StreamTraffic;
 
 /// Number of seconds that are kept.
@@ -38,6 +38,7 @@ pub struct TrafficHistory {
     pub(super) streams: StreamTraffic,
     pub(super) models: ModelHistory,
     pub(super) shed: ShedRequests,
+    pub(super) unbuffered: UnbufferedBodies,
     pub(super) blocked: BlockedRequests,
     pub(super) failures: RecentFailures,
     pub(super) connection_waits: ConnectionWaits,

@@ -25,7 +25,7 @@ use crate::traffic::failures::RecentFailures;
 use crate::traffic::history::TrafficHistory;
 use crate::traffic::models::ModelHistory;
 use crate::traffic::requests::RequestFeed;
-use crate::traffic::shed::ShedRequests;
+use crate::traffic::shed::{ShedRequests, UnbufferedBodies};
 use crate::traffic::streams::StreamTraffic;
 
 /// What the proxy's listeners have done. The counts are shown by `GET /status` and `GET /metrics`.
@@ -80,6 +80,11 @@ impl Traffic {
     /// Returns the counts of shed requests, which are stored like those of streams.
     pub fn shed(&self) -> &ShedRequests {
         &self.history.shed
+    }
+
+    /// Returns the counts of bodies that have lacked room, which are stored like those of streams.
+    pub fn unbuffered(&self) -> &UnbufferedBodies {
+        &self.history.unbuffered
     }
 
     /// Returns the counts of blocked requests, which are stored like those of streams.

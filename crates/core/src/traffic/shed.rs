@@ -11,9 +11,19 @@ pub struct ShedRequests {
     pub connections: AtomicU64,
     /// Outgoing sockets.
     pub upstreams: AtomicU64,
-    /// Space for the temporary files of request bodies.
+    /// Always 0, because a body that finds no room is streamed.
     pub disk: AtomicU64,
     pub cpu: AtomicU64,
     /// Number of times that a worker has left new connections in the accept queue for lack of room. Not a metric.
     pub accept_pauses: AtomicU64,
+    /// Number of rounds of a worker's event loop in which a request had long waited for CPU time. Not a metric.
+    pub slow_rounds: AtomicU64,
+}
+
+/// The numbers of bodies since the start that were to be buffered, but were partly streamed for lack of room.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct UnbufferedBodies {
+    pub requests: AtomicU64,
+    pub responses: AtomicU64,
 }

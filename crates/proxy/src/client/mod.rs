@@ -12,6 +12,5 @@ pub mod proxy_header;
 #[allow(clippy::unwrap_used)]
 mod proxy_header_laws;
 mod recall;
-mod slow_reader;
 pub mod tls_socket;
 mod tunnel;

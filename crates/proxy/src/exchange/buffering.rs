@@ -1,160 +1,139 @@
-//! Receives the whole response of an upstream for plugins that have requested `ResponseBuffering`, and runs the phase
-//! `response`.
+//! Says which bodies of an exchange are buffered, and counts their memory. `crate::buffering` holds the bodies.
 
-use bytes::Bytes;
-use http::StatusCode;
-use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
+use std::hint::cold_path;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Context;
+
+use futures_util::TryFutureExt;
 use tidegate_core::http1::framing::Framing;
-use tidegate_core::http1::head_fields::HeadFieldsMut;
-use tidegate_core::plugin::exchange::response_control::{
-    BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseInPhase,
-};
-use tidegate_core::plugin::{BodyFilter, PluginResponse, Step};
+use tidegate_core::log_throttled;
+use tidegate_snapshot::plan::RoutePlan;
 
+use crate::buffering::request_body::BufferedBody;
+use crate::buffering::upload::QueuedUpload;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::forwarding::plan;
+use crate::exchange::handover::AccelBuffering;
 use crate::exchange::held_memory::HeldMemory;
-use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
-use crate::exchange::steps::{phase_result, wait_for_plugin};
-use crate::exchange::whole_response::{is_sent_as_head, receive};
-use crate::exchange::{handover, response_headers};
-use crate::representation;
-use crate::upstream::failure::UpstreamFailure;
-use crate::upstream::tries::UpstreamResponse;
+use crate::exchange::response_body::ResponseBody;
+use crate::shedding::waiting::Awaited;
+use crate::upstream::body_source::{BodySource, ClientFault};
 
-/// The beginning of a body, or all of it, which was taken from its download. As the first filter of the body, it
-/// precedes the rest.
-pub(super) struct ReceivedPart {
-    /// The framing of the upstream's response, whose head plugins may have changed since.
-    pub(super) framing: Framing,
-    bytes: Bytes,
-    trailers: Option<HeaderMap>,
+const STALLED_BODY: &str = "the request body has stalled; if the client waits for the response within its body, set \
+                            request_buffering of the route to false";
+
+/// Lets the body of one response run ahead of its client.
+#[derive(Default)]
+pub struct RunAhead {
+    /// `None` until the client first takes no data.
+    is_buffered: Option<bool>,
+    has_lacked_room: bool,
 }
 
-impl ReceivedPart {
-    /// Returns the end of a body that has these trailers.
-    pub(super) fn of_trailers(trailers: HeaderMap) -> Self {
-        Self { framing: Framing::Chunked, bytes: Bytes::new(), trailers: Some(trailers) }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.bytes.is_empty() && self.trailers.is_none()
-    }
-}
-
-impl BodyFilter for ReceivedPart {
-    fn filter(&mut self, chunk: &[u8], _: bool, out: &mut Vec<u8>) {
-        out.extend_from_slice(&std::mem::take(&mut self.bytes));
-        out.extend_from_slice(chunk);
-    }
-
-    fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
-        *trailers = self.trailers.take().or(trailers.take());
-    }
-
-    fn keeps_length(&self) -> bool {
-        true
-    }
-
-    fn buffered_bytes(&self) -> usize {
-        self.bytes.len()
-    }
-}
-
-/// Buffers a response, and leaves its `ReceivedPart` with the plugins' data.
-pub(super) async fn buffer<C: ClientExchange>(
+/// Receives the body of a request. Returns `None`, or the start, for a body that will be streamed. A body of at most
+/// `short_bytes_max` stays in one buffer.
+pub(super) async fn buffer_body<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
-    response: &mut UpstreamResponse,
-    buffering: ResponseBuffering,
-) -> Result<(), EarlyEnd> {
-    if response.head.status == StatusCode::SWITCHING_PROTOCOLS {
-        return Ok(());
+    short_bytes_max: usize,
+) -> Result<Option<BufferedBody>, EarlyEnd> {
+    if let Some(body) = record.plugins.take_body() {
+        cold_path();
+        // Plugins can replace only a body that was received whole, so nothing of the original is left to read.
+        drop(client.take_body());
+        return Ok(Some(BufferedBody::Bytes(body)));
     }
-    // `respond` reports an invalid framing.
-    let Ok(framing) = Framing::of_response(&response.head, is_sent_as_head(record)) else { return Ok(()) };
-    // The plugins read the map.
-    response.head.header_map();
-    let bytes = Bytes::from(receive(client, record, response, framing, BUFFERED_RESPONSE_BYTES_MAX).await?);
-    let _memory = HeldMemory::new(&record.facts.connection, bytes.len());
-    let is_whole = response.download.is_ended();
-    let trailers = if is_whole { response.download.take_trailers() } else { None };
-    if let Some(trailers) = &trailers {
-        record.plugins.keep(BufferedTrailers(trailers.clone()));
+    if client.framing() == Framing::None {
+        return Ok(Some(BufferedBody::Empty));
     }
-    record.plugins.keep(ReceivedPart { framing, bytes: bytes.clone(), trailers });
-    if is_whole {
-        let head = &mut response.head;
-        record.plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: bytes });
+
+    let plan = plan(record)?;
+    let is_buffered = plan.request_buffering && !is_call(record, plan);
+    let is_short = client.read_ahead(if is_buffered { short_bytes_max } else { 0 }).await;
+    if is_short.map_err(|fault| incomplete(record, fault))? {
+        return Ok(Some(client.take_body()));
     }
-    match buffering {
-        ResponseBuffering::IfPossible => Ok(()),
-        ResponseBuffering::ForResponsePhase if is_whole => run_phase(client, record, response, framing).await,
-        ResponseBuffering::ForResponsePhase => {
-            let reason = format!(
-                "the response is longer than the {} MiB that the phase 'response' of a plugin can hold",
-                BUFFERED_RESPONSE_BYTES_MAX >> 20
-            );
-            tracing::error!(reason, request_id = record.facts.id.as_str(), "responding with status 502");
-            record.cause.gateway_answers(reason.clone());
-            Err(EarlyEnd::Respond(
-                UpstreamFailure::BadResponse { reason: reason.into(), timing: response.timing }.into(),
-            ))
-        }
+    if !is_buffered {
+        return Ok(None);
     }
+    // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+    Ok(Some(Box::pin(queue_body(client, record, plan)).await?))
 }
 
-/// Runs the phase `response` of the plugins.
-async fn run_phase<C: ClientExchange>(
+async fn queue_body<C: ClientExchange>(
     client: &mut C,
-    record: &mut ExchangeRecord,
-    response: &mut UpstreamResponse,
-    framing: Framing,
-) -> Result<(), EarlyEnd> {
-    record.timing = Some(response.timing);
-    record.plugins.keep(ResponseInPhase(std::mem::take(&mut response.head)));
-    let mut next = 0;
-    let mut resume = None;
-    let step = loop {
-        let (plugins, request) = record.plugins_and_request();
-        match plugins.response(request, &mut next, resume) {
-            Step::Wait(wait) => match wait_for_plugin(client, record, wait).await {
-                Ok(resumed) => resume = Some(resumed),
-                Err(end) => break Err(end),
-            },
-            step => break Ok(step),
+    record: &ExchangeRecord,
+    plan: &RoutePlan,
+) -> Result<BufferedBody, EarlyEnd> {
+    let connection = &record.facts.connection;
+    let worker = &connection.worker;
+    // The request counts for its service, so that a shortage gives it a 503 and does not close its connection.
+    let listed = record.begin_wait(Some(plan), Awaited::Other, client.park_body());
+    let framing = client.framing();
+    let receiving = QueuedUpload::receive(client, framing, &worker.spool, || connection.open.plentiful_bytes());
+    let receiving = pin!(receiving.map_err(|fault| incomplete(record, fault)));
+    let upload = listed.unless_shed(receiving, |shortage| Err(EarlyEnd::Shed(shortage))).await?;
+
+    if upload.has_lacked_room {
+        worker.traffic.unbuffered().requests.fetch_add(1, Relaxed);
+    }
+    Ok(BufferedBody::Queued(Rc::new(upload.counted(|bytes| HeldMemory::new(connection, bytes)))))
+}
+
+#[cold]
+fn incomplete(record: &ExchangeRecord, fault: ClientFault) -> EarlyEnd {
+    if fault == ClientFault::Timeout {
+        let route = record.plugins.plan().map(|plan| plan.route_id).unwrap_or_default();
+        let request_id = record.facts.id.as_str();
+        log_throttled!(info, by: route, %route, request_id, "responding with status 408: {STALLED_BODY}");
+        record.cause.gateway_answers(STALLED_BODY);
+    }
+    fault.into()
+}
+
+impl RunAhead {
+    /// Call it whenever the transfer is pending because the client takes no data.
+    #[cold]
+    pub fn client_blocks<B: BodySource>(
+        &mut self,
+        cx: &mut Context<'_>,
+        record: &mut ExchangeRecord,
+        body: &mut ResponseBody,
+        client: &mut B,
+    ) {
+        let connection = &record.facts.connection;
+        if body.holds_up_service() && *self.is_buffered.get_or_insert_with(|| buffers_response(record)) {
+            body.queue_in(&connection.worker.spool);
         }
-    };
-    if let Some(ResponseInPhase(head)) = record.plugins.take() {
-        response.head = head;
-    }
-    if let Framing::Length(length) = framing {
-        response.head.header_map().insert(CONTENT_LENGTH, length.into());
-    }
-    let step = step?;
-    let plugin = || record.plugins.state().run.of_response(next);
-    if let Step::Respond(PluginResponse::Exit { .. }) = step {
-        record.cause.plugin_answers(plugin(), &step);
-    }
-    match step {
-        Step::Respond(exit @ PluginResponse::Exit { .. }) => Err(replacement(exit.into(), response, record).into()),
-        step => phase_result(step, record, plugin),
+        let has_room = body.run_ahead(cx, client, connection.open.plentiful_bytes());
+        if !has_room && !self.has_lacked_room {
+            self.has_lacked_room = true;
+            connection.worker.traffic.unbuffered().responses.fetch_add(1, Relaxed);
+        }
+        record.end_service_if_done(body);
     }
 }
 
-/// Completes the response with which a plugin replaces that of the upstream. As in Kong, the headers of the upstream
-/// remain unless the plugin sets others.
-fn replacement(mut local: LocalResponse, response: &mut UpstreamResponse, record: &ExchangeRecord) -> LocalResponse {
-    let mut inherited: HeaderMap = std::mem::take(response.head.header_map());
-    response_headers::remove_hop_by_hop(HeadFieldsMut::Mapped(&mut inherited), false, false);
-    handover::remove_instructions(record, HeadFieldsMut::Mapped(&mut inherited));
-    representation::mark_changed(&mut inherited, None);
-    record.plugins.keep_spelling(&response.head.spelling.of_copy(&inherited));
-    for (name, _) in &local.headers {
-        inherited.remove(name);
+/// Whether the service's `X-Accel-Buffering`, or else the route's `response_buffering`, asks for buffering.
+fn buffers_response(record: &ExchangeRecord) -> bool {
+    const FIELD: &str = "response_buffering";
+    let Some(plan) = record.plugins.plan() else { return false };
+    if is_call(record, plan) {
+        return false;
     }
-    local.headers.extend(inherited.iter().map(|(name, value)| (name.clone(), value.clone())));
-    local.headers.extend(response.target.cookie.take().map(|cookie| (SET_COOKIE, *cookie)));
-    LocalResponse { origin: LocalOrigin::Upstream(response.timing), ..local }
+    match record.plugins.take() {
+        Some(AccelBuffering(is_on)) => is_on,
+        // Read from the entity, because a further field of `RoutePlan` would break programs that construct one.
+        None => plan.entity.members(&[FIELD]).get(FIELD).and_then(|value| value.as_bool()).unwrap_or(true),
+    }
+}
+
+/// Whether the exchange is a gRPC call, in which each side may wait for a message of the other.
+#[inline]
+fn is_call(record: &ExchangeRecord, plan: &RoutePlan) -> bool {
+    record.facts.is_grpc || plan.service.as_ref().is_some_and(|service| service.grpc)
 }

@@ -6,7 +6,7 @@ use tidegate_core::http1::added::AddedHeaders;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::response::ResponseHead;
 
-use crate::exchange::buffered_body::BufferedBody;
+use crate::buffering::request_body::BufferedBody;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::interim::InterimAllowance;

@@ -2,11 +2,13 @@
 
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use flate2::{Compress, Compression, FlushCompress, Status};
 
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::held_memory::HeldMemory;
+use crate::shedding::cpu::turns::RequestTurns;
 use crate::upstream::failure::ResponseFault;
 
 /// Maximum number of bytes of a body that are compressed at once. It bounds the buffers for input and output.
@@ -27,6 +29,7 @@ pub struct Compressor {
     holds_data: bool,
     /// Number of input bytes at which the task yields next.
     turn_end: u64,
+    turns: Rc<RequestTurns>,
     _memory: HeldMemory,
 }
 
@@ -38,6 +41,7 @@ impl Compressor {
             deflate: Compress::new_gzip(Compression::new(level.max(LEVEL_MIN)), WINDOW_BITS),
             holds_data: false,
             turn_end: TURN_BYTES,
+            turns: Rc::clone(&connection.worker.turns),
             _memory: HeldMemory::new(connection, COMPRESSOR_BYTES),
         })
     }
@@ -48,6 +52,7 @@ impl Compressor {
             return Poll::Ready(());
         }
         self.turn_end = self.deflate.total_in() + TURN_BYTES;
+        self.turns.watch(Instant::now());
         cx.waker().wake_by_ref();
         Poll::Pending
     }

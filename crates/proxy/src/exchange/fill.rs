@@ -26,13 +26,14 @@ use tidegate_core::traffic::cause::Responder;
 use tidegate_snapshot::plan::ServiceBackend;
 use tokio::time::timeout;
 
+use crate::buffering::request_body::{BufferedBody, SHORT_BODY_BYTES_MAX};
 use crate::cache::body::CachedBody;
 use crate::cache::detached::{DetachedFills, NoClient};
 use crate::cause_notes::NotedReason;
-use crate::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
+use crate::exchange::buffering::buffer_body;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::early_end::EarlyEnd;
-use crate::exchange::forwarding::{buffer_body, forward, plan};
+use crate::exchange::forwarding::{forward, plan};
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
@@ -91,12 +92,11 @@ pub(super) async fn run_for_cost<C: ClientExchange>(client: &mut C, record: &mut
         return fetch(client, record).await;
     }
 
-    let body = match buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await? {
-        Some(body)
-            if body.length() <= BUFFERED_BODY_BYTES_MAX as u64 && !matches!(body, BufferedBody::Spooled { .. }) =>
-        {
-            body
+    let body = match buffer_body(client, record, SHORT_BODY_BYTES_MAX).await? {
+        Some(BufferedBody::Bytes(long)) if long.len() > SHORT_BODY_BYTES_MAX => {
+            return send(client, record, Some(BufferedBody::Bytes(long))).await;
         }
+        Some(body @ (BufferedBody::Empty | BufferedBody::Buffer(..) | BufferedBody::Bytes(_))) => body,
         long => return send(client, record, long).await,
     };
     let mut slices = Slices::new();
@@ -154,7 +154,7 @@ async fn fetch<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -
     if replay::is_followed(record) {
         return Box::pin(replay::follow(client, record)).await;
     }
-    let body = buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?;
+    let body = buffer_body(client, record, SHORT_BODY_BYTES_MAX).await?;
     send(client, record, body).await
 }
 

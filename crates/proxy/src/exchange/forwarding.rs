@@ -1,4 +1,4 @@
-//! The last step of a request: receives its body, builds its head for the upstream, and sends it.
+//! The last step of a request: builds its head for the upstream, and sends it.
 
 use std::borrow::Cow;
 use std::future::poll_fn;
@@ -20,7 +20,7 @@ use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_snapshot::affinity::{TargetKey, has_affinity, sticky_cookie, target_key};
 use tidegate_snapshot::plan::{Destination, RoutePlan, ServiceBackend};
 
-use crate::exchange::buffered_body::BufferedBody;
+use crate::buffering::request_body::BufferedBody;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::diverted::DivertedRequest;
 use crate::exchange::early_end::EarlyEnd;
@@ -30,14 +30,12 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::RequestHost;
 use crate::exchange::request::fly_proxy;
 use crate::exchange::request::forwarded::{ForwardedHeaders, passed_fields};
-use crate::exchange::slow_upload;
-use crate::exchange::spooling::{offer_space, spool_body};
 use crate::grpc::GrpcStatus;
 use crate::interim::InterimAllowance;
-use crate::shedding::shortage::service_of;
 use crate::shedding::waiting::Awaited;
 use crate::upstream::failure::{LISTEN_ADVICE, UpstreamFailure};
 use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
+use crate::upstream::received_body::ReceivedBody;
 use crate::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
 
 pub(super) fn plan(record: &ExchangeRecord) -> Result<&RoutePlan, EarlyEnd> {
@@ -59,43 +57,6 @@ pub(super) fn destination<'a>(
     Cow::Owned(cache.find(service, (edits, verifies_certificate), upstreams))
 }
 
-/// Reads a body whole if it has at most `bytes_max` bytes, its length is unknown, or its client is slow. Returns
-/// `None`, or the start, for a body that will be streamed.
-pub(super) async fn buffer_body<C: ClientExchange>(
-    client: &mut C,
-    record: &mut ExchangeRecord,
-    bytes_max: usize,
-) -> Result<Option<BufferedBody>, EarlyEnd> {
-    if let Some(body) = record.plugins.take_body() {
-        cold_path();
-        // Plugins can replace only a body that was received whole, so nothing of the original is left to read.
-        drop(client.take_body());
-        return Ok(Some(BufferedBody::Bytes(body)));
-    }
-    if client.framing() == Framing::None {
-        return Ok(Some(BufferedBody::Empty));
-    }
-    let plan = plan(record)?;
-    let facts = &record.facts;
-    // A gRPC client may wait for a part of the response before it ends its request.
-    let is_call = facts.is_grpc || plan.service.as_ref().is_some_and(|service| service.grpc);
-    let bytes_max = if plan.request_buffering && !is_call { bytes_max } else { 0 };
-    if client.read_ahead(bytes_max).await? {
-        return Ok(Some(client.take_body()));
-    }
-    if bytes_max == 0 || facts.fields.upgrades_to_websocket {
-        return Ok(None);
-    }
-    // Boxed, because these futures are rarely needed and would enlarge that of every exchange.
-    match client.framing() {
-        Framing::Chunked => Box::pin(spool_body(client, &facts.connection, service_of(Some(plan)))).await,
-        Framing::Length(length) if length > bytes_max as u64 => {
-            Box::pin(slow_upload::receive(client, record, plan, length)).await
-        }
-        Framing::Length(_) | Framing::None | Framing::UntilClose => Ok(None),
-    }
-}
-
 /// Sends the request to the upstream and waits for the head of the response.
 #[expect(clippy::await_holding_refcell_ref, reason = "no plugin phase borrows the state during a try")]
 pub(super) async fn forward<C: ClientExchange>(
@@ -112,7 +73,7 @@ pub(super) async fn forward<C: ClientExchange>(
     let service = plan.service.as_ref().ok_or_else(no_service)?;
     let connection = &facts.connection;
     let worker = &connection.worker;
-    if let Some(shortage) = worker.open_connections.refusal(&service.id, worker.options.upstream.connections_max) {
+    if let Some(shortage) = worker.open_connections.refusal(&service.id, worker.connector.sockets()) {
         return Err(EarlyEnd::Shed(shortage));
     }
     let state = record.plugins.state();
@@ -134,24 +95,28 @@ pub(super) async fn forward<C: ClientExchange>(
     }
     let method = request_edits.method.as_ref().unwrap_or(&head.method);
     let framing = client.framing();
-    if matches!(buffered_body, None | Some(BufferedBody::Spooled { .. })) && !plan.chain.is_empty() {
+    if matches!(buffered_body, None | Some(BufferedBody::Queued(_))) && !plan.chain.is_empty() {
         // Trailers arrive after the plugins have judged and edited the header fields.
         client.withhold_trailers();
     }
     let mut slices = Slices::new();
-    let mut spooled = None;
+    let mut received = None;
+    let streamed = || match framing {
+        Framing::Length(length) => (RequestBody::Length, Some(length)),
+        _ => (RequestBody::Chunked, None),
+    };
     let (body, length) = match buffered_body {
-        Some(BufferedBody::Spooled { body }) => (RequestBody::Length, Some(spooled.insert(body).length)),
+        Some(BufferedBody::Queued(upload)) => {
+            received = Some(&**upload as &dyn ReceivedBody);
+            upload.whole_length().map_or_else(streamed, |length| (RequestBody::Length, Some(length)))
+        }
         Some(buffered) => {
             buffered.slices(&mut slices);
             let length = slices.iter().map(|slice| slice.len() as u64).sum();
-            let has_length = facts.fields.announces_body() || length > 0;
+            let has_length = facts.fields.announces_body() || length > 0 || framing == Framing::Chunked;
             (RequestBody::Buffered(&slices), has_length.then_some(length))
         }
-        None => match framing {
-            Framing::Length(length) => (RequestBody::Length, Some(length)),
-            _ => (RequestBody::Chunked, None),
-        },
+        None => streamed(),
     };
     let (try_log, sent_request) = match log_capture {
         Some(capture) => {
@@ -222,16 +187,14 @@ pub(super) async fn forward<C: ClientExchange>(
     });
     client.allow_interim(interim_allowance(record, plan, origin.interim_tag));
     let mut deadline = client.lend_deadline();
-    let in_file = spooled.filter(|body| body.has_file());
-    let awaited = if http2.is_some() && in_file.is_none() { Awaited::SharedSocket } else { Awaited::Socket };
+    let awaited = if http2.is_some() { Awaited::SharedSocket } else { Awaited::Socket };
     let listed = record.begin_wait(Some(plan), awaited, client.park_body());
-    let _offer = in_file.map(|body| offer_space(worker, service.id, body, &listed));
     let outcome = {
         let mut sending = pin!(tries::send_from(
             &worker.connector,
             (&origin, diverted.and_then(|request| request.only.as_ref())),
             (&request, http2.as_deref()),
-            (client, spooled),
+            (client, received),
             &mut deadline,
             (try_log, &record.cause),
         ));

@@ -4,8 +4,7 @@
 //! response of the gateway. `respond` then passes the response, from either source, through the response phases of the
 //! plugins and sends it to the client. No other module runs plugin chains for requests.
 
-pub mod buffered_body;
-mod buffering;
+pub mod buffering;
 pub mod client;
 mod compressor;
 pub mod connection;
@@ -31,10 +30,8 @@ mod request_view;
 mod respond;
 pub mod response_body;
 mod response_headers;
+mod response_phase;
 pub(crate) mod routing;
-mod slow_upload;
-mod spooled_response;
-mod spooling;
 pub mod steps;
 mod turn;
 mod whole_response;
@@ -105,7 +102,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
     if let Ok(response) = &mut outcome
         && let Some(buffering) = record.plugins.buffering().inspect(|_| cold_path())
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
-        && let Err(end) = Box::pin(buffering::buffer(client, record, response, buffering)).await
+        && let Err(end) = Box::pin(response_phase::buffer(client, record, response, buffering)).await
     {
         outcome = Err(end);
     }

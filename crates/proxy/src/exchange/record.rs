@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::hint::cold_path;
 use std::rc::Rc;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use http::{HeaderValue, StatusCode};
 use tidegate_core::balancer::selector::TargetLease;
@@ -67,6 +67,8 @@ pub struct ExchangeRecord {
     pub(crate) cause: CauseNotes,
     /// Counts the request as in progress at the target of an upstream.
     pub target_lease: Option<TargetLease>,
+    /// Time of the service's last byte, if the client took longer.
+    pub(super) service_ended_at: Option<Instant>,
     /// Whether the record only fills the cache for another one, and is neither counted nor logged.
     pub(super) is_twin: bool,
 }
@@ -110,6 +112,7 @@ impl ExchangeRecord {
             capture: ResponseCapture::default(),
             cause: CauseNotes::default(),
             target_lease: None,
+            service_ended_at: None,
             is_twin: false,
         }
     }
@@ -125,6 +128,7 @@ impl ExchangeRecord {
             capture: ResponseCapture { needs: Some(self.capture_needs()), ..ResponseCapture::default() },
             cause: CauseNotes::default(),
             target_lease: None,
+            service_ended_at: None,
             is_twin: true,
             ..*self
         }
@@ -240,6 +244,15 @@ impl ExchangeRecord {
         log_throttled!(info, by: fault.to_string(), %fault, request_id, "response body is incomplete");
         if !matches!(fault, ResponseFault::Client(_)) {
             self.note_break(fault);
+        }
+    }
+
+    /// Ends the service's part if it has sent its last byte. Call it whenever the transfer of the body waits for the client.
+    #[cold]
+    pub(crate) fn end_service_if_done(&mut self, body: &ResponseBody) {
+        if self.service_ended_at.is_none() && body.is_service_done() {
+            self.service_ended_at = Some(Instant::now());
+            self.target_lease = None;
         }
     }
 

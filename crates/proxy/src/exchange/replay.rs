@@ -21,11 +21,12 @@ use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_entity::syntax::fly_replay::Replay;
 use tidegate_snapshot::plan::ServiceBackend;
 
-use crate::exchange::buffered_body::BufferedBody;
+use crate::buffering::request_body::BufferedBody;
+use crate::exchange::buffering::buffer_body;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::diverted::{DivertedRequest, try_outcome};
 use crate::exchange::early_end::EarlyEnd;
-use crate::exchange::forwarding::{buffer_body, destination, forward};
+use crate::exchange::forwarding::{destination, forward};
 use crate::exchange::handover;
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::log_capture::LogCapture;
@@ -165,7 +166,7 @@ impl<C: ClientExchange> Replays<'_, C> {
         if self.has_fallen_back {
             return Err(refused("it is a loop: the answer to a fallback is a replay again"));
         }
-        if self.body.is_none_or(|body| body.length() > BODY_BYTES_MAX as u64) {
+        if self.body.and_then(BufferedBody::whole_length).is_none_or(|length| length > BODY_BYTES_MAX as u64) {
             return Err(refused(
                 "the request's body is over 1 MiB, or is streamed because of gRPC or request_buffering: name the region \
                  in the request header fly-prefer-region",

@@ -24,7 +24,6 @@ use uuid::Uuid;
 
 use crate::cache::body::CachedBody;
 use crate::cause_notes::NotedReason;
-use crate::exchange::buffering::ReceivedPart;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::compressor::Compressor;
 use crate::exchange::facts::ExchangeFacts;
@@ -34,6 +33,7 @@ use crate::exchange::local_response::{LocalBody, LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::{ResponseBody, ResponseBodySource};
 use crate::exchange::response_headers::{self, ProxiedResponse};
+use crate::exchange::response_phase::ReceivedPart;
 use crate::exchange::whole_response::is_sent_as_head;
 use crate::grpc;
 use crate::gzip::{self, GzipOptions};

@@ -14,13 +14,13 @@ use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::ResponseStream;
 use tidegate_core::plugin::chain::BodyFilters;
 
+use crate::buffering::download::QueuedDownload;
+use crate::buffering::spool::Spool;
 use crate::cache::body::CachedBody;
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
-use crate::exchange::spooled_response::SpooledResponse;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use crate::io::deadline::Deadline;
-use crate::io::spool::Spool;
 use crate::representation;
 use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::BodySource;
@@ -50,8 +50,8 @@ pub enum ResponseBodySource {
     Bytes(Bytes),
     Upstream(Download),
     Cached(Box<CachedBody>),
-    /// A download that runs ahead of a slow client.
-    Spooled(Box<SpooledResponse>),
+    /// A download that runs ahead of its client.
+    Queued(Box<QueuedDownload>),
     /// A stream that a plugin generates, or `None` after its end, and the current piece.
     Stream(Option<ResponseStream>, Bytes),
 }
@@ -118,7 +118,7 @@ impl ResponseBody {
         match &mut self.source {
             ResponseBodySource::Upstream(download) => download.keep_moving(cx, client),
             ResponseBodySource::Cached(body) => body.keep_moving(cx, client),
-            ResponseBodySource::Spooled(body) => body.keep_moving(cx, client),
+            ResponseBodySource::Queued(body) => body.keep_moving(cx, client),
             ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => {}
         }
     }
@@ -126,7 +126,7 @@ impl ResponseBody {
     /// Returns the connection over which the rest of the body will arrive; `None` if no upstream sends any, or if the
     /// next data comes from the disk.
     pub(crate) fn awaited(&self) -> Option<Awaited> {
-        if matches!(self.source, ResponseBodySource::Spooled(_)) {
+        if matches!(self.source, ResponseBodySource::Queued(_)) {
             return None;
         }
         let download = self.source.download().filter(|download| !download.is_ended())?;
@@ -138,23 +138,29 @@ impl ResponseBody {
         let download = match &self.source {
             ResponseBodySource::Upstream(download) => Some(download),
             ResponseBodySource::Cached(body) => body.direct(),
-            ResponseBodySource::Bytes(_) | ResponseBodySource::Spooled(_) | ResponseBodySource::Stream(..) => None,
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Queued(_) | ResponseBodySource::Stream(..) => None,
         };
         download.is_some_and(|download| !download.is_ended() && download.is_upload_finished())
     }
 
     /// Lets `run_ahead` receive the body into `spool`, until the client has caught up.
-    pub fn spool(&mut self, spool: &Arc<Spool>) {
+    pub fn queue_in(&mut self, spool: &Arc<Spool>) {
         if let Some(download) = self.source.take_download() {
-            self.source = ResponseBodySource::Spooled(SpooledResponse::new(download, Arc::clone(spool)));
+            self.source = ResponseBodySource::Queued(QueuedDownload::new(download, Arc::clone(spool)));
         }
     }
 
-    /// Receives more of a body for which `spool` was called. Call it while the client takes no data.
-    pub fn run_ahead<B: BodySource>(&mut self, cx: &mut Context<'_>, client: &mut B) {
-        if let ResponseBodySource::Spooled(body) = &mut self.source {
-            body.run_ahead(cx, client);
+    /// As `QueuedDownload::run_ahead`, for a body for which `queue_in` was called.
+    pub fn run_ahead<B: BodySource>(&mut self, cx: &mut Context<'_>, client: &mut B, spare_bytes: usize) -> bool {
+        match &mut self.source {
+            ResponseBodySource::Queued(body) => body.run_ahead(cx, client, spare_bytes),
+            _ => true,
         }
+    }
+
+    /// Whether the service has nothing left to send or to receive.
+    pub fn is_service_done(&self) -> bool {
+        self.source.download().is_none_or(|download| download.is_last() && download.is_upload_finished())
     }
 
     /// Returns the status with which a gRPC call has ended.
@@ -258,7 +264,7 @@ impl ResponseBody {
             ResponseBodySource::Bytes(_) => true,
             ResponseBodySource::Upstream(download) => download.is_last(),
             ResponseBodySource::Cached(body) => body.is_last(),
-            ResponseBodySource::Spooled(body) => body.is_last(),
+            ResponseBodySource::Queued(body) => body.is_last(),
             ResponseBodySource::Stream(stream, _) => stream.is_none(),
         }
     }
@@ -276,7 +282,7 @@ impl ResponseBody {
             ResponseBodySource::Bytes(bytes) => Some(bytes.len() as u64),
             ResponseBodySource::Upstream(download) => download.remaining(),
             ResponseBodySource::Cached(body) => body.remaining(),
-            ResponseBodySource::Spooled(body) => body.remaining(),
+            ResponseBodySource::Queued(body) => body.remaining(),
             ResponseBodySource::Stream(..) => None,
         }
     }
@@ -293,7 +299,7 @@ impl ResponseBody {
             + match &self.source {
                 ResponseBodySource::Upstream(download) => download.buffer_bytes(),
                 ResponseBodySource::Cached(body) => body.download().map_or(0, Download::buffer_bytes),
-                ResponseBodySource::Spooled(body) => body.buffer_bytes(),
+                ResponseBodySource::Queued(body) => body.buffer_bytes(),
                 ResponseBodySource::Bytes(bytes) | ResponseBodySource::Stream(_, bytes) => bytes.len(),
             }
     }
@@ -304,7 +310,7 @@ impl ResponseBody {
             _ if self.trailers.is_some() => self.trailers.take().map(|trailers| *trailers),
             ResponseBodySource::Upstream(download) => download.take_trailers(),
             ResponseBodySource::Cached(body) => body.take_trailers(),
-            ResponseBodySource::Spooled(body) => body.take_trailers(),
+            ResponseBodySource::Queued(body) => body.take_trailers(),
             ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
         }
     }
@@ -354,7 +360,7 @@ impl ResponseBodySource {
         match self {
             Self::Upstream(download) => Some(download),
             Self::Cached(body) => body.download(),
-            Self::Spooled(body) => Some(body.download()),
+            Self::Queued(body) => body.download(),
             Self::Bytes(_) | Self::Stream(..) => None,
         }
     }
@@ -364,16 +370,16 @@ impl ResponseBodySource {
     fn take_download(&mut self) -> Option<Download> {
         match std::mem::replace(self, Self::Bytes(Bytes::new())) {
             Self::Upstream(download) => Some(download),
-            Self::Spooled(body) if body.is_caught_up() => Some(body.into_download()),
+            Self::Queued(body) if body.is_caught_up() => body.into_download(),
             Self::Cached(mut body) if body.direct().is_some() => body.take_direct(),
-            source @ (Self::Bytes(_) | Self::Cached(_) | Self::Spooled(_) | Self::Stream(..)) => {
+            source @ (Self::Bytes(_) | Self::Cached(_) | Self::Queued(_) | Self::Stream(..)) => {
                 *self = source;
                 None
             }
         }
     }
 
-    /// Returns to plain streaming, after the client has caught up with a spooled body.
+    /// Returns to plain streaming, after the client has caught up with a queued body.
     #[cold]
     #[inline(never)]
     fn resume_streaming<B: BodySource>(
@@ -398,8 +404,8 @@ impl ResponseBodySource {
             Self::Bytes(_) => Poll::Ready(Ok(())),
             Self::Upstream(download) => download.poll_data(cx, client, deadline),
             Self::Cached(body) => body.poll_data(cx, client),
-            Self::Spooled(body) if body.is_caught_up() => self.resume_streaming(cx, client, deadline),
-            Self::Spooled(body) => body.poll_data(cx),
+            Self::Queued(body) if body.is_caught_up() => self.resume_streaming(cx, client, deadline),
+            Self::Queued(body) => body.poll_data(cx),
             Self::Stream(stream, piece) => {
                 while let Some(running) = stream.as_mut().filter(|_| piece.is_empty()) {
                     match ready!(running.as_mut().poll_next(cx)) {
@@ -418,7 +424,7 @@ impl ResponseBodySource {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.len(),
             Self::Upstream(download) => download.ready(),
             Self::Cached(body) => body.ready(),
-            Self::Spooled(body) => body.piece().len(),
+            Self::Queued(body) => body.piece().len(),
         }
     }
 
@@ -427,7 +433,7 @@ impl ResponseBodySource {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => into.push(bytes),
             Self::Upstream(download) => download.slices(into),
             Self::Cached(body) => body.slices(into),
-            Self::Spooled(body) => into.push(body.piece()),
+            Self::Queued(body) => into.push(body.piece()),
         }
     }
 
@@ -436,7 +442,7 @@ impl ResponseBodySource {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.advance(length.min(bytes.len())),
             Self::Upstream(download) => download.consume(length),
             Self::Cached(body) => body.consume(length),
-            Self::Spooled(body) => body.consume(length),
+            Self::Queued(body) => body.consume(length),
         }
     }
 
@@ -445,7 +451,7 @@ impl ResponseBodySource {
             Self::Bytes(bytes) => bytes.is_empty(),
             Self::Upstream(download) => download.is_ended(),
             Self::Cached(body) => body.is_ended(),
-            Self::Spooled(body) => body.is_ended(),
+            Self::Queued(body) => body.is_ended(),
             Self::Stream(stream, piece) => stream.is_none() && piece.is_empty(),
         }
     }

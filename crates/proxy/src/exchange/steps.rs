@@ -15,11 +15,12 @@ use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use tidegate_core::plugin::{Resume, Step};
 use tidegate_snapshot::evaded_route;
 
-use crate::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
+use crate::buffering::request_body::{BufferedBody, SHORT_BODY_BYTES_MAX};
+use crate::exchange::buffering::buffer_body;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::diverted::{self, DivertedRequest};
 use crate::exchange::early_end::EarlyEnd;
-use crate::exchange::forwarding::{buffer_body, forward, plan};
+use crate::exchange::forwarding::{forward, plan};
 use crate::exchange::grpc_response::LocalCall;
 use crate::exchange::local_response::{LocalResponse, grpc_tls_required, http2_required, https_required};
 use crate::exchange::log_capture::LogCapture;
@@ -45,6 +46,7 @@ pub(super) async fn run<C: ClientExchange>(
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         Box::pin(turn::wait(client, record, turn)).await?;
     }
+    record.facts.connection.worker.turns.begin(record.facts.client_ip);
     admit(&record.head, record.facts.fields.host_count).map_err(|reason| refuse_invalid(record, reason))?;
     if rarely(record.plugins.snapshot().blocks_addresses) {
         check_address(record)?;
@@ -90,7 +92,7 @@ pub(super) async fn run<C: ClientExchange>(
         // Boxed for the same reason.
         return Box::pin(replay::follow(client, record)).await;
     }
-    let body = buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?;
+    let body = buffer_body(client, record, SHORT_BODY_BYTES_MAX).await?;
     let mut log_capture = record.capture_needs().tries.then(Box::<LogCapture>::default);
     let outcome = forward(client, record, None, body.as_ref(), log_capture.as_deref_mut()).await;
     if let Some(body) = body {
@@ -109,10 +111,10 @@ async fn divert<C: ClientExchange>(
     let mut capture = Box::<LogCapture>::default();
     let is_captured = record.capture_needs().tries;
     // What was taken from the client for a long body, and is still needed after a failure.
-    let mut spooled = None;
+    let mut queued = None;
     let outcome = loop {
-        let received = match spooled.take() {
-            None => buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?,
+        let received = match queued.take() {
+            None => buffer_body(client, record, SHORT_BODY_BYTES_MAX).await?,
             kept => kept,
         };
         let body = diversion.body.take().map(BufferedBody::Bytes).or(received);
@@ -124,7 +126,7 @@ async fn divert<C: ClientExchange>(
         let earlier = capture.tries.len();
         let outcome = forward(client, record, Some(&request), body.as_ref(), Some(&mut capture)).await;
         match body {
-            Some(BufferedBody::Spooled { .. }) => spooled = body,
+            Some(BufferedBody::Queued(_)) => queued = body,
             Some(body) => client.recycle_body(body),
             None => {}
         }

@@ -6,7 +6,5 @@ pub mod inbox;
 pub mod receive_window;
 pub mod slow_lane;
 pub mod socket;
-pub mod spool;
-pub mod spool_slots;
 pub mod task_memory;
 pub mod write_buffer;

@@ -5,12 +5,12 @@
 //! client is cut off. Connections are closed only for a shortage that waiting requests have not caused. Responses that
 //! have begun are the last to be shed; see `quiet`.
 //!
-//! A lack of CPU time falls on the clients that send most instead; see `cpu`.
+//! A lack of CPU time falls on the clients that use most instead; see `cpu`.
 
+pub mod borrowing;
 pub mod choice;
 pub mod cpu;
 pub mod quiet;
 pub mod shortage;
 mod silence;
-pub mod spooled;
 pub mod waiting;

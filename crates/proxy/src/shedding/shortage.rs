@@ -8,7 +8,7 @@ use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
 /// Number of variants of `Shortage`.
-pub const SHORTAGES: usize = 5;
+pub const SHORTAGES: usize = 4;
 
 /// A resource that has run out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +18,6 @@ pub enum Shortage {
     Connections,
     /// Outgoing sockets.
     Upstreams,
-    /// Space for the temporary files of request bodies.
-    Disk,
     /// The CPU time of a worker.
     Cpu,
 }
@@ -35,8 +33,7 @@ impl Shortage {
             Self::Memory => "too many requests wait for the service: client_memory_max is reached",
             Self::Connections => "too many requests wait for the service: no client connection is left",
             Self::Upstreams => "too many requests wait for the service: no outgoing socket is left",
-            Self::Disk => "too many requests wait for the service: no space for request bodies is left",
-            Self::Cpu => "the node lacks CPU time, and the client sends more than its share",
+            Self::Cpu => "the node lacks CPU time, and the client uses more than its share",
         }
     }
 
@@ -63,7 +60,6 @@ impl ShortageLog {
                 (&shed.connections, "add nodes, or raise the limit of open files and client_memory_max")
             }
             Shortage::Upstreams => (&shed.upstreams, "add nodes, or raise the limit of open files"),
-            Shortage::Disk => (&shed.disk, "free space under prefix"),
             Shortage::Cpu => {
                 // No service is the cause, and the problem `node_full` is logged.
                 shed.cpu.fetch_add(1, Relaxed);

@@ -25,6 +25,8 @@ pub const SURVEY_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Default)]
 pub struct WaitingRequests {
     entries: RefCell<Slab<ListEntry>>,
+    /// Number of entries that have a socket to their service for themselves.
+    sockets: Cell<usize>,
     /// Number of requests that are shed and whose tasks have not run since.
     leaving: Cell<usize>,
     /// The amount that those requests hold, by the shortage for which they are shed.
@@ -56,7 +58,7 @@ pub enum Awaited {
     Socket,
     /// Its service, over a shared HTTP/2 connection.
     SharedSocket,
-    /// A plugin, its turn on the CPU, or the next round of a replay.
+    /// Its body, a plugin, its turn on the CPU, or the next round of a replay.
     Other,
 }
 
@@ -95,12 +97,14 @@ impl BodyMemory {
 impl WaitingRequests {
     #[inline(always)]
     pub fn add(&self, waiter: Waiter) -> ListedWait<'_> {
+        self.sockets.update(|count| count + usize::from(waiter.awaited == Awaited::Socket));
         let key = self.entries.borrow_mut().insert(ListEntry { waiter, is_quiet: false, waker: None, shed: None });
         ListedWait { list: self, key }
     }
 
     /// Lists a response that has begun, until `remove_quiet` is called with the returned key.
     pub fn add_quiet(&self, waiter: Waiter, waker: &Waker) -> usize {
+        self.sockets.update(|count| count + usize::from(waiter.awaited == Awaited::Socket));
         self.quiet.borrow_mut().add(waiter.service, waiter.awaited == Awaited::Socket);
         self.entries.borrow_mut().insert(ListEntry { waiter, is_quiet: true, waker: Some(waker.clone()), shed: None })
     }
@@ -114,8 +118,9 @@ impl WaitingRequests {
 
     #[inline(always)]
     fn remove(&self, key: usize) {
-        let entry = self.entries.borrow_mut().try_remove(key);
-        if let Some((shortage, amount)) = entry.and_then(|entry| entry.shed) {
+        let Some(entry) = self.entries.borrow_mut().try_remove(key) else { return };
+        self.sockets.update(|count| count - usize::from(entry.waiter.awaited == Awaited::Socket));
+        if let Some((shortage, amount)) = entry.shed {
             self.leaving.update(|count| count - 1);
             self.leaving_amounts[shortage as usize].update(|total| total - amount);
         }
@@ -133,6 +138,10 @@ impl WaitingRequests {
 
     pub fn count(&self) -> usize {
         self.entries.borrow().len()
+    }
+
+    pub fn sockets(&self) -> usize {
+        self.sockets.get()
     }
 
     /// Returns the amount of a resource that shed requests are about to free.
@@ -188,7 +197,7 @@ impl WaitingRequests {
     }
 
     /// Sheds the request with this key, unless it is shed already.
-    pub fn shed_one(&self, key: usize, amount: usize, shortage: Shortage, now: Instant) {
+    fn shed_one(&self, key: usize, amount: usize, shortage: Shortage, now: Instant) {
         let mut entries = self.entries.borrow_mut();
         let Some(entry) = entries.get_mut(key).filter(|entry| entry.shed.is_none()) else { return };
         entry.shed = Some((shortage, amount));
@@ -220,11 +229,6 @@ impl WaitingRequests {
 }
 
 impl ListedWait<'_> {
-    /// Identifies the request for `WaitingRequests::shed_one`, as long as this value exists.
-    pub fn key(&self) -> usize {
-        self.key
-    }
-
     /// Returns the shortage for which the request is shed.
     #[cold]
     pub fn shortage(&self) -> Option<Shortage> {

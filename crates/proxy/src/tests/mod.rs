@@ -17,4 +17,4 @@ mod response_cache;
 mod response_framing;
 mod shared_upstreams;
 mod slow_clients;
-mod spooling;
+mod uploads;

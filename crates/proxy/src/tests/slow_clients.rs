@@ -64,7 +64,7 @@ fn request_without_reading(gateway: &Gateway, reports: &Receiver<bool>) -> (Test
 fn lacking_disks() -> [BodyOptions; 2] {
     [
         BodyOptions { spool_folder: "/dev/null/none".into(), ..Default::default() },
-        BodyOptions { spool_bytes_max: 200_000, ..Default::default() },
+        BodyOptions { spool_bytes_max: 800_000, ..Default::default() },
     ]
 }
 
@@ -149,7 +149,7 @@ fn a_response_is_streamed_if_the_disk_refuses_it() {
 
 #[test]
 fn a_slow_upload_is_received_whole_and_can_be_retried() {
-    for length in [70_000, 1 << 17, 1_000_000] {
+    for length in [70_000, 1 << 17, 3_000_000] {
         let backend = TestBackend::start(|_, before| if before == 0 { Vec::new() } else { OK.into() });
         let gateway = Gateway::new(backend.address);
         assert_eq!(upload_slowly(&mut gateway.connect(), &data(length)), 200);
@@ -162,8 +162,8 @@ fn a_slow_upload_is_streamed_if_the_disk_refuses_it() {
     for bodies in lacking_disks() {
         let backend = TestBackend::responding(OK);
         let gateway = Gateway::with_bodies(backend.address, bodies);
-        assert_eq!(upload_slowly(&mut gateway.connect(), &data(1_000_000)), 200);
-        assert!(backend.last_request().body == data(1_000_000));
+        assert_eq!(upload_slowly(&mut gateway.connect(), &data(3_000_000)), 200);
+        assert!(backend.last_request().body == data(3_000_000));
     }
 }
 
@@ -181,7 +181,7 @@ fn fast_uploads_of_any_length_follow_each_other_on_one_connection() {
 }
 
 #[test]
-fn a_client_that_waits_for_the_response_within_its_body_gets_it() {
+fn a_client_that_waits_for_the_response_within_its_body_gets_it_without_request_buffering() {
     let service = TestBackend::tunnelling(|mut stream| {
         let mut body = vec![0; 200_000];
         stream.read_exact(&mut body[..100_000]).unwrap();
@@ -189,7 +189,7 @@ fn a_client_that_waits_for_the_response_within_its_body_gets_it() {
         stream.read_exact(&mut body[100_000..]).unwrap();
         stream.write_all(&body).unwrap();
     });
-    let gateway = Gateway::new(service);
+    let gateway = Gateway::with(service, json!({}), json!({"request_buffering": false}), |_| {});
     let mut client = gateway.connect();
     let body = data(200_000);
     client.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 200000\r\n\r\n");

@@ -5,7 +5,6 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::hint::cold_path;
 use std::pin::pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -33,9 +32,9 @@ use crate::upstream::http2::upload::OutgoingBody;
 use crate::upstream::keepalive::recipe::ServerUse;
 use crate::upstream::origin::{Origin, SelectedTarget};
 use crate::upstream::pool::PoolOffer;
+use crate::upstream::received_body::ReceivedBody;
 use crate::upstream::retry::failed_try::{FailedTry, TryProgress};
 use crate::upstream::retry::request::RequestRetries;
-use crate::upstream::spooled_body::{SpoolReader, SpooledBody};
 use crate::upstream::upload::{Upload, UploadBody};
 
 /// Maximum number of HTTP/2 connections that one try uses.
@@ -75,7 +74,7 @@ pub(super) struct Attempt<'a, 'r, W> {
     pub connector: &'a UpstreamConnector,
     pub origin: &'a Origin,
     pub request: &'a UpstreamRequest<'r, W>,
-    pub spooled: Option<&'a Rc<SpooledBody>>,
+    pub received: Option<&'a dyn ReceivedBody>,
     pub selected: SelectedTarget<'a>,
     pub usage: ServerUse<'a>,
     pub retries: &'a RequestRetries<'a>,
@@ -216,8 +215,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             RequestBody::Chunked => UploadBody::Chunked,
         };
         upload.begin(output, body);
-        if let Some(spooled) = self.spooled {
-            upload.read_from(SpoolReader::new(Rc::clone(spooled)));
+        if let Some(received) = self.received {
+            upload.read_from(received.reader());
         }
     }
 
@@ -271,8 +270,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 RequestBody::Length | RequestBody::Chunked if is_streamed => http2.streamed.take().unwrap_or_default(),
                 RequestBody::Length | RequestBody::Chunked => OutgoingBody::default(),
             };
-            if let Some(spooled) = self.spooled {
-                body = body.beginning_with(SpoolReader::new(Rc::clone(spooled)));
+            if let Some(received) = self.received {
+                body = body.beginning_with(received.reader());
             }
             let request = (http2, self.selected.host(self.request.host), body);
             let position = lease.take_position();
@@ -330,7 +329,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     }
 
     pub fn has_whole_body(&self) -> bool {
-        self.spooled.is_some_and(|body| body.is_whole()) || matches!(self.request.body, RequestBody::Buffered(_))
+        self.received.is_some_and(|body| body.is_whole()) || matches!(self.request.body, RequestBody::Buffered(_))
     }
 
     #[inline(always)]

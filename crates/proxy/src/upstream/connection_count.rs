@@ -1,15 +1,16 @@
-//! Limits the number of open connections to upstreams: to a worker's part, and to the room in the process's budget.
+//! Limits the number of open connections to upstreams: to what a worker has or can borrow, and to the room in the process's budget.
 
 use std::cell::Cell;
 use std::rc::Rc;
 
 use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
 
+use crate::shedding::borrowing::SocketAccount;
+
 /// The connections of one worker.
 #[derive(Debug)]
 pub(super) struct UpstreamConnectionCount {
-    open: Cell<usize>,
-    max: usize,
+    pub(super) sockets: SocketAccount,
     /// Number of requests that wait for a connection to be closed.
     queued: Cell<usize>,
 }
@@ -25,23 +26,23 @@ pub struct UpstreamPermit {
 }
 
 impl UpstreamConnectionCount {
-    pub(super) fn new(max: usize) -> Rc<Self> {
-        Rc::new(Self { open: Cell::new(0), max: max.max(1), queued: Cell::new(0) })
+    pub(super) fn new(sockets: SocketAccount) -> Rc<Self> {
+        Rc::new(Self { sockets, queued: Cell::new(0) })
     }
 
     /// Returns a permit for one connection, or `None` if the maximum number is open.
     pub(super) fn permit(self: &Rc<Self>) -> Option<UpstreamPermit> {
-        if self.open.get() >= self.max {
+        if self.sockets.room() == 0 {
             return None;
         }
         let socket = SOCKETS.take(SocketUse::Upstream)?;
-        self.open.set(self.open.get() + 1);
+        self.sockets.add();
         Some(UpstreamPermit { count: Rc::clone(self), _socket: socket })
     }
 
     /// As `permit`, but leaves the queued requests the room that was made for them.
     pub(super) fn permit_behind_queue(self: &Rc<Self>) -> Option<UpstreamPermit> {
-        if self.open.get() + self.queued.get() >= self.max { None } else { self.permit() }
+        if self.queued.get() >= self.sockets.room() { None } else { self.permit() }
     }
 
     pub(super) fn queue(&self) -> QueuedForPermit<'_> {
@@ -49,9 +50,9 @@ impl UpstreamConnectionCount {
         QueuedForPermit(self)
     }
 
-    /// Returns the number of connections that can be opened until half of the maximum is open. `None`: more are open.
+    /// Returns the number of connections that can be opened until half of the share is open. `None`: more are open.
     pub(super) fn left_of_half(&self) -> Option<usize> {
-        (self.max / 2).checked_sub(self.open.get())
+        (self.sockets.share() / 2).checked_sub(self.sockets.open())
     }
 }
 
@@ -63,7 +64,7 @@ impl Drop for QueuedForPermit<'_> {
 
 impl Drop for UpstreamPermit {
     fn drop(&mut self) {
-        self.count.open.set(self.count.open.get() - 1);
+        self.count.sockets.remove();
     }
 }
 
@@ -74,7 +75,7 @@ mod tests {
 
     #[test]
     fn permits_are_limited_and_returned() {
-        let count = UpstreamConnectionCount::new(2);
+        let count = UpstreamConnectionCount::new(SocketAccount::new(std::sync::Arc::default(), 1, 2));
         let (first, second) = (count.permit().unwrap(), count.permit().unwrap());
         assert!(count.permit().is_none());
         drop(first);

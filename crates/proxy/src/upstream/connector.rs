@@ -8,6 +8,8 @@ use tidegate_core::traffic::Traffic;
 
 use crate::io::buffer::BufferPool;
 use crate::io::receive_window::WindowBudget;
+use crate::shedding::borrowing::SocketAccount;
+use crate::shedding::waiting::SURVEY_INTERVAL;
 use crate::upstream::connection_count::{UpstreamConnectionCount, UpstreamPermit};
 use crate::upstream::http2::pool::Http2Pool;
 use crate::upstream::options::UpstreamOptions;
@@ -19,6 +21,8 @@ use crate::upstream::tls::TlsClientConfigs;
 /// Maximum number of rounds of the event loop for which a request waits until another connection to an upstream is
 /// closed.
 const PERMIT_ROUNDS_MAX: usize = 100;
+/// Maximum number of pauses in which a request waits for the sockets that other workers have borrowed.
+const RECLAIM_PAUSES_MAX: usize = 3;
 
 /// Name resolver, connection pool and TLS configuration of one worker.
 pub struct UpstreamConnector {
@@ -30,7 +34,7 @@ pub struct UpstreamConnector {
     pub(super) window_budget: Arc<WindowBudget>,
     connection_count: Rc<UpstreamConnectionCount>,
     /// Ends requests that occupy connections to upstreams; see `when_full`.
-    make_room: Box<dyn Fn() -> bool>,
+    make_room: Box<dyn Fn(usize) -> bool>,
     /// Counts the retries.
     pub(super) traffic: Arc<Traffic>,
     pub(super) tls: Rc<TlsClientConfigs>,
@@ -54,7 +58,8 @@ impl UpstreamConnector {
         node: NodePools,
     ) -> io::Result<Self> {
         let tls = Rc::new(TlsClientConfigs::new(&options.trusted_certificates, &options.tls)?);
-        let connection_count = UpstreamConnectionCount::new(options.connections_max);
+        let sockets = SocketAccount::new(Arc::clone(&node.sockets), node.workers, options.connections_max);
+        let connection_count = UpstreamConnectionCount::new(sockets);
         let names = NameResolver::new(&options.dns, names);
         let resources = Rc::new(PoolResources {
             node,
@@ -68,7 +73,7 @@ impl UpstreamConnector {
             http2_pool: Http2Pool::new(options, resources),
             window_budget: Arc::default(),
             connection_count,
-            make_room: Box::new(|| false),
+            make_room: Box::new(|_| false),
             traffic: Arc::default(),
             tls,
             buffers,
@@ -76,9 +81,9 @@ impl UpstreamConnector {
         })
     }
 
-    /// Sets the function that makes room when the maximum number of connections is open and none is idle. It returns
-    /// whether connections will soon be closed.
-    pub fn when_full(self, make_room: impl Fn() -> bool + 'static) -> Self {
+    /// Sets the function that makes room when the maximum number of connections is open and none is idle. It takes
+    /// that number, and returns whether connections will soon be closed.
+    pub fn when_full(self, make_room: impl Fn(usize) -> bool + 'static) -> Self {
         Self { make_room: Box::new(make_room), ..self }
     }
 
@@ -92,20 +97,33 @@ impl UpstreamConnector {
         Self { window_budget, ..self }
     }
 
+    pub(crate) fn sockets(&self) -> &SocketAccount {
+        &self.connection_count.sockets
+    }
+
+    /// Closes idle connections while they hold sockets that other workers may need.
+    pub(crate) fn close_scarce_idle(&self) {
+        while self.sockets().holds_scarce() && self.pool.close_longest_idle() {}
+    }
+
     /// Returns a permit to open a connection. At the maximum number of connections, closes idle ones first, and
     /// then spares that are being opened. Otherwise uses the function that `when_full` has set. Returns `None` if no
     /// connection can be closed.
     pub(crate) async fn permit(&self) -> Option<UpstreamPermit> {
         let count = &self.connection_count;
         let mut queued = None;
-        for _ in 0..PERMIT_ROUNDS_MAX {
+        for round in 0..PERMIT_ROUNDS_MAX {
             let take = || if queued.is_some() { count.permit() } else { count.permit_behind_queue() };
             let mut permit = take();
             while permit.is_none() && self.pool.close_longest_idle() {
                 permit = take();
             }
-            if permit.is_some() || !(self.pool.cancel_openings() || self.http2_pool.close_idle() || (self.make_room)())
-            {
+            if permit.is_none() && round < RECLAIM_PAUSES_MAX && count.sockets.reclaim() {
+                tokio::time::sleep(SURVEY_INTERVAL).await;
+                continue;
+            }
+            let makes_room = || (self.make_room)(count.sockets.open());
+            if permit.is_some() || !(self.pool.cancel_openings() || self.http2_pool.close_idle() || makes_room()) {
                 return permit;
             }
             queued.get_or_insert_with(|| count.queue());

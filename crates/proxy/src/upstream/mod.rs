@@ -23,9 +23,9 @@ pub mod node_resolver;
 pub mod options;
 pub mod origin;
 pub(crate) mod pool;
+pub(crate) mod received_body;
 mod resolve;
 pub(crate) mod retry;
-pub(crate) mod spooled_body;
 pub mod stream;
 #[cfg(test)]
 mod tests;

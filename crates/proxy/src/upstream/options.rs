@@ -12,6 +12,7 @@ use crate::upstream::dns_options::DnsOptions;
 #[derive(Clone, Debug)]
 pub struct UpstreamOptions {
     /// Maximum number of open connections, idle ones included, per worker.
+    /// A worker can borrow beyond it from the others.
     pub connections_max: usize,
     /// Maximum number of idle connections per upstream address and worker; 0 disables keep-alive.
     pub keepalive_pool_size: usize,

@@ -5,7 +5,6 @@
 use std::cell::Cell;
 use std::hint::cold_path;
 use std::net::SocketAddr;
-use std::rc::Rc;
 use std::time::Duration;
 
 use http::HeaderValue;
@@ -29,9 +28,9 @@ use crate::upstream::download::Download;
 use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
 use crate::upstream::http2::request::Http2Request;
 use crate::upstream::origin::{Origin, TargetSelection, TargetUse};
+use crate::upstream::received_body::ReceivedBody;
 use crate::upstream::retry::failed_try::FailedTry;
 use crate::upstream::retry::request::{RequestRetries, RetryLimits};
-use crate::upstream::spooled_body::SpooledBody;
 
 /// Maximum time for finding out whether a server has stopped; enough for the longest round trip.
 const STOP_CHECK_MAX: Duration = Duration::from_secs(1);
@@ -57,7 +56,7 @@ pub struct UpstreamResponse {
 /// The `HeaderMap` of an HTTP/1 response is left empty.
 ///
 /// - `http2`: if set, the request is sent by HTTP/2.
-/// - `spooled`: the request's body or its start. If set, a `RequestBody::Length` is read from it before the client.
+/// - `received`: the request's body or its start. If set, it is read from it before the client.
 /// - `log`: gets a record of each try, if a plugin needs them.
 ///
 /// Must run in a `LocalSet`, because it starts tasks that resolve names and close idle connections. Dropping the future
@@ -66,7 +65,7 @@ pub(crate) async fn send_from<W, B>(
     connector: &UpstreamConnector,
     (origin, only): (&Origin, Option<&ListedAddresses>),
     (request, http2): (&UpstreamRequest<'_, W>, Option<&Http2Request<'_>>),
-    (source, spooled): (&mut B, Option<&Rc<SpooledBody>>),
+    (source, received): (&mut B, Option<&dyn ReceivedBody>),
     deadline: &mut Deadline,
     (mut log, notes): (Option<&mut Vec<TryRecord>>, &CauseNotes),
 ) -> Result<UpstreamResponse, UpstreamFailure>
@@ -94,7 +93,7 @@ where
             connector,
             origin,
             request,
-            spooled,
+            received,
             selected,
             usage: targets.server_use(),
             retries: &retries,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::hint::rarely;
 use crate::io::write_buffer::{DataFraming, WriteBuffer};
 use crate::upstream::body_source::{BodySource, ClientFault};
-use crate::upstream::spooled_body::{JoinedBody, SpoolReader};
+use crate::upstream::received_body::{JoinedBody, ReceivedReader};
 use crate::upstream::stream::UpstreamStream;
 
 /// The request of one try.
@@ -22,7 +22,7 @@ pub struct Upload {
     pub(super) output: WriteBuffer,
     body: UploadBody,
     /// Takes the place of the client as the source, until the data that was received in advance was sent.
-    spooled: Option<Box<SpoolReader>>,
+    received: Option<Box<dyn ReceivedReader>>,
     state: State,
     /// Whether bytes of the request were written to the socket.
     sent: bool,
@@ -87,9 +87,9 @@ impl Upload {
         };
     }
 
-    /// Makes `reader` the first source of the body. Call it after `begin` with `UploadBody::Length`.
-    pub(super) fn read_from(&mut self, reader: SpoolReader) {
-        self.spooled = Some(Box::new(reader));
+    /// Makes `reader` the first source of the body. Call it after `begin`.
+    pub(super) fn read_from(&mut self, reader: Box<dyn ReceivedReader>) {
+        self.received = Some(reader);
     }
 
     /// Sends as much as possible. Ready when the request was sent or failed. `buffered_body` is the body for
@@ -105,21 +105,21 @@ impl Upload {
         if self.state == State::Done {
             return Poll::Ready(Ok(()));
         }
-        if self.spooled.is_some() {
-            return self.poll_spooled(cx, stream, source);
+        if self.received.is_some() {
+            return self.poll_received(cx, stream, source);
         }
         self.poll_from(cx, stream, buffered_body, source)
     }
 
     #[cold]
-    fn poll_spooled<B: BodySource>(
+    fn poll_received<B: BodySource>(
         &mut self,
         cx: &mut Context<'_>,
         stream: &mut UpstreamStream,
         client: &mut B,
     ) -> Poll<Result<(), UploadFault>> {
-        let Some(mut reader) = self.spooled.take() else { return Poll::Ready(Ok(())) };
-        let polled = self.poll_from(cx, stream, &[], &mut JoinedBody { reader: &mut reader, client });
+        let Some(mut reader) = self.received.take() else { return Poll::Ready(Ok(())) };
+        let polled = self.poll_from(cx, stream, &[], &mut JoinedBody { reader: &mut *reader, client });
         if reader.is_exhausted() {
             return polled;
         }
@@ -127,7 +127,7 @@ impl Upload {
         self.body_consumed &= !reader.is_whole();
         self.waits_for_client = false;
         match polled {
-            Poll::Pending => self.spooled = Some(reader),
+            Poll::Pending => self.received = Some(reader),
             Poll::Ready(Err(UploadFault::Client(_))) => {
                 // The upstream would wait for the rest of the body.
                 let _ = Pin::new(stream).poll_shutdown(cx);

@@ -108,6 +108,8 @@ fn start(case: Case, stream_listen: &str) -> Node {
         ("stream_listen", stream_listen),
         ("nginx_worker_processes", case.workers),
         ("client_memory_max", case.memory),
+        // All requests come from one address. On a busy machine, they would be refused together for CPU time.
+        ("cpu_shedding", "off"),
     ]);
     node.proxy = address;
     node.limits = case.files.map(|files| format!("ulimit -n {files}"));

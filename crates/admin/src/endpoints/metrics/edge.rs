@@ -18,7 +18,7 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
     ];
     page.by("limit", closed.map(|(limit, counter)| (limit, counter.load(Relaxed))));
     let help = "Requests that got 503 at a limit of the node, because their service had the most waiting requests, or \
-        their client sent most while CPU time was scarce.";
+        their client used most while CPU time was scarce.";
     page.counter("tidegate_requests_shed_total", help);
     let shed = traffic.shed();
     let shed = [
@@ -29,6 +29,10 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
         ("cpu", &shed.cpu),
     ];
     page.by("limit", shed.map(|(limit, counter)| (limit, counter.load(Relaxed))));
+    let help = "Bodies that were to be buffered, but whose rest was streamed for lack of room.";
+    page.counter("tidegate_bodies_unbuffered_total", help);
+    let bodies = traffic.unbuffered();
+    page.by("direction", [("request", bodies.requests.load(Relaxed)), ("response", bodies.responses.load(Relaxed))]);
     let help = "Requests and streams that a block has refused, by what the block names.";
     page.counter("tidegate_requests_blocked_total", help);
     let blocked = traffic.blocked();

@@ -9,6 +9,7 @@ mod respond;
 mod unread_body;
 
 use std::future::Future;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Context;
@@ -21,6 +22,7 @@ use crate::client::http1::outcome::{AfterResponse, NextRequest};
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::request::admission::InvalidRequest;
 use crate::exchange::{self, ReceivedRequest};
+use crate::shedding::cpu::meter::StepMeter;
 
 /// Serves requests until the connection closes. `prefix`: bytes that were already read from `stream`; `rejection`: if
 /// set, every request gets the error response for this reason.
@@ -43,7 +45,12 @@ where
         let after_response = match client.next_request(&mut register).await {
             NextRequest::Received(ReceivedRequest { head, fields }) => {
                 let fields = rejection.map_or(fields, Err);
-                exchange::serve(&mut client, &connection, ReceivedRequest { head, fields }).await;
+                {
+                    let mut exchange =
+                        pin!(exchange::serve(&mut client, &connection, ReceivedRequest { head, fields }));
+                    let mut meter = StepMeter::default();
+                    poll_fn(|cx| meter.poll(cx, &connection.worker.turns, exchange.as_mut())).await;
+                }
                 client.after_response()
             }
             NextRequest::Close => AfterResponse::Close,

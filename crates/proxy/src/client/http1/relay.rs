@@ -1,7 +1,7 @@
 //! Sends the body of a response to an HTTP/1 client.
 //!
-//! Received data is sent before more is read from the upstream, unless `slow_reader` lets the body run ahead onto the
-//! disk. Data is sent from the buffer into which it was read; only small pieces are copied into the buffer of the head.
+//! Received data is sent before more is read from the upstream, unless the response is
+//! buffered. Data is sent from the buffer into which it was read; only small pieces are copied into the buffer of the head.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use crate::client::client_stream::Transport;
 use crate::client::http1::codec::Http1Client;
 use crate::client::http1::outcome::AfterResponse;
 use crate::client::recall::BodyRecall;
-use crate::client::slow_reader::SlowReaderWatch;
+use crate::exchange::buffering::RunAhead;
 use crate::exchange::quiet_response::QuietResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
@@ -31,7 +31,7 @@ struct BodyTransfer<'a> {
     body: ResponseBody,
     record: &'a mut ExchangeRecord,
     deadline: Deadline,
-    slow_reader: SlowReaderWatch,
+    run_ahead: RunAhead,
     /// Whether nothing was sent yet. The first data is read before the head is sent, so that both go out together if
     /// the data is ready.
     is_first_write: bool,
@@ -60,7 +60,7 @@ where
         body,
         record,
         deadline,
-        slow_reader: SlowReaderWatch::default(),
+        run_ahead: RunAhead::default(),
         is_first_write: true,
         has_last_chunk: false,
         state: State::Running,
@@ -129,7 +129,7 @@ impl BodyTransfer<'_> {
             let written = client.output.poll_write(cx, Pin::new(&mut client.stream), &slices);
             drop(slices);
             if rarely(written.is_pending()) {
-                self.slow_reader.client_blocks(cx, self.record, &mut self.body, client);
+                self.run_ahead.client_blocks(cx, self.record, &mut self.body, client);
                 self.body.keep_moving(cx, client);
                 if self.body.is_upload_finished() {
                     client.discard_refused_body(cx);

@@ -13,13 +13,13 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::write::{write_line, write_response_head};
 use tokio::io::AsyncWrite;
 
+use crate::buffering::request_body::BufferedBody;
 use crate::client::client_stream::Transport;
 use crate::client::date::write_date;
 use crate::client::http1::codec::{Http1Client, READ_BYTES_MIN};
 use crate::client::http1::outcome::AfterResponse;
 use crate::client::http1::relay;
 use crate::client::tunnel;
-use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;

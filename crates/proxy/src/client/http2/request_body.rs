@@ -13,9 +13,9 @@ use http::HeaderMap;
 use tidegate_core::http1::body::{SEGMENTS_MAX, Slices};
 use tokio::time::Instant;
 
+use crate::buffering::request_body::BufferedBody;
 use crate::client::http2::connection::Http2Connection;
 use crate::client::http2::memory::StreamMemory;
-use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::request::admission::has_outer_blanks;
 use crate::exchange::request::body_allowance::BodyAllowance;
 use crate::io::deadline::{Deadline, IdleTime};

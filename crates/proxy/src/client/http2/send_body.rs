@@ -2,7 +2,7 @@
 //!
 //! Data is read from the upstream only while little of the connection's earlier data is unsent, and stays in the
 //! upstream connection's buffer until the client accepts it. So a client that accepts nothing costs one buffer per
-//! stream, and slows its upstreams unless `slow_reader` lets the body run ahead onto the disk.
+//! stream, and slows its upstreams unless the response is buffered.
 
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use crate::client::http2::connection::Http2Connection;
 use crate::client::http2::memory::UnsentData;
 use crate::client::http2::request_body::Http2RequestBody;
 use crate::client::recall::BodyRecall;
-use crate::client::slow_reader::SlowReaderWatch;
+use crate::exchange::buffering::RunAhead;
 use crate::exchange::quiet_response::QuietResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
@@ -40,7 +40,7 @@ pub(super) struct ResponseTransfer {
     busy: Option<BusyGuard>,
     recall: BodyRecall,
     quiet: QuietResponse,
-    slow_reader: SlowReaderWatch,
+    run_ahead: RunAhead,
 }
 
 /// Why a transfer ended.
@@ -69,7 +69,7 @@ impl ResponseTransfer {
             busy: None,
             recall: BodyRecall::default(),
             quiet: QuietResponse::default(),
-            slow_reader: SlowReaderWatch::default(),
+            run_ahead: RunAhead::default(),
         }
     }
 
@@ -105,7 +105,7 @@ impl ResponseTransfer {
             return Poll::Ready(TransferEnd::Incomplete);
         }
         if self.body.ready() > 0 || self.connection.memory.poll_send_room(cx).is_pending() {
-            self.slow_reader.client_blocks(cx, &self.record, &mut self.body, &mut self.source);
+            self.run_ahead.client_blocks(cx, &mut self.record, &mut self.body, &mut self.source);
         }
         self.body.keep_moving(cx, &mut self.source);
         self.source.report_upstream_buffer(self.body.buffer_bytes());

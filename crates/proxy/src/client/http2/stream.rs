@@ -19,13 +19,13 @@ use tidegate_core::http1::request::RequestHead;
 use tidegate_core::http1::response::ResponseHead;
 use tokio::time::Instant;
 
+use crate::buffering::request_body::BufferedBody;
 use crate::client::date::date_value;
 use crate::client::http2::activity::BusyGuard;
 use crate::client::http2::connection::Http2Connection;
 use crate::client::http2::memory::{StreamMemory, UnsentData};
 use crate::client::http2::request_body::Http2RequestBody;
 use crate::client::http2::send_body::ResponseTransfer;
-use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::record::ExchangeRecord;
@@ -36,6 +36,7 @@ use crate::grpc;
 use crate::header_names::REQUEST_ID;
 use crate::interim::InterimAllowance;
 use crate::io::deadline::Deadline;
+use crate::shedding::cpu::meter::StepMeter;
 use crate::shedding::waiting::BodyMemory;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
@@ -53,9 +54,10 @@ pub(super) async fn serve_stream(
 ) {
     drop(unstarted);
     let responder = RefCell::new(responder);
+    let (turns, mut meter) = (&served.connection.worker.turns, StepMeter::default());
     let prepared = {
         let mut running = pin!(run_exchange(&served, request, &responder, memory));
-        let finished = poll_fn(|cx| match running.as_mut().poll(cx) {
+        let finished = poll_fn(|cx| match meter.poll(cx, turns, running.as_mut()) {
             Poll::Ready(prepared) => Poll::Ready(Some(prepared)),
             // Ready when the client has reset the stream or closed the connection. Then the exchange is dropped.
             Poll::Pending => responder.borrow_mut().poll_reset(cx).map(|_| None),
@@ -68,7 +70,8 @@ pub(super) async fn serve_stream(
     match responder.send_response(response, transfer.as_deref().is_none_or(ResponseTransfer::is_empty)) {
         Ok(stream) => {
             let Some(transfer) = transfer else { return };
-            if let Some(request_body) = transfer.run(stream).await {
+            let mut sending = pin!(transfer.run(stream));
+            if let Some(request_body) = poll_fn(|cx| meter.poll(cx, turns, sending.as_mut())).await {
                 request_body.discard_rest().await;
             }
         }

@@ -8,6 +8,7 @@ use tidegate_base::memory::MemoryLoan;
 use tidegate_core::listen::log_interval::LogInterval;
 
 use crate::io::receive_window::WindowBudget;
+use crate::shedding::borrowing::CommonSockets;
 use crate::shedding::shortage::ShortageLog;
 
 /// The node's memory limit for client connections, of which each worker claims a part.
@@ -16,7 +17,9 @@ pub struct ClientMemory {
     /// The limit without a loan.
     guaranteed_bytes: usize,
     loan: Option<&'static MemoryLoan>,
-    workers: usize,
+    pub workers: usize,
+    /// The client connections that workers borrow. Their number follows from the limit, too.
+    pub connections: Arc<CommonSockets>,
     /// Sum of all workers' claims in bytes.
     claimed_bytes: AtomicUsize,
     /// The part of the limit that widened HTTP/2 windows for request bodies may take.
@@ -40,6 +43,7 @@ impl ClientMemory {
             guaranteed_bytes: limit_bytes,
             loan: None,
             workers: workers.max(1),
+            connections: Arc::default(),
             claimed_bytes: AtomicUsize::new(0),
             request_windows: WindowBudget::new(limit_bytes / 4),
             response_windows: WindowBudget::new(limit_bytes / 4),
@@ -63,6 +67,11 @@ impl ClientMemory {
     /// Returns one worker's equal share of the limit.
     pub fn share_bytes(&self) -> usize {
         self.limit_bytes() / self.workers
+    }
+
+    /// Returns one worker's equal share of the limit without a loan.
+    pub fn guaranteed_share_bytes(&self) -> usize {
+        self.guaranteed_bytes / self.workers
     }
 
     /// Returns the claim up to which a worker frees nothing, given its present one.

@@ -22,6 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::buffering::spool::Spool;
 use crate::cache::detached::DetachedFills;
 use crate::charset::ResponseCharset;
 use crate::error_templates::ErrorTemplates;
@@ -38,7 +39,6 @@ use crate::io::buffer::BufferPool;
 use crate::io::deadline::DeadlinePool;
 use crate::io::receive_window::WindowBudget;
 use crate::io::slow_lane::SlowLane;
-use crate::io::spool::Spool;
 use crate::io::task_memory::TaskMemory;
 use crate::options::ProxyOptions;
 use crate::shedding::cpu::turns::RequestTurns;
@@ -49,7 +49,7 @@ use crate::upstream::origin::OriginCache;
 use crate::upstream::pool::resources::NodePools;
 use crate::upstream::retry::budget::NodeRetries;
 
-/// Maximum number of open client connections per worker, whatever the limit of open files is.
+/// Maximum of a worker's share of the client connections, whatever the limit of open files is.
 const CONNECTIONS_MAX: usize = 16_384;
 /// Maximum number of values in one `ObjectPool`; further ones are freed.
 const POOLED_MAX: usize = 64;
@@ -106,6 +106,7 @@ pub struct SharedResources {
     pub charset: ResponseCharset,
     pub pools: NodePools,
     pub retries: Arc<NodeRetries>,
+    pub sheds_for_cpu: bool,
 }
 
 /// Properties of one listening address that its connections use.
@@ -136,15 +137,14 @@ impl WorkerContext {
         traffic: Arc<Traffic>,
         shared: SharedResources,
     ) -> io::Result<Self> {
-        let SharedResources { client_memory, spool, gzip, error_templates, charset, pools, retries } = shared;
+        let SharedResources { client_memory, spool, gzip, error_templates, charset, pools, retries, sheds_for_cpu } =
+            shared;
         let connections_max = (options.client_limits.connections_max / options.workers.max(1)).min(CONNECTIONS_MAX);
         let open_connections = OpenConnections::new(connections_max, Arc::clone(&client_memory), Arc::clone(&traffic));
         let buffers = Rc::new(BufferPool::new(Rc::clone(&open_connections.is_memory_scarce)));
         let clients = Rc::clone(&open_connections);
         let detached_fills = DetachedFills::new(open_connections.capacity());
-        let sockets_max = options.upstream.connections_max;
-        let make_room =
-            move || clients.shed_for_upstreams(sockets_max, Instant::now()) || clients.close_for_upstreams();
+        let make_room = move |open| clients.shed_for_upstreams(open, Instant::now()) || clients.close_for_upstreams();
         let connector = UpstreamConnector::of_node(&options.upstream, names, buffers.clone(), pools)?
             .widening_from(Arc::clone(&client_memory.response_windows));
         Ok(Self {
@@ -162,6 +162,7 @@ impl WorkerContext {
             window_budget: Arc::clone(&client_memory.request_windows),
             options,
             counters,
+            turns: RequestTurns::new(sheds_for_cpu, Arc::clone(&traffic)),
             history: traffic.history.recorder(),
             traffic,
             origins: OriginCache::of_node(retries),
@@ -177,7 +178,6 @@ impl WorkerContext {
             phase_states: Rc::default(),
             deadlines: DeadlinePool::default(),
             slow_lane: Rc::default(),
-            turns: Rc::default(),
             spool,
             gzip,
             error_templates,

@@ -63,7 +63,8 @@ fn details(record: &ExchangeRecord, ended_at: Instant, format: &LogFormat) -> Ac
 /// Returns the tries of an exchange that has lasted until `ended_at`.
 pub fn upstream_tries(record: &ExchangeRecord, ended_at: Instant) -> Vec<UpstreamTry> {
     let tries = record.capture.log.as_ref().map_or(&[][..], |capture| &capture.tries);
-    // The try whose response was forwarded lasts until the end of the body.
+    // The try whose response was forwarded lasts until the service's last byte.
+    let ended_at = record.service_ended_at.unwrap_or(ended_at);
     let is_forwarded = record.capture.sent_head.is_some_and(|sent| sent.source == LogSource::Upstream);
     let end = |at: usize| if is_forwarded && at + 1 == tries.len() { ended_at } else { tries[at].ended };
     let logged = tries.iter().enumerate().map(|(at, tried)| UpstreamTry {

@@ -124,7 +124,7 @@ fn request(record: &ExchangeRecord, request_edits: &RequestEdits, size: u64) -> 
 }
 
 /// Returns the latencies as Kong defines them. `kong_ms` lasts until the last selection of a target, or until the start
-/// of a local response; `proxy_ms` from there until the upstream's response; `receive_ms` until the end of the body.
+/// of a local response; `proxy_ms` from there until the upstream's response; `receive_ms` until its last byte.
 pub fn latencies(record: &ExchangeRecord, ended_at: Instant) -> HttpLatencies {
     let started = record.facts.started;
     let timing = record.timing;
@@ -135,12 +135,13 @@ pub fn latencies(record: &ExchangeRecord, ended_at: Instant) -> HttpLatencies {
     let is_proxied = sent_head.is_some_and(|sent| sent.source == LogSource::Upstream);
     let decided = since_start(decided_at);
     let ended = since_start(ended_at);
+    let received = record.service_ended_at.map_or(ended, since_start);
     let responded = timing.map(|timing| since_start(timing.responded_at));
     HttpLatencies {
         kong_ms: milliseconds(decided),
         proxy_ms: responded.map(|responded| milliseconds(responded.saturating_sub(decided))),
         request_ms: milliseconds(ended),
-        receive_ms: responded.filter(|_| is_proxied).map_or(0, |from| milliseconds(ended.saturating_sub(from))),
+        receive_ms: responded.filter(|_| is_proxied).map_or(0, |from| milliseconds(received.saturating_sub(from))),
     }
 }
 

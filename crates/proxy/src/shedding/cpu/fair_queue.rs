@@ -1,30 +1,27 @@
-//! The requests that wait for the CPU time of a worker, in one queue per client.
+//! The steps that wait for the CPU time of a worker, in one queue per client.
 //!
-//! Clients get equal CPU time by deficit round robin, so one that sends little hardly waits. During an overload, a client
-//! spends its time first on the refusal of its overdue requests. So it loses only what it sends beyond its share. It is
-//! slowed, too: a connection that waits for a refusal sends nothing new.
+//! The client that has used least CPU time goes first, as in self-clocked fair queueing. So one that needs little hardly
+//! waits, and the heaviest is slowed. Only a request that has waited for `PATIENCE` is refused: a client with a pool of
+//! connections bounds its own queue, and a refusal would only bring its next request.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
 use foldhash::HashMap;
 
-use crate::shedding::cpu::overload::OverloadWatch;
-
-/// The longest round of a worker that does not lag. A request on a new connection needs about seven rounds.
-pub(super) const ROUND_MAX: Duration = Duration::from_millis(50);
+/// The CPU time that a round gives in turns, and that a client may be ahead of the others before its steps wait. A shared
+/// CPU of Fly.io gives 5 ms at a time, which must suffice for all rounds of a request.
+const ROUND_CPU: Duration = Duration::from_micros(400);
+/// The assumed CPU time of a step of a new client.
+const FIRST_STEP_CPU: Duration = Duration::from_micros(100);
 /// The most that one round adds to the age of requests, so that a pause of the process makes none overdue.
 const AGING_MAX: Duration = Duration::from_millis(100);
-/// The wait after which a request is overdue during an overload.
-const PATIENCE: Duration = Duration::from_millis(250);
-/// One of this many turns of a client serves a request in any case, so that refusals never take all CPU time.
-const SERVING_PERIOD: u64 = 9;
-/// Estimated CPU time of a served request, in refusals. That is the unit of a round's budget.
-const SERVING_COST: usize = 4;
-const BUDGET_MIN: usize = 8 * SERVING_COST;
-const BUDGET_MAX: usize = 1024 * SERVING_COST;
-/// Maximum number of waiting requests, including those whose clients have left.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// One of this many turns of a client begins a request in any case, so that its long responses do not lock it out.
+const BEGINNING_PERIOD: u64 = 8;
+/// Maximum number of waiting steps at which a request still joins them. It includes those whose clients have left.
 const WAITING_MAX: usize = 16_384;
 
 /// What a request does in its turn.
@@ -35,49 +32,35 @@ pub enum TurnVerdict {
 }
 
 pub(super) struct FairQueue<T> {
-    /// The clients that have waiting requests.
-    clients: HashMap<IpAddr, ClientQueue<T>>,
-    /// The keys of `clients`, in the order of their next turns.
-    order: VecDeque<IpAddr>,
+    /// The clients that wait, or that are ahead of `level`.
+    clients: HashMap<Ipv6Addr, ClientQueue<T>>,
+    /// The `ClientQueue::used` up to which turns were given. A client that was idle begins here, so it saves up nothing.
+    level: Duration,
     waiting: usize,
-    /// Number of requests that have been added.
+    /// Number of clients that have been added.
     added: u64,
-    /// The work of one round. It adapts so that rounds last about `ROUND_MAX`.
-    budget: usize,
     /// Sum of the rounds, each up to `AGING_MAX`.
     clock: Duration,
-    watch: OverloadWatch,
 }
 
+/// Each step is listed with the time of its arrival, the oldest first.
 struct ClientQueue<T> {
-    /// Each request with the time of its arrival, the oldest first.
-    requests: VecDeque<(Duration, T)>,
-    /// Counts the client's turns. Its start varies, so that `SERVING_PERIOD` also holds for clients with one request each.
+    /// First steps of requests.
+    beginning: VecDeque<(Duration, T)>,
+    /// Later steps. They go first, because their requests occupy memory and services.
+    continuing: VecDeque<(Duration, T)>,
+    /// Measured CPU time, on the scale of `FairQueue::level`.
+    used: Duration,
+    /// Moving average of the CPU time of a step.
+    step_cpu: Duration,
     turns: u64,
-    /// The cost of its turns. At `SERVING_COST`, the next client follows.
-    spent: usize,
-}
-
-impl TurnVerdict {
-    fn cost(self) -> usize {
-        match self {
-            Self::Serve => SERVING_COST,
-            Self::Refuse => 1,
-        }
-    }
+    /// Orders clients that have used the same time.
+    number: u64,
 }
 
 impl<T> Default for FairQueue<T> {
     fn default() -> Self {
-        Self {
-            clients: HashMap::default(),
-            order: VecDeque::new(),
-            waiting: 0,
-            added: 0,
-            budget: BUDGET_MIN,
-            clock: Duration::ZERO,
-            watch: OverloadWatch::default(),
-        }
+        Self { clients: HashMap::default(), level: Duration::ZERO, waiting: 0, added: 0, clock: Duration::ZERO }
     }
 }
 
@@ -86,92 +69,120 @@ impl<T> FairQueue<T> {
         self.waiting == 0
     }
 
-    /// Returns the largest number of turns in the next round.
-    pub(super) fn turns_max(&self) -> usize {
-        self.budget
-    }
-
-    /// Adds a request. If the queue is full, returns one that cannot wait: the client's oldest, which is refused, or the
+    /// Adds a new request. If the queue is full, returns one that cannot wait: the client's oldest, which is refused, or the
     /// client's only one, which is served.
-    pub(super) fn push(&mut self, address: IpAddr, request: T) -> Option<(T, TurnVerdict)> {
-        let key = client_of(address);
-        if self.waiting >= WAITING_MAX {
-            let Some(client) = self.clients.get_mut(&key) else { return Some((request, TurnVerdict::Serve)) };
-            client.requests.push_back((self.clock, request));
-            self.watch.counts.arrived += 1;
-            return client.requests.pop_front().map(|(_, oldest)| (oldest, TurnVerdict::Refuse));
+    pub(super) fn push_beginning(&mut self, address: IpAddr, request: T) -> Option<(T, TurnVerdict)> {
+        let (now, is_full) = (self.clock, self.waiting >= WAITING_MAX);
+        let beginning = &mut self.client(address).beginning;
+        beginning.push_back((now, request));
+        if is_full {
+            let verdict = if beginning.len() == 1 { TurnVerdict::Serve } else { TurnVerdict::Refuse };
+            return beginning.pop_front().map(|(_, oldest)| (oldest, verdict));
         }
-
-        let client = self.clients.entry(key).or_insert_with(|| {
-            self.order.push_back(key);
-            ClientQueue { requests: VecDeque::new(), turns: self.added, spent: 0 }
-        });
-        client.requests.push_back((self.clock, request));
         self.waiting += 1;
-        self.added += 1;
-        self.watch.counts.arrived += 1;
         None
     }
 
-    /// Gives the turns of one round. `last_round`: the time since the previous call.
-    pub(super) fn give_turns(&mut self, last_round: Duration, mut give: impl FnMut(T, TurnVerdict)) {
-        self.clock += last_round.min(AGING_MAX);
-        let arrivals = self.clients.values().filter_map(|client| Some(client.requests.front()?.0));
-        self.watch.advance(self.clock, || arrivals.min().map_or(Duration::ZERO, |oldest| self.clock - oldest));
-
-        if last_round > ROUND_MAX {
-            self.budget = (self.budget / 2).max(BUDGET_MIN);
-        } else if self.waiting * SERVING_COST > self.budget {
-            self.budget = (self.budget + self.budget / 4).min(BUDGET_MAX);
-        }
-
-        let mut spent = 0;
-        while spent < self.budget
-            && let Some((request, verdict)) = self.next_turn()
-        {
-            match verdict {
-                TurnVerdict::Serve => self.watch.counts.served += 1,
-                TurnVerdict::Refuse => self.watch.counts.refused += 1,
-            }
-            spent += verdict.cost();
-            give(request, verdict);
-        }
+    /// Whether a later step of a request has to wait, because its client is ahead of the others.
+    pub(super) fn is_ahead(&self, address: IpAddr) -> bool {
+        let client = self.clients.get(&client_of(address));
+        client.is_some_and(|client| client.used > self.level + ROUND_CPU || !client.continuing.is_empty())
     }
 
-    fn next_turn(&mut self) -> Option<(T, TurnVerdict)> {
-        let key = self.order.pop_front()?;
-        let client = self.clients.get_mut(&key)?;
-        client.turns += 1;
+    /// Adds a later step of a request, which is never refused.
+    pub(super) fn push_continuing(&mut self, address: IpAddr, step: T) {
+        let now = self.clock;
+        self.client(address).continuing.push_back((now, step));
+        self.waiting += 1;
+    }
 
-        let is_overdue = self.watch.is_overloaded() && self.clock - client.requests.front()?.0 > PATIENCE;
-        let ((_, request), verdict) = if !is_overdue {
-            (client.requests.pop_front()?, TurnVerdict::Serve)
-        } else if client.turns.is_multiple_of(SERVING_PERIOD) {
-            // The newest request is the most likely to be still awaited.
-            (client.requests.pop_back()?, TurnVerdict::Serve)
-        } else {
-            (client.requests.pop_front()?, TurnVerdict::Refuse)
-        };
+    /// Records the CPU time that a step has taken.
+    pub(super) fn charge(&mut self, address: IpAddr, cpu: Duration) {
+        let client = self.client(address);
+        client.used += cpu;
+        client.step_cpu = (client.step_cpu * 3 + cpu) / 4;
+    }
 
-        self.waiting -= 1;
-        client.spent += verdict.cost();
-        if client.requests.is_empty() {
-            self.clients.remove(&key);
-        } else if client.spent < SERVING_COST {
-            self.order.push_front(key);
-        } else {
-            client.spent -= SERVING_COST;
-            self.order.push_back(key);
+    /// Gives the turns of one round, and returns the longest wait so far. `last_round`: the time since the previous call.
+    /// `other_cpu`: the CPU time in it that no step has taken. `give` returns false if the step no longer waits.
+    pub(super) fn give_turns(
+        &mut self,
+        last_round: Duration,
+        other_cpu: Duration,
+        mut give: impl FnMut(T, TurnVerdict) -> bool,
+    ) -> Duration {
+        self.clock += last_round.min(AGING_MAX);
+        let (now, level, is_contended) = (self.clock, self.level, !self.is_empty());
+        self.clients.retain(|_, client| client.oldest().is_some() || (is_contended && client.used > level));
+
+        let mut longest_wait = Duration::ZERO;
+        let mut order = Vec::new();
+        for (key, client) in &mut self.clients {
+            let Some(oldest) = client.oldest() else { continue };
+            longest_wait = longest_wait.max(now - oldest);
+            while let Some((_, overdue)) = client.beginning.pop_front_if(|(since, _)| now - *since > PATIENCE) {
+                self.waiting -= 1;
+                give(overdue, TurnVerdict::Refuse);
+            }
+            order.push(Reverse((client.used + client.step_cpu, client.number, *key)));
         }
-        Some((request, verdict))
+
+        // Requests keep some CPU time during a flood of connections. With a larger part, rounds would grow without end,
+        // because each turn causes other work, such as reading the next request.
+        let mut left = ROUND_CPU.max(other_cpu / 8);
+        let mut order = BinaryHeap::from(order);
+        while !left.is_zero()
+            && let Some(Reverse((mut end, number, key))) = order.pop()
+        {
+            let Some(client) = self.clients.get_mut(&key) else { continue };
+            let Some(step) = client.next_step() else { continue };
+            self.waiting -= 1;
+            if give(step, TurnVerdict::Serve) {
+                self.level = self.level.max(end);
+                left = left.saturating_sub(client.step_cpu);
+                end += client.step_cpu;
+            }
+            order.push(Reverse((end, number, key)));
+        }
+        longest_wait
+    }
+
+    fn client(&mut self, address: IpAddr) -> &mut ClientQueue<T> {
+        self.clients.entry(client_of(address)).or_insert_with(|| {
+            self.added += 1;
+            ClientQueue {
+                beginning: VecDeque::new(),
+                continuing: VecDeque::new(),
+                used: self.level,
+                step_cpu: FIRST_STEP_CPU,
+                turns: 0,
+                number: self.added,
+            }
+        })
+    }
+}
+
+impl<T> ClientQueue<T> {
+    /// Returns the arrival of the step that has waited longest.
+    fn oldest(&self) -> Option<Duration> {
+        self.beginning.front().into_iter().chain(self.continuing.front()).map(|(since, _)| *since).min()
+    }
+
+    fn next_step(&mut self) -> Option<T> {
+        self.turns += 1;
+        let (first, second) = match self.turns.is_multiple_of(BEGINNING_PERIOD) {
+            true => (&mut self.beginning, &mut self.continuing),
+            false => (&mut self.continuing, &mut self.beginning),
+        };
+        first.pop_front().or_else(|| second.pop_front()).map(|(_, step)| step)
     }
 }
 
 /// Returns the address that identifies a client. With IPv6, one subscriber has a whole /64 network.
-fn client_of(address: IpAddr) -> IpAddr {
+pub(super) fn client_of(address: IpAddr) -> Ipv6Addr {
     match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
-        address => address,
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)),
+        IpAddr::V4(address) => address.to_ipv6_mapped(),
     }
 }
 
@@ -184,11 +195,16 @@ mod tests {
         let mut queue = FairQueue::default();
         let addresses = ["2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", "::ffff:192.0.2.1", "::ffff:192.0.2.2"];
         for (number, address) in addresses.into_iter().enumerate() {
-            assert_eq!(queue.push(address.parse().unwrap(), number), None);
+            assert_eq!(queue.push_beginning(address.parse().unwrap(), number), None);
         }
 
         let mut served = Vec::new();
-        queue.give_turns(Duration::ZERO, |number, _| served.push(number));
+        for _ in 0..3 {
+            queue.give_turns(Duration::ZERO, Duration::ZERO, |number, _| {
+                served.push(number);
+                true
+            });
+        }
         assert_eq!(served, [0, 2, 3, 4, 1]);
         assert!(queue.is_empty() && queue.clients.is_empty());
     }
@@ -197,9 +213,9 @@ mod tests {
     fn a_full_queue_refuses_only_requests_of_clients_that_are_in_it() {
         let mut queue = FairQueue::default();
         let heavy = IpAddr::from([192, 0, 2, 1]);
-        assert!((0..WAITING_MAX).all(|number| queue.push(heavy, number).is_none()));
-        assert_eq!(queue.push(heavy, WAITING_MAX), Some((0, TurnVerdict::Refuse)));
-        assert_eq!(queue.push([192, 0, 2, 2].into(), 7), Some((7, TurnVerdict::Serve)));
+        assert!((0..WAITING_MAX).all(|number| queue.push_beginning(heavy, number).is_none()));
+        assert_eq!(queue.push_beginning(heavy, WAITING_MAX), Some((0, TurnVerdict::Refuse)));
+        assert_eq!(queue.push_beginning([192, 0, 2, 2].into(), 7), Some((7, TurnVerdict::Serve)));
         assert_eq!(queue.waiting, WAITING_MAX);
     }
 }

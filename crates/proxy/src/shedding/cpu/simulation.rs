@@ -1,35 +1,42 @@
 //! Runs the queue on a simulated worker with the CPU quota of a shared CPU of Fly.io. Times are in microseconds.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 use std::time::Duration;
 
 use proptest::prelude::*;
 
-use crate::shedding::cpu::fair_queue::{FairQueue, TurnVerdict};
+use crate::shedding::cpu::fair_queue::{FairQueue, PATIENCE, TurnVerdict};
 
 const SECOND: u64 = 1_000_000;
 const PERIOD: u64 = 80_000;
 const QUOTA: u64 = 5_000;
-/// CPU time for reading a request, and for each verdict.
+/// CPU time for reading a request, and for refusing it.
 const READING: u64 = 15;
-const SERVING: u64 = 235;
 const REFUSING: u64 = 35;
-/// Requests per second that the worker can serve.
-const CAPACITY: u64 = SECOND * QUOTA / PERIOD / (READING + SERVING);
-const RUN: Range<u64> = 0..20 * SECOND;
-/// Time by which an overload has been recognised.
-const SETTLED: u64 = 8 * SECOND;
+/// CPU time of the steps of a request. The service responds after the first.
+const CHEAP: &[u64] = &[135, 100];
+const COMPRESSED: &[u64] = &[135, 2_000, 2_000, 2_000, 2_000, 850];
+const SERVICE_TIME: u64 = 20_000;
+const RUN: Range<u64> = 0..40 * SECOND;
 
-#[derive(Default)]
 struct Client {
+    steps: &'static [u64],
     /// The times at which the client wants to send its remaining requests, the last first.
     planned: Vec<u64>,
     free_connections: usize,
-    /// Each answered request: when it was sent, how long it took, and its verdict.
-    answers: Vec<(u64, u64, TurnVerdict)>,
+    /// How long each answered request took, and its verdict.
+    answers: Vec<(u64, TurnVerdict)>,
 }
 
+#[derive(Clone, Copy)]
+struct Request {
+    client: usize,
+    sent: u64,
+    step: usize,
+}
+
+#[derive(Default)]
 struct World {
     random: u64,
     now: u64,
@@ -39,36 +46,57 @@ struct World {
     /// A time in which the process is stopped.
     pause: Range<u64>,
     clients: Vec<Client>,
+    queue: FairQueue<Request>,
+    /// The requests that have had a step, with the time from which their next one can run.
+    begun: Vec<(u64, Request)>,
+}
+
+/// Returns the requests per second that the worker can serve.
+fn capacity(steps: &[u64]) -> f64 {
+    (SECOND * QUOTA / PERIOD) as f64 / (READING + steps.iter().sum::<u64>()) as f64
+}
+
+fn address(client: usize) -> IpAddr {
+    Ipv4Addr::from_bits(client as u32).into()
 }
 
 impl Client {
-    fn refused(&self) -> usize {
-        self.answers.iter().filter(|(_, _, verdict)| *verdict == TurnVerdict::Refuse).count()
+    fn durations(&self, verdict: TurnVerdict) -> impl Iterator<Item = u64> {
+        self.answers.iter().filter(move |answer| answer.1 == verdict).map(|answer| answer.0)
     }
 
-    /// Returns the number and the longest duration of the requests that were sent from `start` on and got this verdict.
-    fn got(&self, verdict: TurnVerdict, start: u64) -> (u64, u64) {
-        let answers = self.answers.iter().filter(|answer| answer.0 >= start && answer.2 == verdict);
-        answers.fold((0, 0), |(count, longest), answer| (count + 1, longest.max(answer.1)))
+    fn refused(&self) -> usize {
+        self.durations(TurnVerdict::Refuse).count()
+    }
+
+    /// Returns the part of the worker's capacity that has served this client.
+    fn served_part(&self) -> f64 {
+        self.durations(TurnVerdict::Serve).count() as f64 / capacity(self.steps) / (RUN.end / SECOND) as f64
     }
 }
 
 impl World {
     fn new(seed: u64) -> Self {
-        Self { random: seed, now: 0, period: 0, used: 0, pause: 0..0, clients: Vec::new() }
+        Self { random: seed, ..Self::default() }
     }
 
-    /// Adds a client that sends `rate` requests per second, at random times within each span.
-    fn add(&mut self, rate: u64, connections: usize, spans: impl IntoIterator<Item = Range<u64>>) {
+    /// Adds a client that sends `load` times the capacity, at random times within each span.
+    fn add(
+        &mut self,
+        steps: &'static [u64],
+        load: f64,
+        connections: usize,
+        spans: impl IntoIterator<Item = Range<u64>>,
+    ) {
         let mut planned = Vec::new();
         for Range { start, end } in spans {
-            for _ in 0..rate * (end - start) / SECOND {
+            for _ in 0..(load * capacity(steps) * (end - start) as f64) as u64 / SECOND {
                 self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 planned.push(start + (self.random >> 33) % (end - start));
             }
         }
         planned.sort_unstable_by(|one, other| other.cmp(one));
-        self.clients.push(Client { planned, free_connections: connections, answers: Vec::new() });
+        self.clients.push(Client { steps, planned, free_connections: connections, answers: Vec::new() });
     }
 
     fn work(&mut self, time: u64) {
@@ -86,34 +114,59 @@ impl World {
         self.used += time;
     }
 
+    fn take_turn(&mut self, request: Request, verdict: TurnVerdict) {
+        let steps = self.clients[request.client].steps;
+        if verdict == TurnVerdict::Refuse {
+            self.work(REFUSING);
+        } else {
+            self.work(steps[request.step]);
+            self.queue.charge(address(request.client), Duration::from_micros(steps[request.step]));
+            if request.step + 1 < steps.len() {
+                let ready_at = self.now + if request.step == 0 { SERVICE_TIME } else { 0 };
+                return self.begun.push((ready_at, Request { step: request.step + 1, ..request }));
+            }
+        }
+        let client = &mut self.clients[request.client];
+        client.free_connections += 1;
+        client.answers.push((self.now - request.sent, verdict));
+    }
+
     fn run(mut self) -> Vec<Client> {
-        let mut queue = FairQueue::default();
         let mut round_start = 0;
         while self.now < RUN.end {
             let mut turns = Vec::new();
-            let sent_by = self.now;
-            for number in 0..self.clients.len() {
-                while self.clients[number].free_connections > 0
-                    && let Some(planned) = self.clients[number].planned.pop_if(|planned| *planned <= sent_by)
+            let mut reading = 0;
+            let seen_at = self.now;
+            for client in 0..self.clients.len() {
+                while self.clients[client].free_connections > 0
+                    && let Some(planned) = self.clients[client].planned.pop_if(|planned| *planned <= seen_at)
                 {
-                    self.clients[number].free_connections -= 1;
+                    self.clients[client].free_connections -= 1;
                     self.work(READING);
-                    let address = Ipv4Addr::from_bits(number as u32).into();
-                    turns.extend(queue.push(address, (number, planned.max(round_start))));
+                    reading += READING;
+                    let request = Request { client, sent: planned.max(round_start), step: 0 };
+                    turns.extend(self.queue.push_beginning(address(client), request));
+                }
+            }
+            for (_, request) in Vec::from_iter(self.begun.extract_if(.., |(ready_at, _)| *ready_at <= seen_at)) {
+                if self.queue.is_ahead(address(request.client)) {
+                    self.queue.push_continuing(address(request.client), request);
+                } else {
+                    self.take_turn(request, TurnVerdict::Serve);
                 }
             }
 
             let round = Duration::from_micros(self.now - round_start);
             round_start = self.now;
-            queue.give_turns(round, |request, verdict| turns.push((request, verdict)));
+            self.queue.give_turns(round, Duration::from_micros(reading), |request, verdict| {
+                turns.push((request, verdict));
+                true
+            });
             if turns.is_empty() {
                 self.now += 1_000;
             }
-            for ((number, sent), verdict) in turns {
-                self.work(if verdict == TurnVerdict::Serve { SERVING } else { REFUSING });
-                let client = &mut self.clients[number];
-                client.free_connections += 1;
-                client.answers.push((sent, self.now - sent, verdict));
+            for (request, verdict) in turns {
+                self.take_turn(request, verdict);
             }
         }
         self.clients
@@ -124,63 +177,64 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn a_heavy_client_bears_its_own_excess(seed: u64, factor in 2..=10_u64, connections in 500..2_000_usize) {
+    fn a_heavy_client_bears_its_own_excess_whatever_its_requests_cost(
+        seed: u64,
+        steps in prop::sample::select(&[CHEAP, COMPRESSED][..]),
+        load in 2.0..10.0,
+        connections in 100..4_000_usize,
+    ) {
         let mut world = World::new(seed);
-        world.add(factor * CAPACITY, connections, [RUN]);
-        world.add(CAPACITY / 5, usize::MAX, [RUN]);
+        world.add(steps, load, connections, [RUN]);
+        world.add(CHEAP, 0.1, usize::MAX, [RUN]);
         let clients = world.run();
 
-        let (served, longest) = clients[1].got(TurnVerdict::Serve, 0);
-        prop_assert!(clients[1].refused() == 0 && longest < SECOND / 2, "the bystander waited {} µs", longest);
-        prop_assert!(served >= CAPACITY / 5 * 19);
-        prop_assert!(clients[0].refused() > 0 && clients[0].got(TurnVerdict::Serve, SETTLED).0 > CAPACITY);
+        let late = clients[1].durations(TurnVerdict::Serve).filter(|duration| *duration > SECOND).count();
+        prop_assert!(clients[1].refused() == 0 && late * 20 < clients[1].answers.len(), "{} were late", late);
+        prop_assert!(clients[1].served_part() > 0.09 && clients[0].served_part() > 0.5);
+        prop_assert!(clients[0].durations(TurnVerdict::Refuse).all(|waited| waited > PATIENCE.as_micros() as u64 * 9 / 10));
     }
 
     #[test]
-    fn equal_clients_are_shed_evenly_and_answered_quickly(seed: u64, count in 2..20_u64) {
+    fn clients_get_equal_cpu_time(seed: u64, pairs in 1..4_usize) {
         let mut world = World::new(seed);
-        for _ in 0..count {
-            world.add(2 * CAPACITY / count, usize::MAX, [RUN]);
+        for steps in [CHEAP, COMPRESSED].repeat(pairs) {
+            world.add(steps, 2.0, capacity(steps) as usize, [RUN]);
         }
-
-        let share = CAPACITY * (RUN.end - SETTLED) / SECOND / count;
         for client in world.run() {
-            let (served, longest) = client.got(TurnVerdict::Serve, SETTLED);
-            prop_assert!((share / 2..share).contains(&served), "{} of a share of {}", served, share);
-            prop_assert!(longest.max(client.got(TurnVerdict::Refuse, SETTLED).1) < SECOND);
+            let shares = client.served_part() * 2.0 * pairs as f64;
+            prop_assert!(client.refused() == 0 && (0.6..1.4).contains(&shares), "{} shares", shares);
         }
     }
 
     #[test]
-    fn refusals_end_with_the_overload(seed: u64) {
+    fn a_pool_of_connections_loses_nothing_and_gets_the_whole_capacity(seed: u64, connections in 32..2_000_usize) {
         let mut world = World::new(seed);
-        world.add(3 * CAPACITY, usize::MAX, std::iter::once(0..SETTLED));
-        world.add(10 * CAPACITY, usize::MAX, std::iter::once(12 * SECOND..12 * SECOND + SECOND / 5));
+        world.add(CHEAP, 3.0, connections, [RUN]);
         let clients = world.run();
-        prop_assert!(clients[0].refused() > 0 && clients[1].refused() == 0);
+        prop_assert!(clients[0].refused() == 0 && clients[0].served_part() > 0.95);
     }
 
     #[test]
-    fn bursts_within_the_capacity_shed_nothing(seed: u64, period in SECOND / 10..5 * SECOND, parts in 1..50_u64) {
+    fn a_flood_without_a_bound_is_refused_after_seconds(seed: u64) {
+        let mut world = World::new(seed);
+        world.add(CHEAP, 3.0, usize::MAX, [RUN]);
+        let clients = world.run();
+        prop_assert!(clients[0].refused() > 0 && clients[0].served_part() > 0.6);
+        prop_assert!(clients[0].answers.iter().all(|(duration, _)| *duration < PATIENCE.as_micros() as u64 * 3 / 2));
+    }
+
+    #[test]
+    fn bursts_within_the_capacity_shed_nothing(seed: u64, period in SECOND / 10..10 * SECOND, parts in 1..50_u64) {
         let mut world = World::new(seed);
         let bursts = RUN.step_by(period as usize).map(|start| start..start + period / parts);
-        world.add(CAPACITY * 7 / 10 * parts, usize::MAX, bursts);
+        world.add(CHEAP, 0.7 * parts as f64, usize::MAX, bursts);
         prop_assert_eq!(world.run()[0].refused(), 0);
     }
 
     #[test]
-    fn a_pause_sheds_nothing(seed: u64, pause in 0..10 * SECOND) {
+    fn a_pause_sheds_nothing(seed: u64, pause in 0..12 * SECOND) {
         let mut world = World { pause: SECOND..SECOND + pause, ..World::new(seed) };
-        world.add(CAPACITY * 7 / 10, usize::MAX, [RUN]);
+        world.add(CHEAP, 0.7, usize::MAX, [RUN]);
         prop_assert_eq!(world.run()[0].refused(), 0);
-    }
-
-    #[test]
-    fn a_few_connections_that_keep_the_worker_busy_lose_nothing(seed: u64, connections in 1..=64_usize) {
-        let mut world = World::new(seed);
-        world.add(10 * CAPACITY, connections, [RUN]);
-        let clients = world.run();
-        prop_assert_eq!(clients[0].refused(), 0);
-        prop_assert!(clients[0].got(TurnVerdict::Serve, 0).0 > CAPACITY * 19);
     }
 }

@@ -11,7 +11,7 @@ use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 
 use crate::upstream::body_source::{BodySource, ClientFault};
-use crate::upstream::spooled_body::{JoinedBody, SpoolReader};
+use crate::upstream::received_body::{JoinedBody, ReceivedReader};
 
 /// Maximum payload of one DATA frame in bytes; the initial limit of HTTP/2 (RFC 9113 §6.5.2).
 const FRAME_BYTES_MAX: usize = 16 * 1024;
@@ -29,7 +29,7 @@ pub(in crate::upstream) struct OutgoingBody {
     is_complete: bool,
     trailers: Option<Box<HeaderMap>>,
     /// Takes the place of the client as the source, until it is exhausted.
-    file: Option<Box<SpoolReader>>,
+    file: Option<Box<dyn ReceivedReader>>,
 }
 
 /// The sending half of a stream.
@@ -62,8 +62,8 @@ impl OutgoingBody {
         body
     }
 
-    pub(in crate::upstream) fn beginning_with(self, reader: SpoolReader) -> Self {
-        Self { file: Some(Box::new(reader)), ..self }
+    pub(in crate::upstream) fn beginning_with(self, reader: Box<dyn ReceivedReader>) -> Self {
+        Self { file: Some(reader), ..self }
     }
 
     /// Whether nothing is left to send, not even trailers.
@@ -120,7 +120,7 @@ impl Http2Upload {
             let filled = match self.body.file.take() {
                 None => self.body.fill(cx, source),
                 Some(mut file) => {
-                    let filled = self.body.fill(cx, &mut JoinedBody { reader: &mut file, client: source });
+                    let filled = self.body.fill(cx, &mut JoinedBody { reader: &mut *file, client: source });
                     self.body.file = Some(file).filter(|file| !file.is_exhausted());
                     filled
                 }

@@ -9,6 +9,7 @@ use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::connection_waits::ConnectionWaits;
 use tidegate_snapshot::live::LiveSnapshot;
 
+use crate::shedding::borrowing::CommonSockets;
 use crate::upstream::connection_count::UpstreamConnectionCount;
 use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::keepalive::recipe::SpareRecipe;
@@ -22,6 +23,7 @@ use crate::upstream::tls::TlsClientConfigs;
 pub(crate) struct NodePools {
     pub servers: ServerTable,
     pub spares: Arc<Mutex<SpareTable>>,
+    pub sockets: Arc<CommonSockets>,
     /// Number of workers.
     pub workers: usize,
     /// Whether connections are opened in advance.

@@ -28,6 +28,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use crate::exchange::connection::client_memory::ClientMemory;
+use crate::shedding::borrowing::SocketAccount;
 use crate::shedding::shortage::Shortage;
 use crate::shedding::waiting::WaitingRequests;
 
@@ -62,12 +63,10 @@ pub struct OpenConnections {
     slots: RefCell<Vec<ConnectionSlot>>,
     /// Indices of unused slots.
     vacant: RefCell<Vec<usize>>,
-    /// Number of open connections, without those that are being closed.
-    open: Cell<usize>,
-    /// Maximum number of open connections, whatever the memory.
+    /// The open connections, without those that are being closed. The share is the part of `capacity` that has memory.
+    pub sockets: SocketAccount,
+    /// The worker's share of the connections, whatever the memory.
     capacity: usize,
-    /// The part of `capacity` for which there is memory.
-    connections_max: Cell<usize>,
     /// Tells the worker's `BufferPool` to read bodies in small pieces.
     pub is_memory_scarce: Rc<Cell<bool>>,
     /// Number of connections without an exchange in progress.
@@ -107,17 +106,17 @@ pub struct OpenConnection {
 }
 
 impl OpenConnections {
-    /// `connections_max`: maximum number of open connections, at least 1.
+    /// `connections_max`: the worker's share of the open connections.
     pub fn new(connections_max: usize, memory: Arc<ClientMemory>, traffic: Arc<Traffic>) -> Rc<Self> {
+        let share = connections_max.min(memory.guaranteed_share_bytes() / IDLE_CONNECTION_BYTES);
         let connections = Rc::new(Self {
             waiting: WaitingRequests::default(),
             next_survey_at: Cell::new(None),
             watched_since: Cell::new(None),
             slots: RefCell::default(),
             vacant: RefCell::default(),
-            open: Cell::new(0),
+            sockets: SocketAccount::new(Arc::clone(&memory.connections), memory.workers, share),
             capacity: connections_max.max(1),
-            connections_max: Cell::new(1),
             is_memory_scarce: Rc::default(),
             idle: Cell::new(0),
             idle_events: Cell::new(0),
@@ -136,22 +135,22 @@ impl OpenConnections {
     /// Updates what depends on the node's limit of memory, which changes with its loan.
     fn follow_memory_limit(&self) {
         let share_bytes = self.memory.share_bytes();
-        self.connections_max.set((share_bytes / IDLE_CONNECTION_BYTES).clamp(1, self.capacity));
+        self.sockets.set_share((share_bytes / IDLE_CONNECTION_BYTES).clamp(1, self.capacity));
         self.is_memory_scarce.set(self.held_bytes.get() > share_bytes / PLENTIFUL_PARTS);
     }
 
-    /// Returns the maximum number of open connections.
+    /// Returns the worker's share of the open connections.
     pub fn capacity(&self) -> usize {
-        self.connections_max.get()
+        self.sockets.share()
     }
 
     pub fn is_full(&self) -> bool {
-        self.open.get() >= self.connections_max.get()
+        self.sockets.room() == 0
     }
 
     /// Whether quiet responses are filling this worker, and it holds more than the others.
     pub fn is_ahead_of_others(&self) -> bool {
-        self.waiting.quiet().count > self.connections_max.get() / 2 && self.held_bytes.get() > self.memory.mean_claim()
+        self.waiting.quiet().count > self.sockets.share() / 2 && self.held_bytes.get() > self.memory.mean_claim()
     }
 
     /// Waits until a connection can be accepted: fewer than the maximum are open, an idle one can be closed, or a
@@ -184,7 +183,7 @@ impl OpenConnections {
             Some(vacant) => *vacant = new,
             None => slots.push(new),
         }
-        self.open.set(self.open.get() + 1);
+        self.sockets.add();
         self.idle.set(self.idle.get() + 1);
         OpenConnection { all: Rc::clone(self), slot }
     }
@@ -211,7 +210,7 @@ impl OpenConnections {
                     self.traffic.closed_idle.fetch_add(1, Relaxed);
                     if self.memory.report_full.is_due() {
                         tracing::warn!(
-                            connections = self.open.get() + 1,
+                            connections = self.sockets.open() + 1,
                             "maximum number of client connections reached: closing those that have been idle longest; \
                              add nodes, or raise the limit of open files to allow more"
                         );
@@ -261,7 +260,7 @@ impl OpenConnections {
         task.abort();
         connection.is_closing = true;
         self.closing_bytes.set(self.closing_bytes.get() + connection.held_bytes);
-        self.open.set(self.open.get() - 1);
+        self.sockets.remove();
         self.leave_idle(connection);
         true
     }
@@ -396,6 +395,11 @@ impl OpenConnection {
         self.all.held_bytes.get() + bytes <= self.all.memory.share_bytes() / 2
     }
 
+    /// Returns the number of bytes that the worker's connections can take before memory is scarce.
+    pub fn plentiful_bytes(&self) -> usize {
+        (self.all.memory.share_bytes() / PLENTIFUL_PARTS).saturating_sub(self.all.held_bytes.get())
+    }
+
     /// Records that an exchange begins.
     #[inline(always)]
     pub fn add_exchange(&self) {
@@ -430,7 +434,7 @@ impl Drop for OpenConnection {
         let Some(connection) = slots.get_mut(self.slot) else { return };
         let held = connection.held_bytes;
         if !connection.is_closing {
-            all.open.set(all.open.get() - 1);
+            all.sockets.remove();
             all.leave_idle(connection);
         }
         connection.task = None;
@@ -500,7 +504,7 @@ mod tests {
         let aborted: Vec<_> = tasks.into_iter().map(|task| fixture.is_aborted(task)).collect();
         assert_eq!(aborted, [false, true, true, true]);
         drop(connections);
-        assert_eq!((fixture.all.open.get(), fixture.all.idle.get()), (0, 0));
+        assert_eq!((fixture.all.sockets.open(), fixture.all.idle.get()), (0, 0));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
 use crate::exchange::connection::open_connections::{ConnectionSlot, EXCHANGE_BYTES, NOT_IDLE, OpenConnections};
+use crate::shedding::borrowing::SocketAccount;
 use crate::shedding::choice::{ResourceUse, STALL_TIME, SheddingOrder};
 use crate::shedding::quiet::ResourceLoad;
 use crate::shedding::shortage::{Shortage, service_of};
@@ -19,24 +20,23 @@ const REQUESTS_PER_SHARED_SOCKET: usize = 100;
 const SHED_PARTS: usize = 32;
 
 impl OpenConnections {
-    /// Returns the shortage for which a new request is not sent to its service. `sockets_max`: as below.
+    /// Returns the shortage for which a new request is not sent to its service. `outgoing`: the sockets to upstreams.
     #[inline(always)]
-    pub fn refusal(&self, service: &Uuid, sockets_max: usize) -> Option<Shortage> {
-        let crowded = if self.waiting.quiet().count > 0 { self.crowded_by(service, sockets_max) } else { None };
+    pub fn refusal(&self, service: &Uuid, outgoing: &SocketAccount) -> Option<Shortage> {
+        let crowded = if self.waiting.quiet().count > 0 { self.crowded_by(service, outgoing) } else { None };
         crowded.or_else(|| self.waiting.refusal(service))
     }
 
     /// Returns a resource that the quiet responses of this service are about to use up.
     #[inline(never)]
-    fn crowded_by(&self, service: &Uuid, sockets_max: usize) -> Option<Shortage> {
+    fn crowded_by(&self, service: &Uuid, outgoing: &SocketAccount) -> Option<Shortage> {
         let quiet = self.waiting.quiet();
-        let busy = self.open.get().saturating_sub(self.idle.get());
-        let sockets = self.waiting.count() - quiet.count + quiet.sockets;
+        let busy = self.sockets.open().saturating_sub(self.idle.get());
         let room_bytes = self.memory.room_bytes(self.claimed_bytes.get());
         let loads = [
             (Shortage::Memory, room_bytes, self.claimed_bytes.get(), quiet.count * EXCHANGE_BYTES),
-            (Shortage::Connections, self.connections_max.get(), busy, quiet.count),
-            (Shortage::Upstreams, sockets_max, sockets, quiet.sockets),
+            (Shortage::Connections, self.sockets.reach(), busy, quiet.count),
+            (Shortage::Upstreams, outgoing.reach(), self.waiting.sockets(), quiet.sockets),
         ];
         let crowded = loads.into_iter().find(|&(_, max, used, quiet)| ResourceLoad { max, used, quiet }.is_crowded());
         crowded.filter(|_| quiet.has_most(service)).map(|(shortage, ..)| shortage)
@@ -69,10 +69,10 @@ impl OpenConnections {
         oldest.is_some()
     }
 
-    /// Sheds requests to free at least one of the worker's `sockets_max` connections to upstreams. Returns false if
+    /// Sheds requests to free at least one of the worker's `open_sockets` connections to upstreams. Returns false if
     /// waiting requests are not the cause.
-    pub fn shed_for_upstreams(&self, sockets_max: usize, now: Instant) -> bool {
-        let total = sockets_max.saturating_mul(SOCKET);
+    pub fn shed_for_upstreams(&self, open_sockets: usize, now: Instant) -> bool {
+        let total = open_sockets.saturating_mul(SOCKET);
         let order = self.upstream_order(total);
         let is_batch = self.waiting.leaving(Shortage::Upstreams) == 0 && order.is_next_stalled(now);
         let needed = if is_batch { SOCKET.max(total / SHED_PARTS) } else { SOCKET };
@@ -80,13 +80,23 @@ impl OpenConnections {
         self.waiting.leaving(Shortage::Upstreams) > 0
     }
 
-    /// Sheds requests of a stalled service to free sockets for plugins, which cannot use the last eighth of them. No
-    /// response is cut off for that, because plugins always have a few.
-    pub fn shed_for_plugins(&self, sockets_max: usize, now: Instant) {
-        let total = sockets_max.saturating_mul(SOCKET);
+    /// Sheds requests of a stalled service to free sockets for plugins or for other workers. No response is cut off for
+    /// that, because both always have some.
+    pub fn shed_for_others(&self, open_sockets: usize, now: Instant) {
+        let total = open_sockets.saturating_mul(SOCKET);
         let order = self.upstream_order(total);
         if order.is_next_stalled(now) {
             self.waiting.shed(order.take_while(|holding| holding.is_refusable), total / 4, Shortage::Upstreams, now);
+        }
+    }
+
+    /// Frees client connections beyond the worker's share, because another worker lacks them.
+    pub fn return_borrowed(&self, now: Instant) {
+        if self.sockets.exceeds_share() && !self.shed_for_connection(now) {
+            let mut left = self.sockets.open().div_ceil(SHED_PARTS);
+            while left > 0 && self.sockets.exceeds_share() && self.close_longest_idle() {
+                left -= 1;
+            }
         }
     }
 
@@ -117,7 +127,7 @@ impl OpenConnections {
     }
 
     fn connection_use(&self) -> ResourceUse {
-        ResourceUse { total: self.open.get() * SOCKET, without_request: self.idle.get() * SOCKET }
+        ResourceUse { total: self.sockets.open() * SOCKET, without_request: self.idle.get() * SOCKET }
     }
 
     fn upstream_order(&self, total: usize) -> SheddingOrder {

@@ -1,0 +1,160 @@
+//! Receives the whole response of an upstream for plugins that have requested `ResponseBuffering`, and runs the phase
+//! `response`.
+
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::head_fields::HeadFieldsMut;
+use tidegate_core::plugin::exchange::response_control::{
+    BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseInPhase,
+};
+use tidegate_core::plugin::{BodyFilter, PluginResponse, Step};
+
+use crate::exchange::client::ClientExchange;
+use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::held_memory::HeldMemory;
+use crate::exchange::local_response::{LocalOrigin, LocalResponse};
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::steps::{phase_result, wait_for_plugin};
+use crate::exchange::whole_response::{is_sent_as_head, receive};
+use crate::exchange::{handover, response_headers};
+use crate::representation;
+use crate::upstream::failure::UpstreamFailure;
+use crate::upstream::tries::UpstreamResponse;
+
+/// The beginning of a body, or all of it, which was taken from its download. As the first filter of the body, it
+/// precedes the rest.
+pub(super) struct ReceivedPart {
+    /// The framing of the upstream's response, whose head plugins may have changed since.
+    pub(super) framing: Framing,
+    bytes: Bytes,
+    trailers: Option<HeaderMap>,
+}
+
+impl ReceivedPart {
+    /// Returns the end of a body that has these trailers.
+    pub(super) fn of_trailers(trailers: HeaderMap) -> Self {
+        Self { framing: Framing::Chunked, bytes: Bytes::new(), trailers: Some(trailers) }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.is_empty() && self.trailers.is_none()
+    }
+}
+
+impl BodyFilter for ReceivedPart {
+    fn filter(&mut self, chunk: &[u8], _: bool, out: &mut Vec<u8>) {
+        out.extend_from_slice(&std::mem::take(&mut self.bytes));
+        out.extend_from_slice(chunk);
+    }
+
+    fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
+        *trailers = self.trailers.take().or(trailers.take());
+    }
+
+    fn keeps_length(&self) -> bool {
+        true
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+/// Buffers a response, and leaves its `ReceivedPart` with the plugins' data.
+pub(super) async fn buffer<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    response: &mut UpstreamResponse,
+    buffering: ResponseBuffering,
+) -> Result<(), EarlyEnd> {
+    if response.head.status == StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(());
+    }
+    // `respond` reports an invalid framing.
+    let Ok(framing) = Framing::of_response(&response.head, is_sent_as_head(record)) else { return Ok(()) };
+    // The plugins read the map.
+    response.head.header_map();
+    let bytes = Bytes::from(receive(client, record, response, framing, BUFFERED_RESPONSE_BYTES_MAX).await?);
+    let _memory = HeldMemory::new(&record.facts.connection, bytes.len());
+    let is_whole = response.download.is_ended();
+    let trailers = if is_whole { response.download.take_trailers() } else { None };
+    if let Some(trailers) = &trailers {
+        record.plugins.keep(BufferedTrailers(trailers.clone()));
+    }
+    record.plugins.keep(ReceivedPart { framing, bytes: bytes.clone(), trailers });
+    if is_whole {
+        let head = &mut response.head;
+        record.plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: bytes });
+    }
+    match buffering {
+        ResponseBuffering::IfPossible => Ok(()),
+        ResponseBuffering::ForResponsePhase if is_whole => run_phase(client, record, response, framing).await,
+        ResponseBuffering::ForResponsePhase => {
+            let reason = format!(
+                "the response is longer than the {} MiB that the phase 'response' of a plugin can hold",
+                BUFFERED_RESPONSE_BYTES_MAX >> 20
+            );
+            tracing::error!(reason, request_id = record.facts.id.as_str(), "responding with status 502");
+            record.cause.gateway_answers(reason.clone());
+            Err(EarlyEnd::Respond(
+                UpstreamFailure::BadResponse { reason: reason.into(), timing: response.timing }.into(),
+            ))
+        }
+    }
+}
+
+/// Runs the phase `response` of the plugins.
+async fn run_phase<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    response: &mut UpstreamResponse,
+    framing: Framing,
+) -> Result<(), EarlyEnd> {
+    record.timing = Some(response.timing);
+    record.plugins.keep(ResponseInPhase(std::mem::take(&mut response.head)));
+    let mut next = 0;
+    let mut resume = None;
+    let step = loop {
+        let (plugins, request) = record.plugins_and_request();
+        match plugins.response(request, &mut next, resume) {
+            Step::Wait(wait) => match wait_for_plugin(client, record, wait).await {
+                Ok(resumed) => resume = Some(resumed),
+                Err(end) => break Err(end),
+            },
+            step => break Ok(step),
+        }
+    };
+    if let Some(ResponseInPhase(head)) = record.plugins.take() {
+        response.head = head;
+    }
+    if let Framing::Length(length) = framing {
+        response.head.header_map().insert(CONTENT_LENGTH, length.into());
+    }
+    let step = step?;
+    let plugin = || record.plugins.state().run.of_response(next);
+    if let Step::Respond(PluginResponse::Exit { .. }) = step {
+        record.cause.plugin_answers(plugin(), &step);
+    }
+    match step {
+        Step::Respond(exit @ PluginResponse::Exit { .. }) => Err(replacement(exit.into(), response, record).into()),
+        step => phase_result(step, record, plugin),
+    }
+}
+
+/// Completes the response with which a plugin replaces that of the upstream. As in Kong, the headers of the upstream
+/// remain unless the plugin sets others.
+fn replacement(mut local: LocalResponse, response: &mut UpstreamResponse, record: &ExchangeRecord) -> LocalResponse {
+    let mut inherited: HeaderMap = std::mem::take(response.head.header_map());
+    response_headers::remove_hop_by_hop(HeadFieldsMut::Mapped(&mut inherited), false, false);
+    handover::remove_instructions(record, HeadFieldsMut::Mapped(&mut inherited));
+    representation::mark_changed(&mut inherited, None);
+    record.plugins.keep_spelling(&response.head.spelling.of_copy(&inherited));
+    for (name, _) in &local.headers {
+        inherited.remove(name);
+    }
+    local.headers.extend(inherited.iter().map(|(name, value)| (name.clone(), value.clone())));
+    local.headers.extend(response.target.cookie.take().map(|cookie| (SET_COOKIE, *cookie)));
+    LocalResponse { origin: LocalOrigin::Upstream(response.timing), ..local }
+}
