@@ -23,7 +23,19 @@ from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, inspection, configuration, forms, conditions, rollouts, on_call, history, tokens, failure]
+MODULES = [
+    access,
+    monitoring,
+    inspection,
+    configuration,
+    forms,
+    conditions,
+    rollouts,
+    on_call,
+    history,
+    tokens,
+    failure,
+]
 
 
 def main() -> int:

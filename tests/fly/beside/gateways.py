@@ -36,6 +36,8 @@ class Setup(NamedTuple):
     # The limit of open files; by default, that of the host.
     files: int | None = None
     client_memory_max: str | None = None
+    # If set, the volume is a folder on the disk of the host.
+    has_host_disk: bool = False
 
     def __str__(self) -> str:
         files = f", {self.files:,} files" if self.files else ""
@@ -119,7 +121,7 @@ class Gateways:
 
     @contextlib.contextmanager
     def running(self, gateway: Gateway) -> Iterator[Target]:
-        with volumes.limited(gateway):
+        with contextlib.nullcontext() if gateway.setup.has_host_disk else volumes.limited(gateway):
             gateway.start()
             try:
                 cgroup = gauges.cgroup_of(gateway)

@@ -87,7 +87,9 @@ def posts(bench: Bench) -> Iterator[Figure]:
 
 def gunicorn(bench: Bench) -> Iterator[Figure]:
     """`gunicorn -w 2` with ten slow uploads and ten slow downloads: all succeed, and so do other requests."""
-    for setup, result in bench.run(trials.shield_gunicorn, bench.setups(bench.protocols()), at_once=4):
+    # A volume of Fly.io takes 12 s for the downloads. With any gateway, other requests would wait for that.
+    setups = [setup._replace(has_host_disk=True) for setup in bench.setups(bench.protocols())]
+    for setup, result in bench.run(trials.shield_gunicorn, setups, at_once=4):
         yield failures(setup, "uploads", result.uploads)
         yield failures(setup, "downloads", result.downloads)
         yield failures(setup, "other requests", result.others)
