@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use serde_json::json;
@@ -67,15 +68,17 @@ impl Uploads {
         (response.status, body.to_owned(), sent.parse().unwrap())
     }
 
-    /// Waits until the node has `count` open files that are under its prefix and have no name.
-    fn wait_for_temporary_files(&mut self, count: usize) {
-        self.node.wait_for(&format!("there are not {count} temporary files"), START_LIMIT, |node| {
+    /// Waits until a body is on the disk or none is: the open files under the prefix that have no name occupy space for it.
+    fn wait_for_stored_body(&mut self, is_stored: bool) {
+        self.node.wait_for(&format!("whether a body is stored is not {is_stored}"), START_LIMIT, |node| {
             let descriptors = std::fs::read_dir(format!("/proc/{}/fd", node.pid())).unwrap();
-            let files = descriptors.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
-            files
-                .filter(|file| file.starts_with(node.prefix()) && file.to_string_lossy().ends_with("(deleted)"))
-                .count()
-                == count
+            let is_temporary =
+                |file: PathBuf| file.starts_with(node.prefix()) && file.to_string_lossy().ends_with("(deleted)");
+            let paths = descriptors.filter_map(|entry| Some(entry.ok()?.path()));
+            let temporary = paths.filter(|path| std::fs::read_link(path).is_ok_and(is_temporary));
+            let bytes: u64 = temporary.filter_map(|path| Some(std::fs::metadata(path).ok()?.blocks() * 512)).sum();
+            // A file system may keep a block for its own records.
+            (bytes >= 64 * 1024) == is_stored
         });
     }
 }
@@ -208,15 +211,15 @@ fn curl_gets_the_status_of_a_refused_upload() {
 }
 
 #[test]
-fn a_temporary_file_has_no_name_and_ends_with_its_request() {
+fn the_temporary_file_has_no_name_and_frees_the_space_of_an_ended_request() {
     let mut uploads = Uploads::start(&[]);
     for is_completed in [false, true] {
         let mut stream = requests::begin(
             uploads.node.proxy,
-            format!("POST / HTTP/1.1\r\nHost: a\r\n{CHUNKED}\r\n\r\n{:x}\r\n", 200_000),
+            format!("POST / HTTP/1.1\r\nHost: a\r\n{CHUNKED}\r\n\r\n{:x}\r\n", 3_000_000),
         );
-        stream.write_all(&content(200_000)).unwrap();
-        uploads.wait_for_temporary_files(1);
+        stream.write_all(&content(3_000_000)).unwrap();
+        uploads.wait_for_stored_body(true);
         if is_completed {
             stream.write_all(b"\r\n0\r\nX-Sum: 1\r\n\r\n").unwrap();
             assert!(
@@ -225,7 +228,7 @@ fn a_temporary_file_has_no_name_and_ends_with_its_request() {
         } else {
             stream.shutdown(std::net::Shutdown::Both).unwrap();
         }
-        uploads.wait_for_temporary_files(0);
+        uploads.wait_for_stored_body(false);
     }
     assert_eq!(uploads.node.stop(START_LIMIT), Some(0));
 }
