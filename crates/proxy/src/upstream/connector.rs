@@ -81,9 +81,14 @@ impl UpstreamConnector {
         })
     }
 
-    /// Sets the function that makes room when the maximum number of connections is open and none is idle. It takes
-    /// that number, and returns whether connections will soon be closed.
-    pub fn when_full(self, make_room: impl Fn(usize) -> bool + 'static) -> Self {
+    /// Sets the function that makes room when the maximum number of connections is open and none is idle. It returns
+    /// whether connections will soon be closed.
+    pub fn when_full(self, make_room: impl Fn() -> bool + 'static) -> Self {
+        self.making_room_by(move |_| make_room())
+    }
+
+    /// As `when_full`, with a function that takes the number of open connections.
+    pub(crate) fn making_room_by(self, make_room: impl Fn(usize) -> bool + 'static) -> Self {
         Self { make_room: Box::new(make_room), ..self }
     }
 

@@ -156,7 +156,7 @@ impl WorkerContext {
                 from_proxy_protocol: options.real_ip_from_proxy_protocol,
             },
             is_behind_fly: fly_proxy::is_selected_by(&options.real_ip_header),
-            connector: connector.when_full(make_room).counted_in(traffic.clone()),
+            connector: connector.making_room_by(make_room).counted_in(traffic.clone()),
             buffers,
             open_connections,
             window_budget: Arc::clone(&client_memory.request_windows),
