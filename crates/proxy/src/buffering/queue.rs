@@ -117,7 +117,7 @@ impl BodyQueue {
         let taken = ready!(self.poll_oldest(cx));
         match &taken {
             Ok(data) => self.length -= data.len() as u64,
-            // Nothing may follow the gap.
+            // A piece is lost, so the later ones are dropped too: the receiver must not get a body with a hole.
             Err(_) => *self = Self::new(Arc::clone(&self.spool)),
         }
         self.is_refused = false;

@@ -1,4 +1,4 @@
-//! The warnings about conditions, and what a team may do about those of an operator.
+//! The warnings about conditions, and the changes that a team's token may make where an operator has set a condition.
 
 use serde_json::{Value, json};
 use tidegate_admin_http::reply;

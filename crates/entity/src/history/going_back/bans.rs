@@ -35,7 +35,7 @@ struct AccessRules {
     replaceable: BTreeSet<(String, Option<PlanKey>)>,
     /// Whether a login finds consumers by their names, so that they need no credential.
     finds_names: bool,
-    /// The conditions that read who the client is, by their text.
+    /// The plugins' conditions that depend on the client's identity. The key is the text of the condition.
     conditions: BTreeMap<Arc<str>, Arc<PluginCondition>>,
 }
 

@@ -23,7 +23,7 @@ pub(super) fn covers([new, old]: [(&Tree, &dyn FieldSource); 2], budget: &Condit
         return true;
     }
 
-    // With this fallback, an error skips the instance too.
+    // If the new condition defaults to false, it also skips the plugin when its evaluation fails.
     if new.tree.fallback == Some(false) {
         return old.tree.fallback == Some(false) && Claim::of(&old, true).implies(Claim::of(&new, true));
     }

@@ -137,11 +137,15 @@ pub fn latencies(record: &ExchangeRecord, ended_at: Instant) -> HttpLatencies {
     let ended = since_start(ended_at);
     let received = record.service_ended_at.map_or(ended, since_start);
     let responded = timing.map(|timing| since_start(timing.responded_at));
+    let receive_ms = match responded {
+        Some(responded) if is_proxied => milliseconds(received.saturating_sub(responded)),
+        _ => 0,
+    };
     HttpLatencies {
         kong_ms: milliseconds(decided),
         proxy_ms: responded.map(|responded| milliseconds(responded.saturating_sub(decided))),
         request_ms: milliseconds(ended),
-        receive_ms: responded.filter(|_| is_proxied).map_or(0, |from| milliseconds(received.saturating_sub(from))),
+        receive_ms,
     }
 }
 

@@ -83,7 +83,8 @@ impl<T> FairQueue<T> {
         None
     }
 
-    /// Whether a later step of a request has to wait, because its client is ahead of the others.
+    /// Whether a request in progress has to wait for its next step: its client has used more CPU time than the others, or
+    /// has such steps waiting already.
     pub(super) fn is_ahead(&self, address: IpAddr) -> bool {
         let client = self.clients.get(&client_of(address));
         client.is_some_and(|client| client.used > self.level + ROUND_CPU || !client.continuing.is_empty())

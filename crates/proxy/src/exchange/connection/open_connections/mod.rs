@@ -63,7 +63,8 @@ pub struct OpenConnections {
     slots: RefCell<Vec<ConnectionSlot>>,
     /// Indices of unused slots.
     vacant: RefCell<Vec<usize>>,
-    /// The open connections, without those that are being closed. The share is the part of `capacity` that has memory.
+    /// Counts the open connections, except those that are being closed. Its share is `capacity`, or less if the memory
+    /// does not suffice for so many.
     pub sockets: SocketAccount,
     /// The worker's share of the connections, whatever the memory.
     capacity: usize,
