@@ -15,13 +15,16 @@ pub mod usage {
 }
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use crate::counter::consumption::credits::{Credit, Credits};
-use crate::counter::strict::{StrictCounters, StrictReading};
+use crate::counter::strict::{PermitDeadline, PermitWait, StrictCounters, StrictReading, StrictSubject};
 use crate::counter::{
-    AnyLimit, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Window,
+    AnyLimit, AnyPeriod, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period,
+    Verdict, Window,
 };
 
 #[doc(hidden)]
@@ -39,6 +42,11 @@ impl Credits {
 
 #[doc(hidden)]
 impl Counters {
+    /// Like `hit_any`, for one request.
+    pub fn hit(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> Verdict {
+        self.hit_any(subject, consistency, limits, Charge::ONE, unix_ms)
+    }
+
     /// Like `raise_others`, and creates the counter if necessary.
     pub fn restore_shared(&self, key: u64, window: AnyWindow, limit: u64, counts: [u64; 2], now_ms: u64) {
         if let Some(handle) = (counts != [0; 2]).then(|| self.open(key, window.period, limit, now_ms)).flatten() {
@@ -83,6 +91,40 @@ impl AnyWindow {
 
 #[doc(hidden)]
 impl StrictCounters {
+    /// Like `try_hit`, for a request that waits for permits and is not held.
+    pub fn hit_or_wait<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<PermitWait>> {
+        self.try_hit(subject, limits, (true, false), unix_ms)
+    }
+
+    /// Like `try_hit`, for a request that is not held.
+    pub fn attempt<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        awaits_permits: bool,
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<PermitWait>> {
+        self.try_hit(subject, limits, (awaits_permits, false), unix_ms)
+    }
+
+    /// Decides a request that `try_hit` has let wait, as `RateWait::finish` does.
+    pub async fn wait(&self, mut wait: Box<PermitWait>, permit_wait: Duration) -> Verdict {
+        let began = Instant::now();
+        let mut deadline = PermitDeadline::new(wait.unix_ms, permit_wait);
+        loop {
+            let _ = timeout(deadline.left(began.elapsed()), wait.changed()).await;
+            match self.retry(*wait, &mut deadline, began.elapsed()) {
+                Ok(verdict) => return verdict,
+                Err(next) => wait = next,
+            }
+        }
+    }
+
     /// Returns whether a request was refused since the last call because its window may not be opened yet.
     pub fn take_refused_early(&self) -> bool {
         self.take_early_length_s() > 0

@@ -12,6 +12,7 @@ use tidegate_core::plugin::Exchange;
 use tidegate_core::traffic::models::TokenCounts;
 use tidegate_counters::counter::Consistency;
 use tidegate_counters::counter::budget::{BudgetBalance, BudgetClaim, BudgetShortage, Reservation};
+use tidegate_counters::counter::decision::{BudgetAnswer, SuccessorWait};
 use tidegate_counters::counter::strict::ReservationWait;
 
 use crate::budget::policy::{CallNames, Measure};
@@ -59,6 +60,17 @@ pub(crate) enum BudgetAdmission {
     Held(BudgetHold),
     /// Rights or their record may come, and the call waits for so long.
     Wait(ReservationWait, Duration),
+    /// The successor of this process reserves the budgets, with so many tokens for each answer.
+    Ask(SuccessorWait<BudgetAnswer>, u64),
+}
+
+/// The state of a call that has waited.
+#[derive(Default)]
+pub(crate) struct EarlierTries {
+    /// When the budgets were first asked; the wait for permits counts from then.
+    began: Option<Instant>,
+    /// The result of `BudgetAdmission::Ask`, with its number of tokens.
+    pub answer: Option<(BudgetAnswer, u64)>,
 }
 
 /// The reservations of a call.
@@ -92,8 +104,9 @@ impl ExchangeBudgets {
         &self,
         exchange: &mut Exchange<'_>,
         call: &PlannedCall<'_>,
-        waited: Duration,
+        tries: &mut EarlierTries,
     ) -> Result<BudgetAdmission, Refusal> {
+        let waited = tries.began.get_or_insert_with(Instant::now).elapsed();
         let rules = &*self.rules;
         let counters = exchange.counters;
         let now_ms = self.now_ms();
@@ -114,33 +127,47 @@ impl ExchangeBudgets {
         }
         let claims = Claims::new(call, &applied, rules.consistency == Consistency::Strict);
         claims.check_countable()?;
-        let balances: SmallVec<[_; 2]> = applied.iter().map(|it| counters.balance(&it.budget, now_ms)).collect();
         let thinking = claims.is_strict.then(|| billing::thinking_budget(&call.request.body)).flatten().unwrap_or(0);
         let wanted = self.wanted_output(call.request, claims.is_strict, thinking);
         let least = wanted.min(thinking + MAX_TOKENS_MIN);
-        let mut output = claims.fitting(least..=wanted, &balances, |balance| balance.left).unwrap_or(least);
-        let mut reserved = counters.reserve(&claims.with(output), now_ms);
-        let wait_for = |reserved: &mut Result<Reservation, BudgetShortage>| {
-            let wait = reserved.as_mut().err()?.wait.take()?;
-            let time_left = wait.time_limit(rules.strict_wait).saturating_sub(waited);
-            (!time_left.is_zero()).then_some(BudgetAdmission::Wait(wait, time_left))
+        let reserve = |output| match counters.decide_budgets(&claims.with(output), rules.strict_wait, now_ms) {
+            Err(wait) => Err(Box::new(BudgetAdmission::Ask(wait, output))),
+            Ok(Err(BudgetShortage { wait: Some(wait), .. })) if waited < wait.time_limit(rules.strict_wait) => {
+                let time_left = wait.time_limit(rules.strict_wait).saturating_sub(waited);
+                Err(Box::new(BudgetAdmission::Wait(wait, time_left)))
+            }
+            Ok(reserved) => Ok(reserved.map_err(|shortage| shortage.position)),
         };
-        if let Some(wait) = wait_for(&mut reserved) {
-            return Ok(wait);
-        }
-        // The last call of a budget takes what this node has, because other rights may be lost.
-        if reserved.is_err()
-            && output < wanted
-            && let Some(fewer) = claims.fitting(least..=output, &balances, |balance| balance.free)
-        {
-            (output, reserved) = (fewer, counters.reserve(&claims.with(fewer), now_ms));
-            if let Some(wait) = wait_for(&mut reserved) {
-                return Ok(wait);
+
+        let (balances, mut output, mut reserved) = if let Some((answer, output)) = tries.answer.take() {
+            (answer.balances.into(), output, answer.reserved.map_err(|shortage| shortage.position))
+        } else {
+            let balances: SmallVec<[_; 2]> = applied.iter().map(|it| counters.balance(&it.budget, now_ms)).collect();
+            // The balances of a draining process are old. If the call does not fit, the answer has the present ones.
+            let fitting = || claims.fitting(least..=wanted, &balances, |balance| balance.left).unwrap_or(least);
+            let output = if counters.has_successor() { wanted } else { fitting() };
+            match reserve(output) {
+                Ok(reserved) => (balances, output, reserved),
+                Err(wait) => return Ok(*wait),
+            }
+        };
+        // The last call of a budget takes what is left. If that fails, it takes what this node has, because other permits
+        // may be lost.
+        let fitting_left = claims.fitting(least..=wanted, &balances, |balance| balance.left).unwrap_or(least);
+        let fitting_free = claims.fitting(least..=fitting_left, &balances, |balance| balance.free);
+        for fewer in [Some(fitting_left), fitting_free.filter(|_| fitting_left < wanted)].into_iter().flatten() {
+            if reserved.is_err() && fewer < output {
+                output = fewer;
+                reserved = match reserve(fewer) {
+                    Ok(reserved) => reserved,
+                    Err(wait) => return Ok(*wait),
+                };
             }
         }
+
         add_headers(exchange, &applied, &balances);
-        let reservation = reserved.map_err(|shortage| {
-            counters.refuse(&claims.with(output)[shortage.position], now_ms);
+        let reservation = reserved.map_err(|short| {
+            counters.refuse(&claims.with(output)[short], now_ms);
             let exceeded = claims.with(least).into_iter().zip(applied.iter().zip(&balances)).enumerate();
             let exceeded =
                 exceeded.filter_map(|(position, (BudgetClaim { budget, needed, .. }, (applied, balance)))| {
@@ -148,11 +175,7 @@ impl ExchangeBudgets {
                     let wait_ms = if needed > balance.left { counters.refill_ms(&budget, needed, now_ms) } else { 0 };
                     let wait_s = wait_ms.div_ceil(1_000).max(1);
                     let never_fits = needed > budget.limit.max_requests();
-                    (needed > balance.left || position == shortage.position).then_some(Exceeded {
-                        applied,
-                        wait_s,
-                        never_fits,
-                    })
+                    (needed > balance.left || position == short).then_some(Exceeded { applied, wait_s, never_fits })
                 });
             refusal(rules, &exceeded.collect::<Vec<_>>())
         })?;

@@ -10,9 +10,8 @@ use tidegate_core::plugin::exchange::model_calls::ModelCalls;
 use tidegate_core::plugin::tools::outbound::HttpCall;
 use tidegate_core::plugin::{Exchange, Step};
 use tidegate_plugin_kit::steps::wait_then;
-use tokio::time::Instant;
 
-use crate::budget::admission::{BudgetAdmission, BudgetHold, ExchangeBudgets, PlannedCall};
+use crate::budget::admission::{BudgetAdmission, BudgetHold, EarlierTries, ExchangeBudgets, PlannedCall};
 use crate::budget::policy::CallNames;
 use crate::budget::refusal::spell_headers;
 use crate::call::answer::AnswerPlan;
@@ -45,8 +44,7 @@ pub(super) struct Draft {
     /// Whether the request is that of the exchange's client.
     is_proxied: bool,
     cloud: Option<Result<CloudCredential, String>>,
-    /// When the budgets were first asked; the wait for rights counts from then.
-    first_attempt: Option<Instant>,
+    tries: EarlierTries,
 }
 
 /// A call that can be sent.
@@ -86,7 +84,18 @@ impl Draft {
         let prompt = if request.api == Api::Free { PromptSize::default() } else { PromptSize::of(&request.body) };
         let is_proxied = format.is_some();
         let format = request.api.format().or(format).unwrap_or_default();
-        Ok(Self { caller, target, model, name, request, prompt, format, is_proxied, cloud: None, first_attempt: None })
+        Ok(Self {
+            caller,
+            target,
+            model,
+            name,
+            request,
+            prompt,
+            format,
+            is_proxied,
+            cloud: None,
+            tries: EarlierTries::default(),
+        })
     }
 
     /// Prepares the call, waiting where that is necessary, and continues with `then`.
@@ -114,6 +123,13 @@ impl Draft {
                     then,
                 );
             }
+            Ok(BudgetAdmission::Ask(wait, output)) => {
+                let answered = async move {
+                    self.tries.answer = Some((wait.finish().await, output));
+                    self
+                };
+                return resume_after(answered.boxed_local(), then);
+            }
             Err(refusal) => {
                 spell_headers(&refusal, &mut exchange.extensions.spelling);
                 return then(exchange, Err(refusal));
@@ -127,7 +143,6 @@ impl Draft {
         let Some(budgets) = exchange.extensions.find::<ExchangeBudgets>().cloned() else {
             return Ok(BudgetAdmission::Unlimited);
         };
-        let waited = self.first_attempt.get_or_insert_with(Instant::now).elapsed();
         let alias = self.target.alias.as_deref();
         let names = CallNames {
             provider: self.model.provider.name(),
@@ -143,7 +158,7 @@ impl Draft {
             prices: self.prices(),
             is_translated: self.model.translates(&self.request),
         };
-        budgets.admit(exchange, &call, waited)
+        budgets.admit(exchange, &call, &mut self.tries)
     }
 
     /// Returns the models that the body names besides its `model`, and those that the provider's path selects.

@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::counter::period::Period;
 use crate::counter::shift::Shift;
 
@@ -19,13 +21,32 @@ const SHORT_S: u64 = 10;
 
 /// A [`Period`] of the calendar, a length whose windows begin at its multiples since 1970, or a billing period: a week, or
 /// a calendar period in a time zone or from another day than the first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(into = "PeriodCode", try_from = "PeriodCode")]
 pub struct AnyPeriod {
     /// The calendar period; for other periods, see `class`.
     class: Period,
     /// 0 for a calendar period; the packed `Shift` of a billing period; else the length in seconds.
     extent: u32,
     shape: Shape,
+}
+
+/// The serialized form of a period: `AnyPeriod::code`.
+#[derive(Serialize, Deserialize)]
+struct PeriodCode(u32);
+
+impl From<AnyPeriod> for PeriodCode {
+    fn from(period: AnyPeriod) -> Self {
+        Self(period.code())
+    }
+}
+
+impl TryFrom<PeriodCode> for AnyPeriod {
+    type Error = String;
+
+    fn try_from(PeriodCode(code): PeriodCode) -> Result<Self, String> {
+        Self::from_code(code).ok_or_else(|| format!("{code} is not the code of a period"))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -56,8 +56,8 @@ pub struct ReportWait {
 /// An admitted request that is not counted yet. Dropping the value gives its part of the limits back.
 #[derive(Debug)]
 pub struct CountHold {
-    hold: Hold,
-    units: u64,
+    pub(super) hold: Hold,
+    pub(super) units: u64,
 }
 
 impl Counters {

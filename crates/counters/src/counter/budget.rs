@@ -10,6 +10,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use serde::{Deserialize, Serialize};
+
 use crate::counter::Counters;
 use crate::counter::admission::held::{HeldAmounts, HoldTerm};
 use crate::counter::calendar::Window;
@@ -19,7 +21,7 @@ use crate::counter::reserved::hold::{Hold, HoldClaim};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
 /// The counter of one subject under one limit.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Budget {
     /// From `Counters::subject`.
     pub subject: u64,
@@ -29,7 +31,7 @@ pub struct Budget {
 }
 
 /// What a request wants to reserve of one budget.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct BudgetClaim {
     pub budget: Budget,
     pub amount: u64,
@@ -38,7 +40,7 @@ pub struct BudgetClaim {
 }
 
 /// The state of a budget in its current window, as far as this node has the counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BudgetBalance {
     /// The limit less the settled amounts, and less the permits that are known to be missing.
     pub left: u64,
@@ -68,8 +70,7 @@ pub struct Reservation {
 impl Counters {
     /// Reserves all claims, or none. A request that is given up after a shortage must be passed to `refuse`.
     pub fn reserve(self: &Arc<Self>, claims: &[BudgetClaim], unix_ms: u64) -> Result<Reservation, BudgetShortage> {
-        self.reservations.open.fetch_add(1, Ordering::Relaxed);
-        let mut reservation = Reservation { hold: Hold::new(self), needs_name: false };
+        let mut reservation = Reservation::of(Hold::new(self));
         for (position, claim) in claims.iter().enumerate() {
             let reserved = self.hold_budget(&mut reservation.hold, claim, unix_ms);
             reservation.needs_name |= reserved.map_err(|wait| BudgetShortage { position, wait })?;
@@ -154,6 +155,15 @@ impl Budget {
 }
 
 impl Reservation {
+    pub(super) fn of(hold: Hold) -> Self {
+        hold.counters.reservations.open.fetch_add(1, Ordering::Relaxed);
+        Self { hold, needs_name: false }
+    }
+
+    pub(super) fn into_hold(mut self) -> Hold {
+        Hold { counters: Arc::clone(&self.hold.counters), parts: std::mem::take(&mut self.hold.parts) }
+    }
+
     /// Counts what the request has used, and gives the rest back. `spent` returns the amount for the position of a
     /// claim; it counts in full even if it exceeds the claim.
     pub fn settle(mut self, spent: impl Fn(usize) -> u64, unix_ms: u64) {

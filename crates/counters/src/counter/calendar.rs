@@ -6,6 +6,8 @@
 //! frames between nodes. The dates are computed with integer arithmetic, because limits per month need them for every
 //! request; the tests compare the results with a date library.
 
+use serde::{Deserialize, Serialize};
+
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::period::Period;
 use crate::counter::shift::Shift;
@@ -21,7 +23,7 @@ const WEEKDAY_OF_1970: u64 = 3;
 
 /// A window. Its number is the Unix time in seconds divided by the length; months and years are counted from January
 /// 1970.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Window<P = Period> {
     pub period: P,
     pub number: u32,

@@ -1,5 +1,6 @@
 //! A limit, and the decision about a request.
 
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::counter::any_period::AnyPeriod;
@@ -10,7 +11,7 @@ use crate::counter::period::{Consistency, Period};
 pub const AUXILIARY_LIMIT: u64 = COUNT_MAX - 1;
 
 /// Maximum number of requests per period.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Limit<P = Period> {
     pub period: P,
     /// As configured. Kong accepts fractions.
@@ -21,7 +22,7 @@ pub struct Limit<P = Period> {
 pub type AnyLimit = Limit<AnyPeriod>;
 
 /// How a request is counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Charge {
     /// Number that is counted in each limit. With 0, the request is only decided.
     pub amount: u64,
@@ -33,7 +34,7 @@ pub struct Charge {
 }
 
 /// Whose request is decided, and how it counts.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LimitHit {
     /// From `Counters::subject`.
     pub subject: u64,

@@ -1,6 +1,6 @@
 //! Counts requests per subject and time window, and decides whether a request is within its limits.
 //!
-//! [`Counters::hit_any`] reads the counters of a subject, decides, and increments them. Time is an argument. A count is
+//! [`decision`] has the calls that plugins make. Time is an argument of each. A count is
 //! stored in one word together with the window it belongs to, so it can never be read as the count of another window.
 //!
 //! A node's own count of a window only grows, by admitted requests and by the penalty. One task writes what other nodes
@@ -22,6 +22,7 @@ pub mod budget;
 mod calendar;
 mod cold;
 pub mod consumption;
+pub mod decision;
 mod estimated;
 mod keys;
 mod limit;
@@ -99,6 +100,7 @@ use crate::counter::consumption::NodeCounts;
 use crate::counter::consumption::anchors::EarlierAnchors;
 use crate::counter::consumption::credits::Credits;
 use crate::counter::consumption::thresholds::Outbox;
+use crate::counter::decision::OpenQuestions;
 use crate::counter::estimated::{EstimatedCounters, RefusingLimits};
 use crate::counter::limit::AdjustedLimits;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
@@ -130,6 +132,7 @@ pub struct Counters {
     outbox: Outbox,
     anchors: EarlierAnchors,
     users: RecentUsers,
+    questions: OpenQuestions,
 }
 
 impl Counters {
@@ -151,6 +154,7 @@ impl Counters {
             reservations: Reservations::default(),
             meter: UsageMeter::default(),
             users: RecentUsers::default(),
+            questions: OpenQuestions::default(),
         }
     }
 
@@ -177,7 +181,7 @@ impl Counters {
     /// that are earlier in the list. Strict limits need fixed windows, and treat every charge as `Charge::ONE`.
     ///
     /// The request counts in the window that contains `unix_ms`, corrected to cluster time. If other requests have
-    /// already moved the counter to the following window, the request counts there. A caller that can wait uses `try_hit`.
+    /// already moved the counter to the following window, the request counts there. A caller that can wait uses `decide_rate`.
     #[inline]
     pub fn hit_any<P: Copy + Into<AnyPeriod>>(
         &self,
@@ -197,11 +201,6 @@ impl Counters {
             self.estimated.refuse(&hit, (&refusing, 0), &mut verdict, unix_ms);
         }
         verdict
-    }
-
-    /// Like `hit_any`, for one request. It is not generic, so it is compiled here for speed, and not by its caller.
-    pub fn hit(&self, subject: u64, consistency: Consistency, limits: &[Limit], unix_ms: u64) -> Verdict {
-        self.hit_any(subject, consistency, limits, Charge::ONE, unix_ms)
     }
 
     /// Returns the limits, raised by the credits of a subject and lowered by the requests that were admitted while they

@@ -1,5 +1,7 @@
 //! Window lengths, and the consistency of a limit between nodes.
 
+use serde::{Deserialize, Serialize};
+
 /// Length of a window, as in the config of Kong's rate-limiting plugin. Windows begin at the start of the calendar
 /// unit, in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -13,7 +15,8 @@ pub enum Period {
 }
 
 /// Which counts decide about a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Consistency {
     /// The count of this node alone.
     Local,

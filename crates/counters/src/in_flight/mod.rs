@@ -1,28 +1,33 @@
 //! The amounts in flight: what the running requests of all nodes occupy. Unlike a count, such an amount can shrink.
 //!
-//! There are two kinds. Nodes report both in one stream (`tidegate_limits::in_flight`), and no request waits for it. The
+//! There are two kinds. Nodes report both in one stream (`tidegate_limits::in_flight`). The
 //! reports of a peer count until its [`PeerAmounts`] is dropped.
 //!
 //! - **Concurrency slots.** A request has a [`HeldSlot`] and frees it by dropping it, so every way in which an exchange
 //!   can end frees the slot exactly once. A request may wait for a slot in a queue of its node. For limits of the whole
 //!   cluster, each node reports how many slots it holds and wants ([`InProgress::report`]), and computes its own part from
-//!   the reports of its peers (`share`).
+//!   the reports of its peers (`share`). A report may show a slot that is free already. So a request that only the slots
+//!   of other processes keep out waits for their next report, even without a queue.
 //! - **Units** that a request holds in the window of a limit while its price is open. Those of this node are beside its
 //!   counters (`counter::reserved`), and those of peers are here (`units`).
 //!
 //! A subject is in the table only while a node holds or wants something of it, so the number of own subjects is bounded
 //! by the number of open requests.
 
+mod draining;
 mod share;
 pub(crate) mod signal;
 mod subject;
 pub(crate) mod units;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use foldhash::fast::FixedState;
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -32,6 +37,7 @@ pub use crate::in_flight::units::{UnitReport, UnitWindow};
 
 use tidegate_base::lock::Lock;
 
+use crate::in_flight::draining::DrainSignal;
 use crate::in_flight::share::Lottery;
 use crate::in_flight::signal::ReportSignal;
 use crate::in_flight::subject::SubjectSlots;
@@ -55,10 +61,13 @@ pub struct InProgress {
     shards: [Mutex<Shard>; SHARDS],
     pub(crate) peer_units: PeerUnits,
     pub(crate) signal: ReportSignal,
+    pub(crate) draining: DrainSignal,
+    /// Time in ms within which a slot that another process has freed is reported; 0 if no request waits for that.
+    report_delay_ms: AtomicU64,
 }
 
 /// Maximum number of requests in progress of one subject.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct SlotLimit {
     pub places: u32,
     /// Maximum number of requests that wait on this node.
@@ -87,6 +96,10 @@ pub struct HeldSlot {
 pub struct QueuedSlot {
     slot: HeldSlot,
     turn: oneshot::Receiver<()>,
+    /// Whether the request has a place in the queue of its limit.
+    is_in_queue: bool,
+    /// The time for which it waits for the reports of other processes; zero if the slots of this one are in its way.
+    report_wait: Duration,
 }
 
 /// The reports of one peer. Dropping it frees the slots and the units of the peer.
@@ -134,14 +147,17 @@ impl InProgress {
             slots.divide(shard.lottery.unwrap_or_default());
         }
         let slot = |ticket| HeldSlot { table: Arc::clone(self), subject, ticket };
+        let is_in_queue = slots.waiting.len() < limit.queue_len;
+        let report_wait_ms = if slots.has_room_without_others() { self.report_delay_ms.load(Relaxed) } else { 0 };
         let outcome = if slots.free() > 0 {
             slots.held += 1;
             SlotOutcome::Taken(slot(None), slots.free())
-        } else if slots.waiting.len() < limit.queue_len {
+        } else if is_in_queue || report_wait_ms > 0 {
             let (sender, turn) = oneshot::channel();
             shard.next_ticket += 1;
             slots.waiting.insert(shard.next_ticket, sender);
-            SlotOutcome::Queued(QueuedSlot { slot: slot(Some(shard.next_ticket)), turn })
+            let report_wait = Duration::from_millis(report_wait_ms);
+            SlotOutcome::Queued(QueuedSlot { slot: slot(Some(shard.next_ticket)), turn, is_in_queue, report_wait })
         } else {
             slots.record_refusal();
             shard.refused += 1;
@@ -149,6 +165,13 @@ impl InProgress {
         };
         self.after_change(shard, subject);
         outcome
+    }
+
+    /// Sets the time within which this process learns that a peer or a predecessor has freed a slot. A request that only
+    /// their slots keep out waits for so long.
+    #[doc(hidden)]
+    pub fn set_report_delay(&self, delay: Duration) {
+        self.report_delay_ms.store(delay.as_millis() as u64, Relaxed);
     }
 
     /// Returns the numbers of a subject's requests on this node: those in progress, and those that wait.
@@ -258,6 +281,15 @@ impl InProgress {
         }
     }
 
+    /// Returns a slot that the successor of this process has given to a request.
+    pub(crate) fn adopt(self: &Arc<Self>, subject: u64, limit: SlotLimit) -> HeldSlot {
+        let mut shard = self.shard(subject);
+        let slots = shard.subjects.entry(subject).or_default();
+        slots.is_shared = limit.is_shared;
+        slots.held += 1;
+        HeldSlot { table: Arc::clone(self), subject, ticket: None }
+    }
+
     /// Changes the number of slots that this node holds for requests without a `HeldSlot`.
     pub(crate) fn replace_held(&self, subject: u64, (before, after): (u32, u32), is_shared: bool) {
         let mut guard = self.shard(subject);
@@ -267,6 +299,7 @@ impl InProgress {
             slots.is_shared = is_shared && shard.lottery.is_some();
         }
         slots.held = slots.held.saturating_sub(before).saturating_add(after);
+        slots.inherited = after;
         slots.admit_waiting();
         self.after_change(shard, subject);
     }
@@ -306,14 +339,33 @@ impl InProgress {
 }
 
 impl QueuedSlot {
-    /// Waits for a slot; `None` if there is none within `timeout`.
-    pub async fn wait(self, timeout: Duration) -> Option<HeldSlot> {
-        let Self { slot, turn } = self;
-        if let Ok(Ok(())) = tokio::time::timeout(timeout, turn).await {
-            return Some(slot);
+    /// Waits for a slot. `None` if there is none within `queue_timeout`, nor after the next reports of other processes.
+    pub async fn wait(mut self, queue_timeout: Duration) -> Option<HeldSlot> {
+        if let Ok(Ok(())) = tokio::time::timeout(self.time_limit(queue_timeout), &mut self.turn).await {
+            return Some(self.slot);
         }
-        slot.table.shard(slot.subject).refused += 1;
+        self.refuse();
         None
+    }
+
+    /// Like `wait`, for a caller that has `waited` by its own clock, and tries again after an error.
+    pub(crate) fn try_finish(mut self, queue_timeout: Duration, waited: Duration) -> Result<Option<HeldSlot>, Self> {
+        if self.turn.try_recv().is_ok() {
+            return Ok(Some(self.slot));
+        }
+        if waited < self.time_limit(queue_timeout) {
+            return Err(self);
+        }
+        self.refuse();
+        Ok(None)
+    }
+
+    fn time_limit(&self, queue_timeout: Duration) -> Duration {
+        if self.is_in_queue { queue_timeout.max(self.report_wait) } else { self.report_wait }
+    }
+
+    fn refuse(self) {
+        self.slot.table.shard(self.slot.subject).refused += 1;
     }
 }
 
@@ -324,6 +376,7 @@ impl Drop for HeldSlot {
         if self.ticket.and_then(|ticket| slots.waiting.remove(&ticket)).is_none() {
             slots.held = slots.held.saturating_sub(1);
             slots.admit_waiting();
+            self.table.draining.on_change();
         }
         self.table.after_change(&mut shard, self.subject);
     }

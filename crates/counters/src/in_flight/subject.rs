@@ -19,6 +19,8 @@ pub(crate) struct SubjectSlots {
     pub is_shared: bool,
     /// Number of requests in progress on this node.
     pub held: u32,
+    /// The part of `held` whose requests run in draining processes.
+    pub inherited: u32,
     /// The waiting requests by ticket; the lowest ticket is the oldest. Empty while a slot is free.
     pub waiting: BTreeMap<u64, oneshot::Sender<()>>,
     /// The latest report of each peer that wants slots, with the hash of the peer's id.
@@ -44,6 +46,11 @@ impl SubjectSlots {
     /// Returns the number of slots that this node may still fill.
     pub(crate) fn free(&self) -> u32 {
         self.allowance.saturating_sub(self.held)
+    }
+
+    /// Whether the limit has room for one more request beside the running and the waiting ones of this process.
+    pub(crate) fn has_room_without_others(&self) -> bool {
+        self.held.saturating_sub(self.inherited) as usize + self.waiting.len() < self.limit as usize
     }
 
     /// Computes this node's part again, after the limit, a report or the lottery has changed.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{Exchange, Step};
-use tidegate_counters::counter::attempt::{ReportWait, Ruling};
-use tidegate_counters::counter::strict::{CounterFamily, StrictSubject};
+use tidegate_counters::counter::attempt::Ruling;
+use tidegate_counters::counter::decision::RateWait;
+use tidegate_counters::counter::strict::CounterFamily;
 use tidegate_counters::counter::{AnyLimit, Consistency, LimitHit};
-use tokio::time::{Instant, sleep};
 
 use crate::steps::wait_then;
 
@@ -52,29 +52,9 @@ impl WindowLimits {
         hit: &LimitHit,
         conclude: impl FnOnce(&Arc<R>, &mut Exchange<'_>, &mut Ruling) -> Step + 'static,
     ) -> Step {
-        let counters = exchange.counters;
-        let now_ms = exchange.now_ms;
-        let (family, timeout) = self.strict;
-        if hit.consistency != Consistency::Strict {
-            return match counters.try_hit(hit, &self.limits, now_ms) {
-                Ok(mut ruling) => conclude(rules, exchange, &mut ruling),
-                Err(wait) => conclude_later(rules, wait_for_reports(wait, now_ms), conclude),
-            };
-        }
-
-        let is_held = hit.is_held || counters.has_holds_without_rights(hit.subject, &self.limits, now_ms);
-        let hit = &LimitHit { is_held, ..*hit };
-        let subject = StrictSubject { hash: hit.subject, family };
-        match counters.strict().try_hit(subject, &self.limits, (!timeout.is_zero(), hit.is_held), now_ms) {
-            Ok(verdict) => conclude(rules, exchange, &mut counters.hold_rights(hit, &self.limits, verdict)),
-            Err(wait) => {
-                let counters = Arc::clone(counters);
-                let hit = *hit;
-                let limits = self.limits.clone();
-                let ruling =
-                    async move { counters.hold_rights(&hit, &limits, counters.strict().wait(wait, timeout).await) };
-                conclude_later(rules, ruling, conclude)
-            }
+        match exchange.counters.decide_rate(hit, &self.limits, self.strict, exchange.now_ms) {
+            Ok(mut ruling) => conclude(rules, exchange, &mut ruling),
+            Err(wait) => conclude_later(rules, wait, conclude),
         }
     }
 }
@@ -82,21 +62,9 @@ impl WindowLimits {
 #[cold]
 fn conclude_later<R: 'static>(
     rules: &Arc<R>,
-    ruling: impl Future<Output = Ruling> + 'static,
+    wait: Box<RateWait>,
     conclude: impl FnOnce(&Arc<R>, &mut Exchange<'_>, &mut Ruling) -> Step + 'static,
 ) -> Step {
     let rules = Arc::clone(rules);
-    wait_then(ruling, move |exchange, mut ruling| conclude(&rules, exchange, &mut ruling))
-}
-
-/// `unix_ms`: the time of the first try.
-async fn wait_for_reports(mut wait: Box<ReportWait>, unix_ms: u64) -> Ruling {
-    let began = Instant::now();
-    loop {
-        sleep(Duration::from_millis(wait.pause_ms)).await;
-        match wait.retry(unix_ms + began.elapsed().as_millis() as u64) {
-            Ok(ruling) => return ruling,
-            Err(next) => wait = next,
-        }
-    }
+    wait_then(wait.finish(), move |exchange, mut ruling| conclude(&rules, exchange, &mut ruling))
 }

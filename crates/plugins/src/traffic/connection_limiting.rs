@@ -14,7 +14,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
 use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit, LimitHit};
-use tidegate_counters::in_flight::{SlotLimit, SlotOutcome};
+use tidegate_counters::in_flight::{HeldSlot, SlotLimit};
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
@@ -32,7 +32,7 @@ use uuid::Uuid;
 pub use crate::compat::shares_streams as is_shared;
 use tidegate_plugin_kit::limiting::subject::{IPV6_PREFIX_FIELD, Ipv6Prefix, LimitBy};
 use tidegate_plugin_kit::limiting::windows::WindowLimits;
-use tidegate_plugin_kit::steps::refuse;
+use tidegate_plugin_kit::steps::{refuse, wait_then};
 
 use crate::traffic::rate_limiting::facts::{exceeded_period, windows};
 use crate::traffic::rate_limiting::period_limits;
@@ -179,13 +179,28 @@ impl StreamRules {
     fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
         let subject = self.subject(exchange);
         // The slot is taken first, because it can be returned and a count cannot.
-        let slot = match self.open.map(|open| exchange.counters.in_progress().take(subject, open)) {
-            None => None,
-            Some(SlotOutcome::Taken(slot, _)) => Some(slot),
-            Some(SlotOutcome::Refused | SlotOutcome::Queued(_)) => {
-                return refuse(StatusCode::TOO_MANY_REQUESTS, "too many open connections");
-            }
+        let Some(open) = self.open else { return self.decide_rates(exchange, subject, is_held, None) };
+        let conclude = move |rules: &Arc<Self>, exchange: &mut Exchange<'_>, taken: Option<(HeldSlot, u32)>| match taken
+        {
+            Some((slot, _)) => rules.decide_rates(exchange, subject, is_held, Some(slot)),
+            None => refuse(StatusCode::TOO_MANY_REQUESTS, "too many open connections"),
         };
+        match exchange.counters.decide_slot(subject, open, Duration::ZERO) {
+            Ok(taken) => conclude(self, exchange, taken),
+            Err(wait) => {
+                let rules = Arc::clone(self);
+                wait_then(wait.finish(), move |exchange, taken| conclude(&rules, exchange, taken))
+            }
+        }
+    }
+
+    fn decide_rates(
+        self: &Arc<Self>,
+        exchange: &mut Exchange<'_>,
+        subject: u64,
+        is_held: bool,
+        slot: Option<HeldSlot>,
+    ) -> Step {
         let admit = move |exchange: &mut Exchange<'_>| {
             slot.into_iter().for_each(|slot| exchange.extensions.insert(slot));
             Step::Continue

@@ -19,11 +19,13 @@ use crate::in_flight::units::PeerUnits;
 const SINGLE_MAX: usize = 4;
 
 /// The window that admitted a request. Its units take room, and later count, in that window only.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum HoldTerm {
     /// The window of a limit that is not strict.
     Window(AnyWindow),
     /// The window from which the request has taken permits of a strict limit.
+    #[serde(rename = "permits")]
     Rights(AnyWindow),
 }
 
@@ -138,13 +140,13 @@ impl HeldAmounts {
         overdraft
     }
 
-    /// Returns the amounts of limits that are not strict, each with its window.
-    pub(crate) fn without_permits(&self) -> impl Iterator<Item = (UnitWindow, &HeldAmount)> {
+    /// Returns all amounts, each with its subject.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &HeldAmount)> {
         let single = self.single.iter().map(|(key, amount)| (*key, amount));
         let others = self.others.iter().flat_map(|(&key, amounts)| amounts.iter().map(move |it| (key, it)));
-        single.chain(others).filter_map(|(key, amount)| match amount.term {
-            HoldTerm::Window(window) => Some((unit_window(subject_of(key, window.period.unshifted()), window), amount)),
-            HoldTerm::Rights(_) => None,
+        single.chain(others).map(|(key, amount)| {
+            let (HoldTerm::Window(window) | HoldTerm::Rights(window)) = amount.term;
+            (subject_of(key, window.period.unshifted()), amount)
         })
     }
 
@@ -230,6 +232,11 @@ impl HeldOfCounter<'_> {
     #[inline]
     pub(crate) fn without_rights(self, window: AnyWindow) -> u64 {
         self.with_term(HoldTerm::Window(window))
+    }
+
+    /// Returns `HeldAmount::spare` of the units with this term.
+    pub(crate) fn spare(self, term: HoldTerm) -> u64 {
+        self.here.iter().find(|amount| amount.term == term).map_or(0, |amount| amount.spare)
     }
 
     #[inline]

@@ -55,6 +55,11 @@ impl Reservations {
         (0..SHARDS as u64).map(|shard| shard << SHARD_SHIFT)
     }
 
+    /// Returns the one of `owners` that has the lock of this owner.
+    pub(crate) fn first_owner_like(owner: u64) -> u64 {
+        ((owner >> SHARD_SHIFT) % SHARDS as u64) << SHARD_SHIFT
+    }
+
     /// Takes the locks of all owners, one after the other.
     pub(crate) fn each(&self) -> impl Iterator<Item = MutexGuard<'_, OwnerShard>> {
         self.shards.iter().map(|shard| shard.0.locked())

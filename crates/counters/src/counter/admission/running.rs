@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::counter::admission::held::Visibility;
+use crate::counter::calendar::AnyWindow;
 use crate::in_flight::UnitWindow;
 
 /// What the running requests of one process occupy. It passes between releases.
@@ -13,6 +14,8 @@ use crate::in_flight::UnitWindow;
 pub struct RunningAmounts {
     pub(crate) slots: Vec<RunningSlots>,
     pub(crate) units: Vec<RunningUnits>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) permits: Vec<RunningPermits>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,14 @@ pub(crate) struct RunningUnits {
     pub visibility: Visibility,
 }
 
+/// The permits of a strict limit that requests have taken, and may still return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RunningPermits {
+    pub subject: u64,
+    pub window: AnyWindow,
+    pub units: u64,
+}
+
 /// The sums over all earlier processes.
 #[derive(Default)]
 pub(crate) struct InheritedAmounts {
@@ -43,6 +54,8 @@ pub(crate) struct InheritedAmounts {
     pub slots: BTreeMap<u64, RunningSlots>,
     /// By owner and window.
     pub units: BTreeMap<(u64, UnitWindow), RunningUnits>,
+    /// By subject and window.
+    pub permits: BTreeMap<(u64, AnyWindow), u64>,
 }
 
 impl InheritedAmounts {
@@ -57,6 +70,10 @@ impl InheritedAmounts {
             let key = (running.owner, window);
             let units = running.units.saturating_add(all.units_of(key));
             all.units.insert(key, RunningUnits { units, ..*running });
+        }
+        for running in processes.iter().flat_map(|process| &process.permits) {
+            let permits = all.permits.entry((running.subject, running.window)).or_default();
+            *permits = permits.saturating_add(running.units);
         }
         all
     }

@@ -8,7 +8,7 @@ use crate::counter::reserved::hold::{Hold, HoldClaim};
 
 impl QuotaHold {
     #[inline]
-    pub(super) fn new(hold: Hold, admitted_ms: u64) -> Box<Self> {
+    pub(crate) fn new(hold: Hold, admitted_ms: u64) -> Box<Self> {
         Box::new(Self { hold, marks: Default::default(), admitted_ms })
     }
 

@@ -10,6 +10,8 @@ mod hold;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::counter::Counters;
 use crate::counter::admission::held::{HeldAmounts, HeldOfCounter, HoldTerm};
 use crate::counter::admission::hit::{CounterHit, Gate, HitKind};
@@ -24,7 +26,8 @@ use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 /// Maximum number of limits for `take_one_unit`.
 const SIMPLE_LIMITS_MAX: usize = 4;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum QuotaMode {
     /// Refuses by the counts and forecasts of `Consistency::Cluster`.
     Hard,
@@ -35,7 +38,7 @@ pub enum QuotaMode {
 }
 
 /// One limit of one payer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct QuotaLimit {
     /// Differs from those of the payer's other limits.
     pub subject: u64,
@@ -65,7 +68,7 @@ pub struct QuotaRequest<'a> {
 }
 
 /// The state of one limit, as far as this node has the counts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaUse {
     /// The counted units less the credits.
     pub used: u64,
@@ -98,7 +101,7 @@ pub struct QuotaWait {
 /// The units of an admitted request that is not counted yet. Dropping the value gives them back.
 #[derive(Debug)]
 pub struct QuotaHold {
-    hold: Hold,
+    pub(super) hold: Hold,
     /// The keys and the words of the counters, as `take_one_unit` has found them.
     marks: [Option<(u64, u64)>; SIMPLE_LIMITS_MAX],
     admitted_ms: u64,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::counter::Counters;
@@ -21,7 +22,7 @@ pub(crate) struct Hold {
 }
 
 /// Units of one counter.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct HoldClaim {
     pub owner: u64,
     pub subject: u64,
@@ -77,6 +78,17 @@ impl Hold {
             let spent = spent(position);
             let mut shard = self.counters.reservations.of(claim.owner);
             self.counters.settle_claim(&mut shard.held, &claim, term, spent, unix_ms);
+        }
+    }
+
+    /// Ends the hold because another process continues it. Nothing is counted, and no permit returns.
+    pub(crate) fn pass_on(mut self) {
+        for (HoldClaim { owner, subject, limit, units, .. }, term) in self.parts.drain(..) {
+            let mut shard = self.counters.reservations.of(owner);
+            shard.held.settle(subject, limit.period, term, (units, units));
+            if let HoldTerm::Rights(window) = term {
+                self.counters.strict.pass_on(subject, window, units);
+            }
         }
     }
 

@@ -1,14 +1,16 @@
 //! The amounts in flight of requests that still run in an earlier process of this node, after a zero-downtime restart.
 //!
 //! The successor holds them like those of its own requests. So they take room in local limits too, and peers receive them
-//! in the successor's reports. The permits of strict limits are not among them, because the requests have taken those.
+//! in the successor's reports. It counts the permits that those requests may still return as reserved.
 
 use tidegate_base::lock::Lock;
 
 use crate::counter::Counters;
-use crate::counter::admission::held::{HeldAmount, HoldTerm, Visibility};
+use crate::counter::admission::held::{HeldAmount, HoldTerm, Visibility, unit_window};
 use crate::counter::admission::owners::Reservations;
-use crate::counter::admission::running::{InheritedAmounts, RunningAmounts, RunningSlots, RunningUnits};
+use crate::counter::admission::running::{
+    InheritedAmounts, RunningAmounts, RunningPermits, RunningSlots, RunningUnits,
+};
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
 use crate::in_flight::UnitWindow;
@@ -27,11 +29,18 @@ impl Counters {
 
         for owner in Reservations::owners() {
             let shard = self.reservations.of(owner);
-            for (window, &HeldAmount { units, limit, spare, visibility, .. }) in shard.held.without_permits() {
-                let units = units.saturating_sub(inherited.units_of((owner, window)));
-                let UnitWindow { subject, period, number: window } = window;
-                let running = RunningUnits { owner, subject, period, window, units, limit, spare, visibility };
-                own.units.extend((units > 0).then_some(running));
+            for (subject, &HeldAmount { term, units, limit, spare, visibility }) in shard.held.iter() {
+                match term {
+                    // Inherited permits are not among the held amounts.
+                    HoldTerm::Rights(window) => own.permits.push(RunningPermits { subject, window, units }),
+                    HoldTerm::Window(window) => {
+                        let window = unit_window(subject, window);
+                        let units = units.saturating_sub(inherited.units_of((owner, window)));
+                        let UnitWindow { period, number: window, .. } = window;
+                        let running = RunningUnits { owner, subject, period, window, units, limit, spare, visibility };
+                        own.units.extend((units > 0).then_some(running));
+                    }
+                }
             }
         }
         own
@@ -60,6 +69,8 @@ impl Counters {
                 self.replace_units(before, RunningUnits { units: after, ..*units });
             }
         }
+
+        self.strict.replace_lent(&current.permits, &next.permits);
         *current = next;
     }
 

@@ -1,5 +1,7 @@
 //! Types through which other modules read strict counters, and the schedule of this node's shares.
 
+use serde::{Deserialize, Serialize};
+
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
 use crate::counter::period::Period;
@@ -87,6 +89,15 @@ pub struct StrictStats {
     /// Requests refused because the window may not be opened yet, or not again, or because the node is suspended.
     pub closed: u64,
     pub counters: u64,
+}
+
+/// The end of a reservation: the permits that a request has taken from a window, and those that it has spent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReturnedPermits {
+    pub subject: u64,
+    pub window: Window<AnyPeriod>,
+    pub taken: u64,
+    pub spent: u64,
 }
 
 impl<P> WindowPermits<P> {

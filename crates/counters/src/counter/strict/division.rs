@@ -65,9 +65,11 @@ impl StrictCounters {
     #[doc(hidden)]
     pub fn visit_deficits(&self, shares: &[InheritedShare], mut visit: impl FnMut(u64, AnyWindow, i64, u64)) {
         for shard in &self.shards {
-            for (key, counter) in &shard.locked().counters {
+            let shard = shard.locked();
+            for (key, counter) in &shard.counters {
                 for permits in &counter.windows {
                     let reserved = counter.reserved.as_ref().map_or(0, |reserved| reserved.in_window(permits.window));
+                    let reserved = reserved + shard.lent(*key, permits.window);
                     let unspent = permits.balance() + reserved.cast_signed();
                     let deficit = inherited_permits(shares, permits.window, permits.limit) - unspent;
                     visit(*key, permits.window, deficit, permits.admitted.saturating_sub(reserved));

@@ -8,7 +8,8 @@
 //! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
 //! - A window has the base permits of its latest limit. What was spent or given stays so when the limit changes.
 //! - No permit is spent or given unless `set_families` has recorded the family of its counter.
-//! - A request returns reserved permits at most once, and only to the window from which it took them.
+//! - A request returns reserved permits at most once, and only to the window from which it took them. After a
+//!   zero-downtime restart, the successor has that window (`predecessors`).
 //! - With leases, no permit of a long window is spent unless the disk has recorded it (`lease`).
 //! - After `close`, no permit is spent or given.
 //!
@@ -28,6 +29,7 @@ mod division;
 mod family;
 mod lease;
 mod lowering;
+mod predecessors;
 mod requests;
 mod reservation;
 mod saved;
@@ -58,10 +60,12 @@ pub use crate::counter::strict::account::WindowPermits;
 pub use crate::counter::strict::carry::is_long;
 pub use crate::counter::strict::family::{CounterFamily, RecordedFamilies, StrictSubject};
 pub use crate::counter::strict::lowering::{ConfiguredLimit, Lowering, Lowerings};
+pub use crate::counter::strict::predecessors::PermitReturns;
 pub use crate::counter::strict::saved::InheritedShare;
 pub use crate::counter::strict::saved::LostWindows;
 pub use crate::counter::strict::saved::SavedPermits;
 pub use crate::counter::strict::saved::SavedWindow;
+pub(crate) use crate::counter::strict::wait::PermitDeadline;
 pub use crate::counter::strict::wait::PermitWait;
 pub use crate::counter::strict::wait::ReservationWait;
 
@@ -130,7 +134,7 @@ impl StrictCounters {
         StrictCounters { carryover: Carryover::new(estimated, credit), ..StrictCounters::new(capacity) }
     }
 
-    /// Returns the number of requests that `wait` has refused because their time was over, while the node had its share.
+    /// Returns the number of requests that `retry` has refused because their time was over, while the node had its share.
     pub fn timed_out(&self) -> u64 {
         self.timed_out.load(Ordering::Relaxed)
     }
@@ -280,6 +284,7 @@ impl StrictCounters {
         for (shard, windows) in self.shards.iter().zip(windows) {
             shard.locked().restore(windows, saved, until_s);
         }
+        self.take_back_early_returns();
     }
 
     /// Adds the permits of a peer that has stopped. Its own shares must be among `saved.inherited`. Returns `false`,

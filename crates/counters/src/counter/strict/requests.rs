@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 use tidegate_base::lock::Lock;
-use tokio::time::Instant;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
@@ -16,7 +15,7 @@ use crate::counter::strict::StrictCounters;
 use crate::counter::strict::account::{PermitProspect, STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
-use crate::counter::strict::wait::{PermitWait, RECORD_WAIT};
+use crate::counter::strict::wait::{PermitDeadline, PermitWait, RECORD_WAIT};
 
 /// While a node restarts, a request waits this many times as long for permits. The usual wait covers two round trips,
 /// and the new connection takes four more.
@@ -65,29 +64,9 @@ impl StrictCounters {
         verdict
     }
 
-    /// Decides a request like `hit`, unless it lacks a permit that it may get soon.
-    pub fn hit_or_wait<P: Copy + Into<AnyPeriod>>(
-        &self,
-        subject: StrictSubject,
-        limits: &[Limit<P>],
-        unix_ms: u64,
-    ) -> Result<Verdict, Box<PermitWait>> {
-        self.attempt(subject, limits, true, unix_ms)
-    }
-
-    /// Like `hit_or_wait`. Without `awaits_permits`, the request waits only if it has all permits, and the disk has not
-    /// recorded them yet.
-    pub fn attempt<P: Copy + Into<AnyPeriod>>(
-        &self,
-        subject: StrictSubject,
-        limits: &[Limit<P>],
-        awaits_permits: bool,
-        unix_ms: u64,
-    ) -> Result<Verdict, Box<PermitWait>> {
-        self.try_hit(subject, limits, (awaits_permits, false), unix_ms)
-    }
-
-    /// Like `attempt`. With `is_held`, the caller passes an admitted request to `Counters::hold_rights`.
+    /// Decides a request like `hit`, unless it lacks a permit that it may get soon. Without `awaits_permits`, the request
+    /// waits only if it has all permits, and the disk has not recorded them yet. With `is_held`, the caller passes an
+    /// admitted request to `Counters::hold_rights`.
     pub fn try_hit<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: StrictSubject,
@@ -112,33 +91,29 @@ impl StrictCounters {
         verdict.ok_or_else(|| Box::new(PermitWait { subject, limits: limits.collect(), is_held, unix_ms, changes }))
     }
 
-    /// Decides a waiting request as soon as it has its permits or cannot get them, and after `timeout` at the latest,
-    /// unless `extend_waits` applies. If it has them then, it waits up to `RECORD_WAIT` longer for the disk.
-    pub async fn wait(&self, mut wait: Box<PermitWait>, timeout: Duration) -> Verdict {
-        let began = Instant::now();
-        let arrival_ms = wait.unix_ms;
-        let mut end = timeout;
-        loop {
-            let _ = tokio::time::timeout_at(began + end, wait.changed()).await;
-            wait.changes.clear();
-            let waited = began.elapsed();
-            let unix_ms = arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
-            let timeout = timeout.saturating_mul(self.wait_factor(arrival_ms));
-            let is_late = waited >= end.max(timeout);
-            end = if waited < timeout { timeout } else { timeout + RECORD_WAIT };
-            let attempt = match waited < end {
-                true => self.try_hit(wait.subject, &wait.limits, (waited < timeout, wait.is_held), unix_ms),
-                false => Ok(self.decide(wait.subject, &wait.limits, wait.is_held, unix_ms)),
-            };
-            match attempt {
-                Ok(verdict) => {
-                    let has_share = || self.shards.iter().any(|it| it.locked().prospect != PermitProspect::FromShare);
-                    self.timed_out.fetch_add(u64::from(is_late && !verdict.admitted && has_share()), Ordering::Relaxed);
-                    return verdict;
-                }
-                Err(next) => wait = next,
-            }
-        }
+    /// Decides a request again that has `waited`. It is decided as soon as it has its permits or cannot get them, and
+    /// after its time limit at the latest. If it has them then, it waits up to `RECORD_WAIT` longer for the disk.
+    pub(crate) fn retry(
+        &self,
+        mut wait: PermitWait,
+        deadline: &mut PermitDeadline,
+        waited: Duration,
+    ) -> Result<Verdict, Box<PermitWait>> {
+        // Otherwise the request would find itself among the waiting ones.
+        wait.changes.clear();
+        let unix_ms = deadline.arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+        let timeout = deadline.timeout.saturating_mul(self.wait_factor(deadline.arrival_ms));
+        let is_late = waited >= deadline.next.max(timeout);
+        deadline.next = if waited < timeout { timeout } else { timeout + RECORD_WAIT };
+
+        let verdict = if waited < deadline.next {
+            self.try_hit(wait.subject, &wait.limits, (waited < timeout, wait.is_held), unix_ms)?
+        } else {
+            self.decide(wait.subject, &wait.limits, wait.is_held, unix_ms)
+        };
+        let has_share = || self.shards.iter().any(|it| it.locked().prospect != PermitProspect::FromShare);
+        self.timed_out.fetch_add(u64::from(is_late && !verdict.admitted && has_share()), Ordering::Relaxed);
+        Ok(verdict)
     }
 
     /// Lets requests wait longer for permits until this cluster time, because a node restarts.

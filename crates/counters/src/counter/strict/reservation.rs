@@ -1,7 +1,8 @@
 //! Requests that take many permits at once, and return those that they do not use.
 //!
 //! Reserved permits count as admitted, so they can be neither spent again nor given. A return lowers that number, in
-//! the window from which the permits came, and only while this process has the window open. Otherwise they stay spent.
+//! the window from which the permits came, and only while this process or its successor has the window open. Otherwise they
+//! stay spent.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,7 @@ use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::keys::key_of;
 use crate::counter::limit::AnyLimit;
 use crate::counter::strict::StrictCounters;
-use crate::counter::strict::account::STRICT_LIMIT_MAX;
+use crate::counter::strict::account::ReturnedPermits;
 use crate::counter::strict::decision::{Room, StrictHitOutcome, WAITING_MAX, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::shard::{OpenError, StrictShard};
@@ -61,18 +62,18 @@ impl StrictCounters {
             self.carryover.add(subject, &[limit], spent, unix_ms);
         }
         let mut shard = self.shard_of(subject);
-        if let Some((counter, at)) = shard.window_mut(key, window) {
-            let permits = &mut counter.windows[at];
-            permits.admitted = permits.admitted.saturating_sub(amount).saturating_add(spent).min(STRICT_LIMIT_MAX);
-            match &mut counter.reserved {
-                Some(permits) => permits.change(window, |reserved| reserved.saturating_sub(amount)),
-                // The single permit of a held request was recorded as spent when it was taken.
-                None if spent == amount => return,
-                None => {}
-            }
-            counter.wake();
-            shard.renew_lease(key, window);
-            shard.list_changed(key, window.period, &mut outcome);
+        match shard.window_mut(key, window).and_then(|(counter, _)| counter.reserved.as_mut()) {
+            Some(permits) => permits.change(window, |reserved| reserved.saturating_sub(amount)),
+            // The permits were recorded as spent when they were taken, and no request waits for them.
+            None if spent == amount => return,
+            None => {}
+        }
+
+        let returned = ReturnedPermits { subject, window, taken: amount, spent };
+        if shard.is_closed {
+            shard.returned.push(returned);
+        } else {
+            shard.end_reservation(returned, &mut outcome);
         }
         drop(shard);
         self.report(outcome);
@@ -105,7 +106,8 @@ impl StrictShard {
     fn balance(&self, limit: &WindowLimit) -> [u64; 3] {
         let permits = self.permits_with(limit.key(), limit.window, limit.subject.family, limit.base_permits());
         let counter = self.counters.get(&limit.key()).and_then(|counter| counter.reserved.as_ref());
-        let reserved = counter.map_or(0, |counter| counter.in_window(limit.window));
+        let reserved =
+            counter.map_or(0, |counter| counter.in_window(limit.window)) + self.lent(limit.key(), limit.window);
         let spent = self.spent_in_cluster(limit, permits.admitted.saturating_sub(reserved));
         let left = (permits.limit + limit.credit).saturating_sub(spent);
         [left, permits.spare().min(left.saturating_sub(reserved)), reserved]

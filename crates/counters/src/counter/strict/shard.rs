@@ -12,6 +12,7 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::strict::account::Donation;
 use crate::counter::strict::account::PermitProspect;
+use crate::counter::strict::account::ReturnedPermits;
 use crate::counter::strict::account::STRICT_LIMIT_MAX;
 use crate::counter::strict::account::ShareSchedule;
 use crate::counter::strict::account::StrictReading;
@@ -55,6 +56,10 @@ pub(crate) struct StrictShard {
     pub(super) counters: HashMap<u64, StrictCounter, FixedState>,
     /// The permits that peers have reported as spent, by key and window. Only windows with transfers have an entry.
     pub(super) spent_at_peers: HashMap<(u64, AnyWindow), u64, FixedState>,
+    /// The admitted permits that requests in draining processes may still return, by key and window.
+    pub(super) lent: HashMap<(u64, AnyWindow), u64, FixedState>,
+    /// The ends of reservations whose windows are not open in this process: not yet, or no longer because it is closed.
+    pub(super) returned: Vec<ReturnedPermits>,
     /// Counters that changed since they were last drained.
     pub changed: Vec<(u64, AnyPeriod)>,
     /// For each class of periods, the end in Unix seconds of the newest window whose counter was freed. Windows that
@@ -152,6 +157,8 @@ impl StrictShard {
             stats: StrictStats::default(),
             counters: HashMap::default(),
             spent_at_peers: HashMap::default(),
+            lent: HashMap::default(),
+            returned: Vec::new(),
             changed: Vec::new(),
             dropped_until_s: [0; 6],
             opening: watch::Sender::new(()),
@@ -262,6 +269,7 @@ impl StrictShard {
     /// Frees expired counters. Returns how many of them had a display name.
     pub fn expire(&mut self, now_ms: u64) -> u64 {
         self.spent_at_peers.retain(|(_, window), _| window.end_s().saturating_add(GRACE_S) > now_ms / 1000);
+        self.returned.retain(|returned| returned.window.end_s() > now_ms / 1000);
 
         let dropped_until_s = &mut self.dropped_until_s;
         let mut dropped_names = 0;
@@ -276,6 +284,11 @@ impl StrictShard {
             !over
         });
         dropped_names
+    }
+
+    /// Returns the admitted permits of a window that requests in draining processes may still return.
+    pub fn lent(&self, key: u64, window: AnyWindow) -> u64 {
+        self.lent.get(&(key, window)).copied().unwrap_or(0)
     }
 
     /// Names a counter unless it has a name. Returns whether it had none.

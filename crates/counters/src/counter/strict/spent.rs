@@ -54,6 +54,7 @@ impl StrictShard {
     fn spent_here(&self, key: u64, window: AnyWindow, held: u64) -> u64 {
         let reservations = self.counters.get(&key).and_then(|counter| counter.reserved.as_ref());
         let reserved = reservations.map_or(0, |reservations| reservations.in_window(window));
-        self.permits(key, window).map_or(0, |permits| permits.admitted.saturating_sub(reserved.max(held)))
+        let returnable = reserved.max(held) + self.lent(key, window);
+        self.permits(key, window).map_or(0, |permits| permits.admitted.saturating_sub(returnable))
     }
 }

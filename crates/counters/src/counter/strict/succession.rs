@@ -15,7 +15,7 @@ impl StrictShard {
     pub(super) fn close(&mut self, saved: &mut SavedPermits) {
         self.is_closed = true;
         saved.ended_s = saved.ended_s.max(self.ended_s());
-        for (key, counter) in self.counters.drain() {
+        for (key, counter) in std::mem::take(&mut self.counters) {
             saved.windows.extend(counter.windows.iter().map(|permits| SavedWindow::new(key, permits)));
         }
     }

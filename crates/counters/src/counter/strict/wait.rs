@@ -14,21 +14,43 @@ use crate::counter::strict::family::StrictSubject;
 pub(super) const RECORD_WAIT: Duration = Duration::from_secs(1);
 
 /// A request that has no permit yet, and was not counted. While this value exists, the node requests a permit for it.
-/// `StrictCounters::wait` decides it.
+/// `StrictCounters::retry` decides it.
 #[derive(Debug)]
 pub struct PermitWait {
     pub(super) subject: StrictSubject,
     pub(super) limits: SmallVec<[AnyLimit; 2]>,
     pub(super) is_held: bool,
     /// Time of the attempt.
-    pub(super) unix_ms: u64,
+    pub(crate) unix_ms: u64,
     /// One channel for each limit without a permit. It changes when another attempt may have another result.
     pub(super) changes: SmallVec<[watch::Receiver<()>; 2]>,
 }
 
+/// The time limit of a request that waits for permits.
+#[derive(Debug)]
+pub(crate) struct PermitDeadline {
+    /// Unix time in ms of the first attempt.
+    pub(super) arrival_ms: u64,
+    /// The configured longest wait, which `StrictCounters::extend_waits` can prolong.
+    pub(super) timeout: Duration,
+    /// Time after the arrival at which the next attempt is due, even if nothing has changed.
+    pub(super) next: Duration,
+}
+
+impl PermitDeadline {
+    pub(crate) fn new(arrival_ms: u64, timeout: Duration) -> Self {
+        Self { arrival_ms, timeout, next: timeout }
+    }
+
+    /// Returns the time until the next attempt is due.
+    pub(crate) fn left(&self, waited: Duration) -> Duration {
+        self.next.saturating_sub(waited)
+    }
+}
+
 impl PermitWait {
     /// Waits until another attempt may have another result.
-    pub(super) async fn changed(&mut self) {
+    pub(crate) async fn changed(&mut self) {
         if let Some(change) = self.changes.first_mut() {
             // A closed channel also is a change: its counter was removed.
             let _ = change.changed().await;

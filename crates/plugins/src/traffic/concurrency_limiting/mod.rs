@@ -16,7 +16,7 @@ use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use tidegate_counters::counter::Consistency;
 use tidegate_counters::counter::consumption::Meter;
-use tidegate_counters::in_flight::{HeldSlot, SlotLimit, SlotOutcome};
+use tidegate_counters::in_flight::{HeldSlot, SlotLimit};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
@@ -191,23 +191,23 @@ impl Plugin for ConcurrencyLimiting {
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         self.limit_by.forward_only_subject(exchange);
-        match exchange.counters.in_progress().take(self.subject(exchange), self.limit) {
-            SlotOutcome::Taken(slot, free) => self.responses.conclude(exchange, Some(slot), free),
-            SlotOutcome::Refused => self.responses.conclude(exchange, None, 0),
-            SlotOutcome::Queued(queued) => {
+        match exchange.counters.decide_slot(self.subject(exchange), self.limit, self.queue_timeout) {
+            Ok(slot) => self.responses.conclude(exchange, slot),
+            Err(wait) => {
                 let responses = self.responses.clone();
-                wait_then(queued.wait(self.queue_timeout), move |exchange, slot| responses.conclude(exchange, slot, 0))
+                wait_then(wait.finish(), move |exchange, slot| responses.conclude(exchange, slot))
             }
         }
     }
 }
 
 impl Responses {
-    /// Lets the request continue with its slot, or refuses it if it has none. `free`: the remaining slots.
-    fn conclude(&self, exchange: &mut Exchange<'_>, slot: Option<HeldSlot>, free: u32) -> Step {
+    /// Lets the request continue with its slot, or refuses it if it has none. The number is that of the free slots.
+    fn conclude(&self, exchange: &mut Exchange<'_>, taken: Option<(HeldSlot, u32)>) -> Step {
+        let (slot, free) = taken.unzip();
         if let Some(limit) = &self.limit {
             exchange.response_headers.push((&LIMIT, limit.clone()));
-            exchange.response_headers.push((&REMAINING, short_value::number(free.into())));
+            exchange.response_headers.push((&REMAINING, short_value::number(free.unwrap_or(0).into())));
         }
         let Some(slot) = slot else {
             let status = self.error_code;

@@ -2,19 +2,26 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tidegate_core::plugin::{Exchange, Step};
-use tidegate_counters::counter::Counters;
-use tidegate_counters::counter::quota::{QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
+use tidegate_counters::counter::decision::{QuotaAnswer, SharedLimits};
+use tidegate_counters::counter::quota::{QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
 use tidegate_plugin_kit::steps::wait_then;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::traffic::quota::bill::Bill;
 use crate::traffic::quota::open_request::OpenRequest;
-use crate::traffic::quota::plan::{LimitSet, QuotaPlan};
+use crate::traffic::quota::plan::QuotaPlan;
 use crate::traffic::quota::report;
 
-/// Decides one try of a request. `began`: the time of the first try, if this is a later one.
-pub(super) fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, began: Option<Instant>) -> Step {
+/// Decides one try of a request. `began`: the time of the first try, if this is a later one. `answer`: the
+/// decision of the successor, if the last try has asked for it.
+pub(super) fn decide(
+    plan: &Arc<QuotaPlan>,
+    exchange: &mut Exchange<'_>,
+    began: Option<Instant>,
+    answer: Option<Box<QuotaAnswer>>,
+) -> Step {
     let now_ms = exchange.now_ms;
     let bill = Bill::of(exchange);
     if let Some(rules) = plan.units.as_ref().filter(|_| began.is_none()) {
@@ -23,7 +30,7 @@ pub(super) fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, began: 
 
     let (payer, limits) = plan.limits_of(exchange);
     let limits = &*limits;
-    let shared = if plan.stack_key.is_empty() { LimitSet::default() } else { bill.shared(limits) };
+    let shared = if plan.stack_key.is_empty() { SharedLimits::default() } else { bill.shared(limits) };
     let request = QuotaRequest {
         payer,
         limits,
@@ -39,9 +46,13 @@ pub(super) fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, began: 
         many.resize(limits.len(), QuotaUse::default());
         &mut many
     });
-    let outcome = match request.units > 0 && shared == LimitSet::default() {
-        true => exchange.counters.take_quota(&request, uses, now_ms),
-        false => take_partly(exchange.counters, &request, shared, uses, now_ms),
+    let attempt = match answer {
+        Some(answer) => Ok(answer.into_outcome(uses)),
+        None => exchange.counters.decide_quota(&request, shared, uses, now_ms),
+    };
+    let outcome = match attempt {
+        Ok(outcome) => outcome,
+        Err(wait) => return decide_after(plan, began, async { Some(Box::new(wait.finish().await)) }),
     };
     let uses = &*uses;
     if uses.iter().any(|state| state.needs_name) {
@@ -74,50 +85,19 @@ pub(super) fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, began: 
             bill.give_back(exchange);
             report::refusal(plan, exchange, (limits, uses), is_provisional)
         }
-        QuotaOutcome::Waits(wait) => {
-            let plan = Arc::clone(plan);
-            let began = began.or_else(|| Some(Instant::now()));
-            wait_then(pause(wait), move |exchange, ()| decide(&plan, exchange, began))
-        }
+        QuotaOutcome::Waits(wait) => decide_after(plan, began, pause(wait).map(|()| None)),
     }
 }
 
-/// Like `take_quota` for a request that costs nothing, or whose units an earlier instance holds in the `shared` limits.
-/// Those limits are only checked.
-#[inline(never)]
-fn take_partly(
-    counters: &Arc<Counters>,
-    request: &QuotaRequest<'_>,
-    shared: LimitSet,
-    uses: &mut [QuotaUse],
-    now_ms: u64,
-) -> QuotaOutcome {
-    let QuotaRequest { payer, limits, units, .. } = *request;
-    for (at, (limit, state)) in limits.iter().zip(&mut *uses).enumerate() {
-        *state = counters.quota_use(payer, limit, now_ms);
-        if shared.contains(at) && limit.mode != QuotaMode::Soft {
-            let without_own = QuotaLimit { limit: limit.limit + units, mode: QuotaMode::Hard, ..*limit };
-            let room = counters.quota_use(payer, &without_own, now_ms).remaining;
-            state.refuses = room < units;
-            state.remaining = room.checked_sub(units).unwrap_or(room);
-        }
-    }
-    if uses.iter().any(|state| state.refuses) {
-        let has_room = |(limit, state): (&QuotaLimit, &QuotaUse)| !state.refuses || state.used + units <= limit.limit;
-        return QuotaOutcome::Refused { is_provisional: limits.iter().zip(&*uses).all(has_room) };
-    }
-
-    let positions = || (0..limits.len()).filter(|at| units > 0 && !shared.contains(*at));
-    let own = Vec::from_iter(positions().map(|at| limits[at]));
-    if own.is_empty() {
-        return QuotaOutcome::Admitted(None);
-    }
-    let mut own_uses = vec![QuotaUse::default(); own.len()];
-    let outcome = counters.take_quota(&QuotaRequest { limits: &own, ..*request }, &mut own_uses, now_ms);
-    for (at, state) in positions().zip(own_uses) {
-        uses[at] = state;
-    }
-    outcome
+#[cold]
+fn decide_after(
+    plan: &Arc<QuotaPlan>,
+    began: Option<Instant>,
+    wait: impl Future<Output = Option<Box<QuotaAnswer>>> + 'static,
+) -> Step {
+    let plan = Arc::clone(plan);
+    let began = began.or_else(|| Some(Instant::now()));
+    wait_then(wait, move |exchange, answer| decide(&plan, exchange, began, answer))
 }
 
 async fn pause(mut wait: Box<QuotaWait>) {

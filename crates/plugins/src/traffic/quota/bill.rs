@@ -19,6 +19,7 @@ use tidegate_core::plugin::exchange::model_calls::InvoicedCall;
 use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ResponseOverride};
 use tidegate_core::plugin::exchange::settlement::{SettledEnd, SettledHead, Settlement};
 use tidegate_counters::counter::Counters;
+use tidegate_counters::counter::decision::SharedLimits;
 use tidegate_counters::counter::quota::QuotaLimit;
 use tidegate_counters::usage::entry::{COST_SCALE, UsageCounts};
 use tidegate_counters::usage::line::{UsageDoubts, UsageTotals};
@@ -27,7 +28,6 @@ use tidegate_plugin_kit::limiting::units::{UnitRules, route_units, stated_units}
 use tokio::time::Instant;
 
 use crate::traffic::quota::open_request::OpenRequest;
-use crate::traffic::quota::plan::LimitSet;
 use crate::traffic::quota::price::{Delivery, PriceFacts, PriceOptions, PriceStage};
 use crate::traffic::quota::usage_line::{self, PlanTerms, has_customer};
 
@@ -183,9 +183,9 @@ impl Bill {
     }
 
     /// Returns those of the limits whose counters an earlier instance has.
-    pub(super) fn shared(&self, limits: &[QuotaLimit]) -> LimitSet {
+    pub(super) fn shared(&self, limits: &[QuotaLimit]) -> SharedLimits {
         let state = self.0.borrow();
-        LimitSet::of(
+        SharedLimits::of(
             limits.iter().map(|limit| state.quotas.iter().any(|quota| quota.counts_in(&state.counters, limit))),
         )
     }

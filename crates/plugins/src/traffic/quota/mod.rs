@@ -109,7 +109,7 @@ impl Plugin for Quota {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        admission::decide(&self.0, exchange, None)
+        admission::decide(&self.0, exchange, None, None)
     }
 
     fn access_refused(&self, exchange: &mut Exchange<'_>) {

@@ -5,18 +5,19 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
 use tidegate_counters::counter::Counters;
+use tidegate_counters::counter::decision::SharedLimits;
 use tidegate_counters::counter::quota::{QuotaHold, QuotaLimit, QuotaUse};
 use tidegate_counters::usage::context::LimitPeriod;
 use tidegate_entity::Entity;
 
 use crate::traffic::quota::messages::Addressee;
-use crate::traffic::quota::plan::{LimitSet, PayerLimits, QuotaPlan};
+use crate::traffic::quota::plan::{PayerLimits, QuotaPlan};
 use crate::traffic::quota::report;
 
 pub(super) struct OpenRequest {
     pub plan: Arc<QuotaPlan>,
     /// The limits that an earlier instance counts.
-    pub shared: LimitSet,
+    pub shared: SharedLimits,
     payer: u64,
     consumer: Option<Arc<Entity>>,
     addressee: Option<Addressee>,
@@ -33,7 +34,7 @@ impl OpenRequest {
         plan: &Arc<QuotaPlan>,
         exchange: &Exchange<'_>,
         payer: u64,
-        shared: LimitSet,
+        shared: SharedLimits,
         hold: Option<Box<QuotaHold>>,
     ) -> Self {
         Self {

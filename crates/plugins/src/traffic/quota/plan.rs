@@ -39,10 +39,6 @@ const SHADOWS: Uuid = Uuid::from_u128(0xb86e_14f3_a90d_4c25_8e77_52c9_d13a_0f4e)
 /// The limits of one payer, in the order of the config.
 pub(super) type PayerLimits = SmallVec<[QuotaLimit; 4]>;
 
-/// Some of the limits of a plan, by their positions. A plan has at most 16.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(super) struct LimitSet(u16);
-
 #[derive(Deserialize)]
 struct QuotaConfig {
     limits: Vec<LimitConfig>,
@@ -196,16 +192,6 @@ impl LimitConfig {
 
     pub(super) fn period(&self) -> Option<AnyPeriod> {
         calendar_period(&self.period).map(AnyPeriod::from).or((self.period == "week").then_some(AnyPeriod::WEEK))
-    }
-}
-
-impl LimitSet {
-    pub(super) fn of(are_contained: impl DoubleEndedIterator<Item = bool>) -> Self {
-        Self(are_contained.rfold(0, |bits, is_contained| bits << 1 | u16::from(is_contained)))
-    }
-
-    pub(super) fn contains(self, at: usize) -> bool {
-        self.0.unbounded_shr(at as u32) & 1 == 1
     }
 }
 

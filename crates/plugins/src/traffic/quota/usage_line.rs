@@ -7,6 +7,7 @@ use foldhash::fast::FixedState;
 use serde_json::Value;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{ClaimedGroups, GroupList};
+use tidegate_counters::counter::decision::SharedLimits;
 use tidegate_counters::usage::context::{LimitPeriod, LimitTerms, UsageContext};
 use tidegate_counters::usage::entry::UsageKey;
 use tidegate_counters::usage::{MeteredRequest, MeteredStart};
@@ -14,13 +15,13 @@ use tidegate_entity::Entity;
 use tidegate_plugin_kit::identity::CREDENTIAL_IDENTIFIER;
 use uuid::Uuid;
 
-use crate::traffic::quota::plan::{LimitSet, QuotaPlan};
+use crate::traffic::quota::plan::QuotaPlan;
 
 /// What an instance of `quota` allows the customer of a request.
 pub(super) struct PlanTerms<'a> {
     plan: &'a QuotaPlan,
     /// The limits that an earlier instance counts.
-    shared: LimitSet,
+    shared: SharedLimits,
     group_name: Option<&'a str>,
     is_listed: bool,
 }
@@ -59,7 +60,7 @@ pub(super) fn begin(exchange: &Exchange<'_>, terms: Option<&PlanTerms<'_>>, now_
 impl<'a> PlanTerms<'a> {
     /// `None` if the request is in no statement of this instance.
     #[inline]
-    pub(super) fn of(exchange: &'a Exchange<'_>, plan: &'a QuotaPlan, shared: LimitSet) -> Option<Self> {
+    pub(super) fn of(exchange: &'a Exchange<'_>, plan: &'a QuotaPlan, shared: SharedLimits) -> Option<Self> {
         if !plan.has_statements || !has_customer(exchange) {
             return None;
         }

@@ -289,17 +289,42 @@ impl LimitRules {
             counters.shadow().record(self.id, subject, exchange.now_ms, || self.name(exchange));
             return Step::Continue;
         }
+        let Some(throttling) = self.throttling.as_ref().filter(|_| waiter.is_none()) else {
+            return self.retry_or_refuse(exchange, hit, waiter, ruling);
+        };
+        match throttling.join(exchange, subject) {
+            Ok(taken) => self.retry_or_refuse(exchange, hit, throttling.waiter(taken), ruling),
+            Err(wait) => {
+                let rules = Arc::clone(self);
+                let ruling = Ruling { verdict: verdict.clone(), hold: None, ..*ruling };
+                wait_then(wait.finish(), move |exchange, taken| {
+                    let waiter = rules.throttling.as_ref().and_then(|throttling| throttling.waiter(taken));
+                    rules.retry_or_refuse(exchange, hit, waiter, &ruling)
+                })
+            }
+        }
+    }
+
+    /// Decides a request again after a pause, if it has a place in the queue and a try left. Otherwise refuses it.
+    fn retry_or_refuse(
+        self: &Arc<Self>,
+        exchange: &mut Exchange<'_>,
+        hit: LimitHit,
+        waiter: Option<Waiter>,
+        ruling: &Ruling,
+    ) -> Step {
         if let Some(throttling) = &self.throttling {
-            if let Some(waiter) = throttling.next_try(exchange, subject, waiter) {
+            if let Some(waiter) = waiter.and_then(Waiter::next_try) {
                 let rules = Arc::clone(self);
                 let pause = tokio::time::sleep(throttling.interval);
                 return wait_then(pause, move |exchange, ()| rules.decide(exchange, hit, Some(waiter)));
             }
+            // The tries were decided without the penalty, so that it counts only once.
             if self.has_penalty && !ruling.is_provisional {
-                counters.penalize(&hit, &self.windows.limits, verdict, exchange.now_ms);
+                exchange.counters.penalize(&hit, &self.windows.limits, &ruling.verdict, exchange.now_ms);
             }
         }
-        self.report(exchange, subject, ruling);
+        self.report(exchange, hit.subject, ruling);
         refuse(self.error_code, self.error_message.clone())
     }
 

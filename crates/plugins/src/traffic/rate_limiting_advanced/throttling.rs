@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tidegate_core::plugin::Exchange;
-use tidegate_counters::in_flight::{HeldSlot, SlotLimit, SlotOutcome};
+use tidegate_counters::counter::decision::SlotAttempt;
+use tidegate_counters::in_flight::{HeldSlot, SlotLimit};
 use uuid::Uuid;
 
 /// The record `throttling` of the config.
@@ -41,16 +42,21 @@ impl ThrottlingConfig {
 }
 
 impl Throttling {
-    /// Returns the slot in which a refused request waits for its next try; `waiter` is the one that it has. `None` if
-    /// the queue is full or that was the last try.
-    pub(crate) fn next_try(&self, exchange: &Exchange<'_>, subject: u64, waiter: Option<Waiter>) -> Option<Waiter> {
-        let waiter = waiter.or_else(|| {
-            let queue = exchange.counters.subject(Uuid::max(), Uuid::max(), &subject.to_le_bytes());
-            match exchange.counters.in_progress().take(queue, self.queue) {
-                SlotOutcome::Taken(slot, _) => Some(Waiter { _slot: slot, retries_left: self.retries }),
-                SlotOutcome::Queued(_) | SlotOutcome::Refused => None,
-            }
-        })?;
-        Some(Waiter { retries_left: waiter.retries_left.checked_sub(1)?, ..waiter })
+    /// Takes a place in the queue for a request that is refused for the first time.
+    pub(crate) fn join(&self, exchange: &Exchange<'_>, subject: u64) -> SlotAttempt {
+        let queue = exchange.counters.subject(Uuid::max(), Uuid::max(), &subject.to_le_bytes());
+        exchange.counters.decide_slot(queue, self.queue, Duration::ZERO)
+    }
+
+    /// Returns the waiter of a request that has got a place in the queue.
+    pub(crate) fn waiter(&self, taken: Option<(HeldSlot, u32)>) -> Option<Waiter> {
+        taken.map(|(slot, _)| Waiter { _slot: slot, retries_left: self.retries })
+    }
+}
+
+impl Waiter {
+    /// Uses up one try. `None` if the request has had its last one.
+    pub(crate) fn next_try(self) -> Option<Self> {
+        Some(Self { retries_left: self.retries_left.checked_sub(1)?, ..self })
     }
 }

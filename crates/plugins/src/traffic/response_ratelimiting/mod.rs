@@ -9,6 +9,7 @@
 
 pub(crate) mod facts;
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use http::StatusCode;
@@ -36,6 +37,7 @@ use tidegate_plugin_kit::fields::redis::{self};
 use tidegate_plugin_kit::fields::{TEXT, flag};
 use tidegate_plugin_kit::limiting::exposure::expose;
 use tidegate_plugin_kit::limiting::subject::{IPV6_PREFIX_FIELD, Ipv6Prefix, LimitBy};
+use tidegate_plugin_kit::steps::wait_then;
 use uuid::Uuid;
 
 use crate::old_fields::redis_aliases;
@@ -116,8 +118,11 @@ struct Config {
     limits: Doc,
 }
 
-/// An instance of the plugin, with its config in the form that requests need.
-struct ResponseRateLimiting {
+/// An instance of the plugin.
+struct ResponseRateLimiting(Arc<UnitRules>);
+
+/// The config of an instance, in the form that requests need.
+struct UnitRules {
     /// The response header in which the service reports the units that a request used.
     header: HeaderName,
     limit_by: LimitBy,
@@ -156,7 +161,7 @@ struct LimitExceeded;
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    Ok(Box::new(ResponseRateLimiting {
+    Ok(Box::new(ResponseRateLimiting(Arc::new(UnitRules {
         header: header_name(config.header_name.as_deref().unwrap_or("x-kong-limit"))?,
         limit_by: LimitBy::named(config.limit_by.as_deref().unwrap_or("consumer"), None, None)?,
         ipv6_prefix: config.ipv6_prefix,
@@ -166,7 +171,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         block_on_first_violation: config.block_on_first_violation,
         hide_client_headers: config.hide_client_headers,
         limits: config.limits.iter().map(|(unit, limits)| UnitLimits::new(unit, limits)).collect::<Result<_, _>>()?,
-    }))
+    }))))
 }
 
 /// Returns the identifier under which the units of a subject are counted.
@@ -189,12 +194,12 @@ impl UnitLimits {
 
 impl Plugin for ResponseRateLimiting {
     fn limits(&self) -> DeclaredLimits {
-        let limits = self.limits.iter().flat_map(|unit| &unit.limits);
-        DeclaredLimits::of(self.consistency, limits.map(|limit| (CounterFamily::UNKNOWN, limit.any())))
+        let limits = self.0.limits.iter().flat_map(|unit| &unit.limits);
+        DeclaredLimits::of(self.0.consistency, limits.map(|limit| (CounterFamily::UNKNOWN, limit.any())))
     }
 
     fn may_refuse(&self) -> bool {
-        self.block_on_first_violation
+        self.0.block_on_first_violation
     }
 
     fn phases(&self) -> Phases {
@@ -203,19 +208,73 @@ impl Plugin for ResponseRateLimiting {
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let of_unit = |unit: &UnitLimits| {
-            let subject = self.subject(exchange, &unit.unit);
-            let name = self.limit_by.display_name_with(exchange, self.ipv6_prefix);
-            let meter = Meter { unit: Some(unit.unit.to_string()), ..Meter::new(subject, name, self.consistency, 0) };
+            let subject = self.0.subject(exchange, &unit.unit);
+            let name = self.0.limit_by.display_name_with(exchange, self.0.ipv6_prefix);
+            let meter = Meter { unit: Some(unit.unit.to_string()), ..Meter::new(subject, name, self.0.consistency, 0) };
             meter.for_limits(&unit.limits)
         };
-        self.limits.iter().flat_map(of_unit).collect()
+        self.0.limits.iter().flat_map(of_unit).collect()
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let mut remaining = Vec::new();
-        for unit in &self.limits {
+        self.0.read_usage(exchange, Vec::new())
+    }
+
+    fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+        let Some(before) = exchange.extensions.remove::<LimitsBefore>() else { return };
+        // The units of a stored response were counted when the service sent it.
+        if exchange.extensions.find::<ReplayedResponse>().is_some() {
+            head.headers.remove(&self.0.header);
+        }
+        let used: SmallVec<[u64; 4]> =
+            self.0.limits.iter().map(|unit| used(head, &self.0.header, &unit.unit)).collect();
+        head.headers.remove(&self.0.header);
+        if !self.0.hide_client_headers {
+            self.0.add_headers(exchange, head, &before.remaining, &used);
+        }
+
+        if let Some((_, retry_after)) = self.0.refusal(&before, |position| used[position] > 0) {
+            if !self.0.hide_client_headers {
+                head.headers.insert(RETRY_AFTER, retry_after);
+                expose(exchange, &mut head.headers, &[RETRY_AFTER]);
+            }
+            head.status = StatusCode::TOO_MANY_REQUESTS;
+            head.reason.clear();
+            [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING].iter().for_each(|name| _ = head.headers.remove(name));
+            exchange.extensions.insert(LimitExceeded);
+            Bill::refuse(exchange, false);
+        } else {
+            self.0.count(exchange, &used);
+        }
+    }
+
+    fn body_filter(&self, exchange: &mut Exchange<'_>, _: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
+        exchange.extensions.remove::<LimitExceeded>().map(|_| Box::new(EmptyBody) as Box<dyn BodyFilter>)
+    }
+}
+
+impl UnitRules {
+    /// Reads the usage of each unit that `usages` lacks, and then decides the request.
+    fn read_usage(self: &Arc<Self>, exchange: &mut Exchange<'_>, mut usages: Vec<SmallVec<[u64; 6]>>) -> Step {
+        while let Some(unit) = self.limits.get(usages.len()) {
             let subject = self.subject(exchange, &unit.unit);
-            let usage = exchange.counters.usage(subject, self.consistency, &unit.limits, exchange.now_ms);
+            match exchange.counters.read_usage(subject, self.consistency, &unit.limits, exchange.now_ms) {
+                Ok(usage) => usages.push(usage),
+                Err(wait) => {
+                    let rules = Arc::clone(self);
+                    return wait_then(wait.finish(), move |exchange, usage| {
+                        usages.push(usage);
+                        rules.read_usage(exchange, usages)
+                    });
+                }
+            }
+        }
+        self.decide(exchange, usages)
+    }
+
+    fn decide(&self, exchange: &mut Exchange<'_>, usages: Vec<SmallVec<[u64; 6]>>) -> Step {
+        let mut remaining = Vec::new();
+        for (unit, usage) in self.limits.iter().zip(usages) {
             let available = unit.limits.iter().zip(usage).map(|(limit, usage)| limit.limit - usage as f64);
             let available: SmallVec<[f64; 2]> = available.collect();
             let least = available.iter().copied().fold(f64::INFINITY, f64::min).max(0.0);
@@ -240,39 +299,6 @@ impl Plugin for ResponseRateLimiting {
         Step::Continue
     }
 
-    fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-        let Some(before) = exchange.extensions.remove::<LimitsBefore>() else { return };
-        // The units of a stored response were counted when the service sent it.
-        if exchange.extensions.find::<ReplayedResponse>().is_some() {
-            head.headers.remove(&self.header);
-        }
-        let used: SmallVec<[u64; 4]> = self.limits.iter().map(|unit| used(head, &self.header, &unit.unit)).collect();
-        head.headers.remove(&self.header);
-        if !self.hide_client_headers {
-            self.add_headers(exchange, head, &before.remaining, &used);
-        }
-
-        if let Some((_, retry_after)) = self.refusal(&before, |position| used[position] > 0) {
-            if !self.hide_client_headers {
-                head.headers.insert(RETRY_AFTER, retry_after);
-                expose(exchange, &mut head.headers, &[RETRY_AFTER]);
-            }
-            head.status = StatusCode::TOO_MANY_REQUESTS;
-            head.reason.clear();
-            [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING].iter().for_each(|name| _ = head.headers.remove(name));
-            exchange.extensions.insert(LimitExceeded);
-            Bill::refuse(exchange, false);
-        } else {
-            self.count(exchange, &used);
-        }
-    }
-
-    fn body_filter(&self, exchange: &mut Exchange<'_>, _: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
-        exchange.extensions.remove::<LimitExceeded>().map(|_| Box::new(EmptyBody) as Box<dyn BodyFilter>)
-    }
-}
-
-impl ResponseRateLimiting {
     /// Returns the subject of the counters for one unit. Its first byte differs from those of `rate-limiting`, so the
     /// plugins do not share counters.
     fn subject(&self, exchange: &Exchange<'_>, unit: &str) -> u64 {

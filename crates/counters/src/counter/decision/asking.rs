@@ -1,0 +1,167 @@
+//! The side of a draining process: it keeps the questions of its requests open until the owner of the node answers.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tidegate_base::lock::Lock;
+use tokio::sync::oneshot;
+
+use crate::counter::Counters;
+use crate::counter::decision::message::{Answer, DrainState, HeldPart, OwnerAnswers, Question, SharedCounts};
+use crate::counter::reserved::hold::Hold;
+use crate::in_flight::HeldSlot;
+
+/// Time that a request waits for its answer, beyond the wait that it allows the owner. A new process has as long to start.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The questions without an answer. Each belongs to a request that was running at the restart, which bounds their number.
+#[derive(Default)]
+pub(crate) struct OpenQuestions(Mutex<QuestionList>);
+
+#[derive(Default)]
+struct QuestionList {
+    last_number: u64,
+    /// A question stays even if its request has ended, because the answer may bring permits that have to go back.
+    by_number: BTreeMap<u64, (Question, oneshot::Sender<Grant>)>,
+}
+
+/// An answer, with what it lets the request hold. Dropping the value gives that back.
+pub(super) struct Grant {
+    pub answer: Answer,
+    pub hold: Hold,
+    pub slot: Option<HeldSlot>,
+}
+
+/// A request that waits for the owner of the node to decide it.
+pub struct SuccessorWait<T> {
+    counters: Arc<Counters>,
+    grant: oneshot::Receiver<Grant>,
+    time_limit: Duration,
+    conclude: Box<dyn FnOnce(Grant) -> T + Send>,
+}
+
+impl Counters {
+    /// Whether another process owns the node, and decides the requests of this one.
+    #[inline]
+    pub fn has_successor(&self) -> bool {
+        self.in_progress.draining.has_begun()
+    }
+
+    /// Leaves all further decisions to the next owner of the node. To be called before the permits are saved.
+    #[doc(hidden)]
+    pub fn leave_decisions_to_successor(&self) {
+        self.in_progress.draining.begin();
+    }
+
+    /// Waits until the successor should get the `drain_state` at once: a request has asked, or has freed a slot.
+    #[doc(hidden)]
+    pub async fn drain_state_changed(&self) {
+        self.in_progress.draining.changed().await;
+    }
+
+    /// Returns what the requests of this process hold and ask for.
+    #[doc(hidden)]
+    pub fn drain_state(&self) -> DrainState {
+        // Before the amounts, so that a question which is answered in between is in both, and never in neither.
+        let list = self.questions.0.locked();
+        let questions = list.by_number.iter().map(|(number, (question, _))| (*number, question.clone())).collect();
+        drop(list);
+        DrainState { amounts: self.running_amounts(), questions }
+    }
+
+    #[doc(hidden)]
+    pub fn has_open_questions(&self) -> bool {
+        !self.questions.0.locked().by_number.is_empty()
+    }
+
+    /// Passes the answers to their requests. Returns whether one is new; the others are ignored.
+    #[doc(hidden)]
+    pub fn receive_answers(self: &Arc<Self>, answers: OwnerAnswers, unix_ms: u64) -> bool {
+        let mut list = self.questions.0.locked();
+        let open_before = list.by_number.len();
+        for (number, answer) in answers.0 {
+            let Some((question, request)) = list.by_number.remove(&number) else { continue };
+            for counts in &answer.counts {
+                self.follow_counts(counts, self.cluster_ms(unix_ms));
+            }
+            // If the request has ended, the grant is dropped here.
+            let _ = request.send(self.adopt(&question, answer));
+        }
+        list.by_number.len() < open_before
+    }
+
+    /// Opens a question. `conclude` turns its answer into the result of the call.
+    pub(super) fn ask<T>(
+        self: &Arc<Self>,
+        question: Question,
+        conclude: impl FnOnce(Grant) -> T + Send + 'static,
+    ) -> SuccessorWait<T> {
+        let (sender, grant) = oneshot::channel();
+        let time_limit = Duration::from_millis(question.wait_ms()).saturating_add(ANSWER_TIMEOUT);
+
+        let mut list = self.questions.0.locked();
+        list.last_number += 1;
+        let number = list.last_number;
+        list.by_number.insert(number, (question, sender));
+        drop(list);
+
+        self.in_progress.draining.on_change();
+        SuccessorWait { counters: Arc::clone(self), grant, time_limit, conclude: Box::new(conclude) }
+    }
+
+    /// Makes what the owner has granted a hold of this process.
+    fn adopt(self: &Arc<Self>, question: &Question, answer: Answer) -> Grant {
+        let mut hold = Hold::new(self);
+        for &HeldPart { claim, term, spare } in &answer.held {
+            hold.add(&mut self.reservations.of(claim.owner).held, claim, term, spare);
+        }
+        let slot = match *question {
+            Question::Slot { subject, limit, .. } if answer.is_admitted => Some(self.in_progress.adopt(subject, limit)),
+            _ => None,
+        };
+        Grant { answer, hold, slot }
+    }
+
+    /// Raises a counter to the counts of the owner. The difference counts as that of peers, so it is not passed on.
+    fn follow_counts(&self, counts: &SharedCounts, now_ms: u64) {
+        let SharedCounts { subject, window, limit, previous, current } = *counts;
+        let Some(handle) = self.open(Self::key(subject, window.period), window.period, limit, now_ms) else { return };
+        let Some(reading) = self.read_any(handle, now_ms) else { return };
+
+        let own_counts = [Some((reading.window, reading.own)), reading.previous];
+        let own = |wanted| own_counts.iter().flatten().find(|(window, _)| *window == wanted).map_or(0, |(_, own)| *own);
+        let of_others = [previous.saturating_sub(own(window.previous())), current.saturating_sub(own(window))];
+        self.raise_others(handle, window, of_others, now_ms);
+    }
+}
+
+impl<T> SuccessorWait<T> {
+    /// Waits for the decision. Without an answer in time, that is a provisional refusal.
+    pub async fn finish(mut self) -> T {
+        let grant = tokio::time::timeout(self.time_limit, &mut self.grant).await;
+        self.conclude_with(grant.ok().and_then(Result::ok))
+    }
+
+    /// Like `finish`, for a caller that has `waited` by its own clock, and tries again after an error.
+    pub fn try_finish(mut self, waited: Duration) -> Result<T, Self> {
+        let grant = self.grant.try_recv().ok();
+        if grant.is_none() && waited < self.time_limit {
+            return Err(self);
+        }
+        Ok(self.conclude_with(grant))
+    }
+
+    fn conclude_with(self, grant: Option<Grant>) -> T {
+        let refusal = || Grant { answer: Answer::default(), hold: Hold::new(&self.counters), slot: None };
+        let grant = grant.unwrap_or_else(refusal);
+        (self.conclude)(grant)
+    }
+}
+
+impl<T> fmt::Debug for SuccessorWait<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SuccessorWait").field("time_limit", &self.time_limit).finish_non_exhaustive()
+    }
+}

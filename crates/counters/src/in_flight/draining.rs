@@ -1,0 +1,48 @@
+//! Tells the requests of a process that a successor owns the node, and wakes the task that writes to that successor.
+
+use std::pin::pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+
+use tokio::sync::Notify;
+
+#[derive(Default)]
+pub(crate) struct DrainSignal {
+    has_begun: AtomicBool,
+    begun: Notify,
+    changed: Notify,
+}
+
+impl DrainSignal {
+    #[inline]
+    pub(crate) fn has_begun(&self) -> bool {
+        self.has_begun.load(Relaxed)
+    }
+
+    pub(crate) fn begin(&self) {
+        self.has_begun.store(true, SeqCst);
+        self.begun.notify_waiters();
+    }
+
+    /// Returns once `has_begun`.
+    pub(crate) async fn begun(&self) {
+        let mut notified = pin!(self.begun.notified());
+        // Registers before the flag is read, so that a `begin` in between is not missed.
+        notified.as_mut().enable();
+        if !self.has_begun.load(SeqCst) {
+            notified.await;
+        }
+    }
+
+    /// Wakes the caller of `changed`, if the process drains.
+    #[inline]
+    pub(crate) fn on_change(&self) {
+        if self.has_begun() {
+            self.changed.notify_one();
+        }
+    }
+
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+}
