@@ -99,6 +99,13 @@ pub fn changed_files() -> Vec<PathBuf> {
     Vec::new()
 }
 
+/// Runs the timers of this thread for the last time, and makes `ngx.worker.exiting()` true. A worker calls this when
+/// another process takes the node over.
+pub fn begin_worker_exit() {
+    #[cfg(feature = "lua")]
+    worker::begin_exit();
+}
+
 /// Runs the timers of this thread for the last time. A worker calls this when it stops.
 pub async fn stop_worker() {
     #[cfg(feature = "lua")]

@@ -36,6 +36,8 @@ struct Worker {
     after_reset: RefCell<Vec<Rc<dyn Fn()>>>,
     /// Whether the functions of `after_reset` are running. If they exhaust the new state, it stays until they end.
     is_resetting: Cell<bool>,
+    /// Whether the timers have had their last run. That also applies to states that are created later.
+    is_exiting: Cell<bool>,
 }
 
 struct OwnedState {
@@ -69,7 +71,17 @@ pub(super) fn after_reset(hook: impl Fn() + 'static) {
     WORKER.with(|worker| worker.after_reset.borrow_mut().push(Rc::new(hook)));
 }
 
-/// Runs the timers of this thread for the last time.
+/// Runs the timers of this thread for the last time, while its requests go on.
+pub(super) fn begin_exit() {
+    WORKER.with(|worker| {
+        worker.is_exiting.set(true);
+        if let Some(state) = &*worker.current.borrow() {
+            timer::begin_stop(&state.lua);
+        }
+    });
+}
+
+/// Runs the timers of this thread for the last time, and waits for them.
 pub(super) async fn stop() {
     if let Some(lua) = WORKER.with(|worker| worker.current.borrow().as_ref().map(|state| state.lua.clone())) {
         timer::stop(&lua).await;
@@ -110,6 +122,9 @@ impl Worker {
         let state =
             new_state(LIBRARIES, options, tools).and_then(|lua| Ok(OwnedState { data: StateData::of(&lua)?, lua }));
         let state = state.map_err(|error| format!("cannot create a Lua state: {}", describe(&error)))?;
+        if self.is_exiting.get() {
+            timer::begin_stop(&state.lua);
+        }
         Ok(self.current.borrow_mut().insert(state).lua.clone())
     }
 

@@ -223,6 +223,19 @@ impl Proxy {
         self.has_successor.closed().await;
     }
 
+    /// Like `drain`, and closes all connections as soon as `cut` completes.
+    pub async fn drain_until(self, limit: Duration, cut: impl Future<Output = ()>) {
+        let shutdown = self.shutdown.clone();
+        let mut drained = std::pin::pin!(self.drain(limit));
+        tokio::select! {
+            biased;
+            () = &mut drained => return,
+            () = cut => {}
+        }
+        shutdown.send_replace(Some(Duration::ZERO));
+        drained.await;
+    }
+
     /// Stops accepting connections, waits up to `limit` for exchanges in flight, and ends the workers.
     pub async fn drain(self, limit: Duration) {
         self.shutdown.send_replace(Some(limit));
@@ -332,6 +345,7 @@ async fn run_worker(
     let start_result = worker.as_ref().map(|_| ()).map_err(|error| Error::new(error.kind(), error.to_string()));
     let (Ok(worker), Ok(())) = (worker, start_sender.send(start_result)) else { return };
     tokio::task::spawn_local(Rc::clone(&worker).hand_over(has_successor.clone(), live));
+    tokio::task::spawn_local(Rc::clone(&worker).follow_drain_limit(shutdown.clone()));
     let draining = Rc::clone(&worker);
     let drain_limit = async move {
         // If the `Proxy` was dropped, the channel has no sender, and the time limit is 0.

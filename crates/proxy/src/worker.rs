@@ -42,9 +42,10 @@ const REFUSAL_TIME: Duration = Duration::from_millis(100);
 /// Maximum time for which a hand-over waits until the accepted connections have passed their plugins: about a distant TLS
 /// handshake. New connections wait meanwhile.
 const ADMISSION_MAX: Duration = Duration::from_millis(500);
-/// The same time for connections without a request, unless a strict limit would refuse that request later. A busy node
-/// always has such a connection.
+/// The same time for connections without a request. A busy node always has such a connection.
 const FIRST_REQUEST_MAX: Duration = Duration::from_millis(100);
+/// Time in which a request can arrive that an HTTP/2 client has sent before it got the GOAWAY of a hand-over.
+const LAST_REQUEST_MAX: Duration = Duration::from_secs(2);
 const ADMISSION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The kind of traffic on a listening socket: HTTP requests, or the streams of `stream_listen`.
@@ -101,7 +102,9 @@ impl Worker {
         self.context.shutdown.request();
         self.context.detached_fills.close();
         self.context.tasks.close();
-        if tokio::time::timeout(limit, self.context.tasks.wait()).await.is_err() {
+        let closed = self.context.drain_end.run_until_cancelled(self.context.tasks.wait());
+        let _ = tokio::time::timeout(limit, closed).await;
+        if !self.context.tasks.is_empty() {
             tracing::warn!(tasks = self.context.tasks.len(), "shutdown time limit reached: aborting open connections");
             self.context.drain_end.cancel();
             let _ = tokio::time::timeout(REFUSAL_TIME, self.context.tasks.wait()).await;
@@ -112,24 +115,44 @@ impl Worker {
         self.context.shutdown.announce_successor();
     }
 
-    /// Follows a hand-over. Drops `has_successor` when the worker no longer accepts or admits anything.
+    /// Follows a hand-over. Drops `has_successor` when the worker no longer accepts anything, and its requests have had
+    /// time to pass their plugins. Then gives up what running requests do not need.
     pub(super) async fn hand_over(self: Rc<Self>, mut has_successor: watch::Receiver<bool>, live: Arc<LiveSnapshot>) {
         if has_successor.wait_for(|has_successor| *has_successor).await.is_err() {
             return;
         }
-        let WorkerContext { shutdown, traffic, .. } = &*self.context;
+        let WorkerContext { shutdown, traffic, open_connections, .. } = &*self.context;
         shutdown.announce_successor();
         shutdown.requested().await;
+        tidegate_lua::begin_worker_exit();
 
-        let has_strict_limits = live.load().is_some_and(|snapshot| !snapshot.limits.strict.is_empty());
+        let expects_requests = || traffic.reading.load(Relaxed) > 0 || traffic.waiting.load(Relaxed) > 0;
         let began = Instant::now();
         loop {
             tokio::time::sleep(ADMISSION_CHECK_INTERVAL).await;
-            let expects_requests = traffic.reading.load(Relaxed) > 0 || traffic.waiting.load(Relaxed) > 0;
-            let awaits_requests = expects_requests && (has_strict_limits || began.elapsed() < FIRST_REQUEST_MAX);
+            let awaits_requests = expects_requests() && began.elapsed() < FIRST_REQUEST_MAX;
             if !(awaits_requests || shutdown.has_plugin_waits()) || began.elapsed() >= ADMISSION_MAX {
-                return;
+                break;
             }
+        }
+        drop(has_successor);
+
+        loop {
+            tokio::time::sleep(LAST_REQUEST_MAX).await;
+            if !expects_requests() {
+                break;
+            }
+        }
+        live.drop_customers();
+        // The worker keeps the snapshot that it has read last.
+        drop(self.context.snapshot());
+        open_connections.waiting.wake_quiet();
+    }
+
+    /// Ends the wait for open connections when the limit of the drain is lowered to zero.
+    pub(super) async fn follow_drain_limit(self: Rc<Self>, mut limit: watch::Receiver<Option<Duration>>) {
+        if limit.wait_for(|limit| *limit == Some(Duration::ZERO)).await.is_ok() {
+            self.context.drain_end.cancel();
         }
     }
 

@@ -61,6 +61,8 @@ pub struct Snapshot {
     pub has_cache: bool,
     /// Whether `Directory::blocks` has IP addresses.
     pub blocks_addresses: bool,
+    /// `false` in a draining process, once it has dropped them from `directory`.
+    pub(super) has_customers: bool,
     pub(super) destinations: Arc<DestinationsById>,
     pub(super) router: Arc<Router>,
     /// The plans of all HTTP routes. A plan has the same position as the rule of its route in `router`.
@@ -113,6 +115,25 @@ impl Snapshot {
     pub fn explain(&self, query: &RouteQuery<'_>) -> Vec<(&RoutePlan, Vec<&'static str>)> {
         let explained = self.router.explain(query).into_iter();
         explained.filter_map(|route| Some((&**self.plans.get(route.rule)?, route.mismatches))).collect()
+    }
+
+    /// Whether `directory` has all consumers and credentials. No new request may use a snapshot without them.
+    #[inline]
+    pub fn has_customers(&self) -> bool {
+        self.has_customers
+    }
+
+    /// Returns this snapshot with only the customers of `directory`, and without a rollout.
+    pub(crate) fn with_only(&self, mut directory: Directory) -> Self {
+        directory.share_blocks_of(&self.directory);
+        Self {
+            directory: Arc::new(directory),
+            consumer_journal: ConsumerJournal::new(),
+            role: None,
+            is_observed: self.is_traced,
+            has_customers: false,
+            ..self.clone()
+        }
     }
 
     /// Returns the plans of all routes, also those of streams.

@@ -23,6 +23,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::node::capacity::members::{Capacities, Capacity};
+use crate::node::process::earlier_processes::EarlierProcesses;
 use crate::settings::Settings;
 
 /// The key under which a node publishes its `Capacity`.
@@ -43,6 +44,9 @@ pub(super) struct CapacityWatch {
     counters_max: Option<usize>,
     /// `None` if the operator has chosen its size.
     cache: Option<Arc<ResponseCache>>,
+    others: Arc<EarlierProcesses>,
+    /// The limit of the memory by which the defaults of the tables were chosen.
+    first_limit_bytes: u64,
     beside_configuration: LastingUse,
     beside_clients: LastingUse,
 }
@@ -68,6 +72,7 @@ impl CapacityWatch {
         cluster: &Arc<dyn Cluster>,
         counters: &Arc<Counters>,
         cache: &Arc<ResponseCache>,
+        others: &Arc<EarlierProcesses>,
     ) -> Self {
         Self {
             ledger: ledger.clone(),
@@ -75,6 +80,8 @@ impl CapacityWatch {
             counters: counters.clone(),
             counters_max: settings.node.has_default_counters.then_some(settings.node.limit_counters_max),
             cache: settings.proxy.has_default_cache.then(|| cache.clone()),
+            others: others.clone(),
+            first_limit_bytes: memory::limit_bytes(),
             // What the start has used does not count.
             beside_configuration: LastingUse(Mutex::new([(Instant::now(), 0)].into())),
             beside_clients: LastingUse::default(),
@@ -101,11 +108,23 @@ impl CapacityWatch {
     }
 
     fn update(&self) {
-        let limit_bytes = memory::limit_bytes();
+        let limit_bytes = follow_limit();
         let configuration_bytes = self.ledger.read(Catalog::memory_bytes) as u64;
-        let used_bytes = memory::used_bytes();
+        memory::set_other_processes_bytes(self.others.used_bytes());
+        let used_bytes = memory::node_used_bytes();
         let budget = MemoryBudget::new(limit_bytes, configuration_bytes, used_bytes);
         self.resize_tables(budget);
+        if self.others.oldest_age().is_some_and(|age| budget.ends_draining_process(age))
+            && let Some(process) = self.others.end_oldest()
+        {
+            tracing::warn!(
+                process,
+                used_mb = used_bytes >> 20,
+                limit_mb = limit_bytes >> 20,
+                "memory is short: closing the connections of the oldest draining process; add memory, or lower \
+                 restart_drain_timeout"
+            );
+        }
 
         let lasting_budget = |others: &LastingUse, own_bytes: u64| {
             let lasting_bytes = own_bytes + others.update(used_bytes.saturating_sub(own_bytes));
@@ -136,6 +155,10 @@ impl CapacityWatch {
             cache.set_room(budget.response_bytes(occupancy.bytes, occupancy.bytes_max));
         }
         if let Some(counters_max) = self.counters_max {
+            // The table keeps the capacity with which it was created, so it follows only a lower limit.
+            let limit_bytes = memory::limit_bytes().min(self.first_limit_bytes);
+            let counters_max =
+                (counters_max as u128 * u128::from(limit_bytes) / u128::from(self.first_limit_bytes.max(1))) as usize;
             let scaled = |scale: TableScale| scale.of(counters_max);
             self.counters.set_room(scaled(budget.table_scale()), scaled(budget.counter_scale()));
         }
@@ -154,6 +177,16 @@ impl CapacityWatch {
         by_node.insert(view.me.clone(), own);
         Capacities { by_node, me: view.me, shares_configuration: self.ledger.store().writable() }
     }
+}
+
+/// Returns the present limit of the memory, and logs a change.
+fn follow_limit() -> u64 {
+    let before_mb = memory::refresh_limit() >> 20;
+    let limit_bytes = memory::limit_bytes();
+    if limit_bytes >> 20 != before_mb {
+        tracing::info!(before_mb, limit_mb = limit_bytes >> 20, "the memory limit of the node has changed");
+    }
+    limit_bytes
 }
 
 /// A task of its own, because the volume may hang.

@@ -3,10 +3,12 @@
 //! Each draining process holds a shared lock on the folder, and writes two kinds of file:
 //!
 //! - A *batch* is named by its time. Whoever removes it adopts it, so none counts twice.
-//! - Its file `*.held` has its amounts in flight, and is replaced when they change. The process locks each version, so the
-//!   amounts end with the process, however that ends.
+//! - Its file `*.held` has its amounts in flight and its questions, and is replaced when they change. The process locks each
+//!   version, so the amounts end with the process, however that ends.
+//!
+//! The owner of the node writes the file `*.held.answers` beside it. The next owner continues that file.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
@@ -17,6 +19,8 @@ use uuid::Uuid;
 
 pub(in crate::node) const FOLDER: &str = "late-counts";
 const HELD: &str = "held";
+/// Contains `HELD`, so that no release takes the file for a batch.
+const ANSWERS: &str = "held.answers";
 
 /// The end of a draining process.
 pub(super) struct LateFolderWriter {
@@ -33,8 +37,8 @@ pub(super) struct LateFolderWriter {
 pub(super) struct LateFolderReading {
     /// Whether a process still drains, so that more may follow.
     pub has_writers: bool,
-    /// The contents of the files `*.held` of those processes.
-    pub held: Vec<Vec<u8>>,
+    /// The contents of the files `*.held` of those processes, by their names, which sort by age.
+    pub held: BTreeMap<String, Vec<u8>>,
     /// In the order of their writing. They include the counts of all requests that `held` no longer has.
     pub batches: Vec<PathBuf>,
 }
@@ -70,6 +74,10 @@ impl LateFolderWriter {
         }
         Ok(())
     }
+
+    pub(super) fn answers(&self) -> Option<Vec<u8>> {
+        fs::read(self.held_path.with_extension(ANSWERS)).ok()
+    }
 }
 
 impl LateFolderReading {
@@ -78,10 +86,11 @@ impl LateFolderReading {
         let folder = prefix.join(FOLDER);
         let has_writers = File::open(&folder).is_ok_and(|lock| is_locked(&lock));
 
-        let mut held = Vec::new();
+        let mut held = BTreeMap::new();
         for path in list(&folder).iter().filter(|path| is_of_amounts(path)) {
             if path.extension().is_some_and(|extension| extension == HELD) {
-                held.extend(read_held(path));
+                let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+                held.extend(read_held(path).map(|content| (name, content)));
             } else if !has_writers {
                 let _ = fs::remove_file(path);
             }
@@ -99,6 +108,19 @@ pub(super) fn take_batch(path: &Path) -> io::Result<Vec<u8>> {
     let batch = fs::read(path)?;
     fs::remove_file(path)?;
     Ok(batch)
+}
+
+/// Returns what owners of the node have answered to the process with this name.
+pub(super) fn read_answers(prefix: &Path, name: &str) -> Option<Vec<u8>> {
+    fs::read(answers_path(prefix, name)).ok()
+}
+
+pub(super) fn write_answers(prefix: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    replace_locked(&answers_path(prefix, name), content).map(drop)
+}
+
+fn answers_path(prefix: &Path, name: &str) -> PathBuf {
+    prefix.join(FOLDER).join(name).with_extension(ANSWERS)
 }
 
 /// Writes a file in one step. It is locked until the result is dropped.
@@ -120,6 +142,7 @@ fn read_held(path: &Path) -> Option<Vec<u8>> {
     // A version loses its lock also when the next one has replaced it.
     if !is_locked(&file) && file.metadata().ok()?.nlink() > 0 {
         let _ = fs::remove_file(path);
+        let _ = fs::remove_file(path.with_extension(ANSWERS));
         return None;
     }
     let mut content = Vec::new();
@@ -131,7 +154,7 @@ fn is_locked(file: &File) -> bool {
     matches!(file.try_lock(), Err(TryLockError::WouldBlock))
 }
 
-/// Whether this is a file `*.held`, or its temporary file.
+/// Whether this is a file `*.held`, its answers, or the temporary file of either.
 fn is_of_amounts(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().contains(HELD))
 }
@@ -157,12 +180,17 @@ mod tests {
             writer.flush().unwrap();
         }
         let read = || LateFolderReading::of(prefix.path());
-        assert_eq!(read().held, [b"a", b"b"]);
+        let names = Vec::from_iter(read().held.into_keys());
+        assert_eq!(Vec::from_iter(read().held.into_values()), [b"a", b"b"]);
+        for name in &names {
+            write_answers(prefix.path(), name, name.as_bytes()).unwrap();
+        }
+        assert_eq!(second.answers().unwrap(), names[1].as_bytes());
 
         drop(first);
         let reading = read();
         assert!(reading.has_writers);
-        assert_eq!(reading.held, [b"b"]);
+        assert_eq!(Vec::from_iter(reading.held.values()), [b"b"]);
         assert_eq!(Vec::from_iter(reading.batches.iter().map(|path| take_batch(path).unwrap())), [b"a", b"b"]);
 
         drop(second);

@@ -10,11 +10,14 @@
 //! 2. The old process stops accepting, saves, and passes its `node_ownership`: the lock of the prefix, and the sockets.
 //! 3. The successor reads what has changed since step 1, and opens the proxy without waiting for peers. If it fails
 //!    instead, the old process starts the node again.
-//! 4. The running requests of the old process drain, and `late_counts` brings what they cost to the node.
+//! 4. The running requests of the old process drain. It keeps nothing else, and decides no limit: `late_counts` brings
+//!    what they ask for, count and give back to the owner of the node.
 //! 5. The old process ends. If a supervisor would take that for the end of the node, it stays as a `stand_in`.
 
 pub(super) mod late_counts;
 pub(super) mod late_folder;
+pub(super) mod late_receiver;
+pub(super) mod late_sender;
 pub(super) mod lender;
 pub(crate) mod node_ownership;
 pub(crate) mod protocol;

@@ -85,7 +85,9 @@ impl NodeOwnership {
     /// Has the predecessor release the node, if there is one.
     pub async fn inherit(&mut self, settings: &Settings) -> io::Result<()> {
         let Some(predecessor) = &mut self.predecessor else { return Ok(()) };
-        predecessor.send(&SuccessorNews::Prepared { sockets: ports::sockets(settings) }).await?;
+        predecessor
+            .send(&SuccessorNews::Prepared { sockets: ports::sockets(settings), answers_questions: true })
+            .await?;
         let (legacy, files) = predecessor.receive_with_files::<InheritedState>().await?;
         let mut files = files.into_iter();
         let lock = PrefixLock::from_shared(files.next().ok_or(io::ErrorKind::InvalidData)?);

@@ -23,6 +23,9 @@ pub(crate) enum SuccessorNews {
     /// The answer is an `InheritedState`, with the lock of the prefix and then those of the `sockets` that are open.
     Prepared {
         sockets: Vec<NodeSocket>,
+        /// Whether the successor decides the limits of draining requests. Version 0.4 does not.
+        #[serde(default)]
+        answers_questions: bool,
     },
     Serving,
     Failed {

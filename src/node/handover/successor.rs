@@ -33,6 +33,8 @@ pub(crate) struct Successor {
     child: Option<Child>,
     /// Set by `prepared`.
     lender: Option<Lender>,
+    /// As in `SuccessorNews::Prepared`.
+    pub answers_questions: bool,
 }
 
 /// The sources of a successor's settings.
@@ -55,7 +57,7 @@ pub(crate) struct Takeover {
 
 impl Successor {
     pub(crate) fn connected(connection: ControlConnection, process: OtherProcess) -> Self {
-        Self { process, connection, child: None, lender: None }
+        Self { process, connection, child: None, lender: None, answers_questions: false }
     }
 
     /// Starts a successor that writes to the same standard output and error.
@@ -69,7 +71,13 @@ impl Successor {
         }
         let child =
             command.env_clear().envs(sources.environment).stdin(OwnedFd::from(theirs)).process_group(0).spawn()?;
-        Ok(Self { process: OtherProcess::open(child.id())?, connection, child: Some(child), lender: None })
+        Ok(Self {
+            process: OtherProcess::open(child.id())?,
+            connection,
+            child: Some(child),
+            lender: None,
+            answers_questions: false,
+        })
     }
 
     pub(crate) fn is_child(&self) -> bool {
@@ -81,7 +89,10 @@ impl Successor {
     pub(crate) async fn prepared(&mut self, lender: Lender) -> Result<Vec<NodeSocket>, String> {
         self.lender = Some(lender);
         match self.next_news(PREPARATION_MAX).await {
-            Ok(SuccessorNews::Prepared { sockets }) => Ok(sockets),
+            Ok(SuccessorNews::Prepared { sockets, answers_questions }) => {
+                self.answers_questions = answers_questions;
+                Ok(sockets)
+            }
             other => Err(self.end(other).await),
         }
     }

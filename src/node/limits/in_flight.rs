@@ -35,6 +35,14 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// first empty part only as a keep-alive.
 const FIRST_REPORTS_WAIT: Duration = Duration::from_secs(3);
 
+/// Time in which a freed slot is reported, without the network: the pause between two reports, or the look of this process
+/// at the files of a draining one.
+const REPORT_DELAY_MIN: Duration = Duration::from_millis(300);
+/// The same time with the slowest link, and while a link has no measured round trip.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(2);
+/// Interval at which that time follows the round trips.
+const REPORT_DELAY_INTERVAL: Duration = Duration::from_secs(1);
+
 type Answer<Row> = BoxStream<'static, Result<Vec<Row>, CallError>>;
 
 /// Handle to the tasks that exchange the amounts.
@@ -85,6 +93,7 @@ impl InFlightExchange {
             reports: Arc::default(),
             inherited: Arc::default(),
         };
+        counters.in_progress().set_report_delay(REPORT_DELAY_MIN);
         if view.has_mesh() {
             let feed = InFlightFeed::new(&view.me, counters.clone());
             supervisor.spawn("own amounts in flight", feed.clone(), |feed| Box::pin(feed.run()));
@@ -158,6 +167,7 @@ impl InFlightExchange {
         loop {
             let peers = self.peers();
             let is_needed = peers.is_some();
+            self.counters.in_progress().set_report_delay(report_delay(peers.as_deref().unwrap_or_default()));
             if !is_needed {
                 followed.clear();
                 answers.clear();
@@ -175,6 +185,7 @@ impl InFlightExchange {
             tokio::select! {
                 Some(peer) = answers.next() => drop(followed.take(&peer)),
                 () = changes.next(), if is_needed => {}
+                () = sleep(REPORT_DELAY_INTERVAL), if is_needed => {}
                 () = self.inherited.notified() => {}
                 _ = publications.changed() => {}
             }
@@ -277,6 +288,15 @@ impl InFlightFeed {
         })
         .boxed()
     }
+}
+
+/// Returns the time within which a slot that one of these peers has freed is reported here. A report takes half a round
+/// trip; the rest leaves time to repeat a lost packet.
+fn report_delay(peers: &[Member]) -> Duration {
+    let round_trip =
+        |peer: &Member| peer.rtt_ms.map_or(REPORT_DELAY_MAX, |rtt_ms| Duration::from_millis(rtt_ms as u64));
+    let slowest = peers.iter().map(round_trip).max().unwrap_or_default();
+    (REPORT_DELAY_MIN + 2 * slowest).min(REPORT_DELAY_MAX)
 }
 
 /// Asks a peer again for as long as its amounts last, because its successor may continue them. Returns why the last answer

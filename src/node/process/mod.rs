@@ -2,6 +2,7 @@
 
 pub(crate) mod build_id;
 pub(crate) mod control;
+pub(super) mod earlier_processes;
 pub(crate) mod identity;
 pub(crate) mod listeners;
 pub(super) mod other_process;

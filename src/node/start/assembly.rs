@@ -23,6 +23,7 @@ use crate::node::catch_up::StartGate;
 use crate::node::counting_alone::CountingAlone;
 use crate::node::counts::LastingCounts;
 use crate::node::handover::late_counts::LateState;
+use crate::node::handover::late_receiver::LateReceiver;
 use crate::node::limits::anchors::NodeAnchors;
 use crate::node::limits::credits::CreditMap;
 use crate::node::limits::in_flight::InFlightExchange;
@@ -122,7 +123,6 @@ impl Node {
 
         let response_cache = tools.response_cache.clone();
         let prefix = settings.node.prefix.clone();
-        CapacityWatch::new(&settings, &ledger, &cluster, &counters, &response_cache).start(prefix.clone(), &supervisor);
         let late = LateState {
             prefix: prefix.clone(),
             counters: counters.clone(),
@@ -131,8 +131,11 @@ impl Node {
             cache: response_cache.clone(),
             in_flight: in_flight.clone(),
             log_level: telemetry.level.clone(),
+            others: Arc::default(),
         };
-        late.hold_amounts();
+        LateReceiver::hold_amounts(&late);
+        CapacityWatch::new(&settings, &ledger, &cluster, &counters, &response_cache, &late.others)
+            .start(prefix.clone(), &supervisor);
         let sessions = SessionMap::open(sessions, &settings, &cluster, &mut handlers, &supervisor);
         let key_uses = KeyUseMap::open(&prefix, key_uses, &ledger, &cluster, &mut handlers, &supervisor);
         let acme_map = (!ledger.store().writable()).then(|| AcmeMap::open(&prefix, &live, &cluster, &mut handlers));
@@ -217,6 +220,7 @@ impl Node {
             draining,
             supervisor,
             plugin_tasks,
+            lua,
             calls,
             predecessors_ended: None,
             settings,

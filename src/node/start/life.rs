@@ -117,6 +117,7 @@ impl ProcessLife<'_> {
             }
         };
         let node = Node::assemble(settings, self.parts, groundwork).await?;
+        node.late.others.set_stand_in(self.ownership.legacy.stand_in);
         if legacy.is_drained {
             node.reload_targets(&self.parts.telemetry).drain();
         }
@@ -150,7 +151,7 @@ impl ProcessLife<'_> {
 
     async fn stop(mut self, node: Node, ended: Result<(), String>) -> Result<Ending, String> {
         if self.ownership.is_on_trial() {
-            drop(node.release().await);
+            drop(node.release(true).await);
             return ended.and(Err("it was stopped before it served".to_owned()));
         }
         // A node that failed to start never received traffic, so load balancers need no time to remove it.
@@ -174,7 +175,7 @@ impl ProcessLife<'_> {
         }
 
         let targets = node.reload_targets(&self.parts.telemetry);
-        let ReleasedNode { draining, saved, paused_at, left_ms } = node.release().await;
+        let ReleasedNode { draining, saved, paused_at, left_ms } = node.release(successor.answers_questions).await;
         legacy.left_ms = left_ms;
         // Only now, because the Admin API has accepted changes while the successor was preparing.
         if *is_reload {

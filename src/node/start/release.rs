@@ -10,12 +10,16 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::{file_writer, write_watch};
 use tidegate_core::listen::held_sockets;
+use tidegate_core::plugin::tools::response_cache::ResponseCache;
+use tidegate_lua::node::LuaNode;
 use tidegate_proxy::Proxy;
 use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_store::ledger::Ledger;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::node::handover::late_counts::{LateSender, SEND_INTERVAL};
+use crate::node::handover::late_sender::{LateSender, SEND_INTERVAL};
 use crate::node::start::running::{ADMIN_DRAIN_MAX, CLEANUP_TIMEOUT, Node, disk_timeout};
 use crate::node::tasks::failing_files;
 
@@ -44,13 +48,17 @@ pub(super) struct DrainingProcess {
     prefix: PathBuf,
     limit: Duration,
     live: Arc<LiveSnapshot>,
+    ledger: Arc<Ledger>,
+    lua: Arc<LuaNode>,
+    cache: Arc<ResponseCache>,
     plugin_tasks: Supervisor,
     late: Option<LateSender>,
 }
 
 impl Node {
     /// Stops accepting connections, and saves everything in the prefix. No step waits for a peer once the proxy pauses.
-    pub(super) async fn release(self) -> ReleasedNode {
+    /// `answers_questions`: whether the next owner decides the limits of the requests that still run here.
+    pub(super) async fn release(self, answers_questions: bool) -> ReleasedNode {
         let limit = self.settings.restart_drain_timeout;
         self.counts.prepare_retirement().await;
         let _ = timeout(PEERS_MAX, join(self.maps.hand_over(), self.rollouts.hand_over())).await;
@@ -66,6 +74,9 @@ impl Node {
             proxy.hand_over(limit).await;
         }
 
+        if answers_questions {
+            self.counters.leave_decisions_to_successor();
+        }
         self.strict.leave_on_disk().await;
         let left_ms = unix_ms();
         let _ = timeout(CLEANUP_TIMEOUT, self.cluster.leave_for_successor()).await;
@@ -77,7 +88,7 @@ impl Node {
             self.supervisor.wait().await;
             let (counts, ()) = join(self.counts.retire(), self.ledger.store().release()).await;
             let counts = counts.ok_or_else(|| io::Error::other("the counts are not saved"))?;
-            late.insert(self.late.sender(counts)?).send().await?;
+            late.insert(LateSender::new(self.late.clone(), counts)?).send().await?;
             while write_watch::is_writing() || !file_writer::are_all_done() {
                 sleep(WRITE_CHECK_INTERVAL).await;
             }
@@ -90,6 +101,9 @@ impl Node {
             prefix: self.settings.node.prefix,
             limit,
             live: self.live,
+            ledger: self.ledger,
+            lua: self.lua,
+            cache: self.late.cache,
             plugin_tasks: self.plugin_tasks,
             late,
         };
@@ -99,17 +113,23 @@ impl Node {
 
 impl DrainingProcess {
     /// Completes the running requests, unless `abort` is cancelled, and sends their counts to the node.
-    pub(super) async fn drain(self, abort: CancellationToken) {
+    pub(super) async fn drain(mut self, abort: CancellationToken) {
         let file_watch = failing_files::log_without_node(&self.prefix);
-        let send = || OptionFuture::from(self.late.as_ref().map(LateSender::send));
-        let requests = OptionFuture::from(self.proxy.map(|proxy| proxy.drain(self.limit)));
-        let mut drained = std::pin::pin!(abort.run_until_cancelled(requests));
-        let pause = || self.late.as_ref().map_or(SEND_INTERVAL, LateSender::pause);
-        while timeout(pause(), &mut drained).await.is_err() {
-            let _ = send().await;
+        let must_end = self.late.as_ref().map(|late| late.must_end.clone()).unwrap_or_default();
+        let requests = self.proxy.take().map(|proxy| proxy.drain_until(self.limit, must_end.cancelled()));
+        let beside_requests = async {
+            join(OptionFuture::from(self.late.as_ref().map(LateSender::exchange)), self.free_memory()).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            _ = abort.run_until_cancelled(OptionFuture::from(requests)) => {}
+            () = beside_requests => {}
         }
+
         let sent = async {
-            while let Some(Err(_)) = send().await {
+            let Some(late) = &self.late else { return };
+            abort.run_until_cancelled(late.await_last_answers()).await;
+            while late.send().await.is_err() {
                 sleep(SEND_INTERVAL).await;
             }
         };
@@ -123,5 +143,17 @@ impl DrainingProcess {
         self.plugin_tasks.stop();
         let _ = timeout(disk_timeout(), self.plugin_tasks.wait()).await;
         self.live.clear();
+    }
+
+    /// Frees the cached responses at once, and the configuration when no running request needs it any more.
+    async fn free_memory(&self) {
+        let cache = self.cache.clone();
+        let _ = spawn_blocking(move || cache.set_room(0)).await;
+
+        while !self.live.are_customers_unused() {
+            sleep(SEND_INTERVAL).await;
+        }
+        self.ledger.drop_entities().await;
+        self.lua.reload_entities();
     }
 }

@@ -17,6 +17,7 @@ use tidegate_core::balancer::probe_sharing::ProbeSharing;
 use tidegate_core::listen::held_sockets;
 use tidegate_core::traffic::Traffic;
 use tidegate_limits::counter::Counters;
+use tidegate_lua::node::LuaNode;
 use tidegate_proto::Revision;
 use tidegate_proxy::Proxy;
 use tidegate_snapshot::live::LiveSnapshot;
@@ -29,6 +30,7 @@ use crate::node::acme::task::AcmeTask;
 use crate::node::catch_up::StartGate;
 use crate::node::counts::LastingCounts;
 use crate::node::handover::late_counts::LateState;
+use crate::node::handover::late_receiver::LateReceiver;
 use crate::node::limits::in_flight::InFlightExchange;
 use crate::node::listener_resources::{ListenerResources, console_places, listed};
 use crate::node::maps::SharedMaps;
@@ -100,6 +102,7 @@ pub(super) struct Node {
     pub supervisor: Supervisor,
     /// The tasks that running requests need, also after a hand-over.
     pub plugin_tasks: Supervisor,
+    pub lua: Arc<LuaNode>,
     pub calls: CallTable,
     /// Cancelled when the node has all counts of the processes that have handed over. Set with `proxy`.
     pub predecessors_ended: Option<CancellationToken>,
@@ -158,7 +161,7 @@ impl Node {
     }
 
     fn open_proxy(&mut self) -> Result<(), String> {
-        self.predecessors_ended = Some(self.late.receive(&self.supervisor));
+        self.predecessors_ended = Some(LateReceiver::start(&self.late, &self.supervisor));
         let resets = limits::credits::take_over_resets(self.ledger.clone(), &self.counters, &self.cluster.view());
         self.supervisor
             .spawn_once("resets", self.supervisor.stopping().run_until_cancelled_owned(resets).map(drop).boxed());

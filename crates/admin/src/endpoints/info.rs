@@ -133,7 +133,7 @@ pub(crate) async fn status(handles: &AdminHandles, loader: &ConfigLoader, query:
     let traffic = &handles.traffic;
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let resident = memory::resident_bytes();
-    let used = memory::used_bytes();
+    let used = memory::node_used_bytes();
     let total = memory::limit_bytes();
     let mut status = json!({
         "memory": {

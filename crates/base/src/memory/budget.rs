@@ -1,9 +1,11 @@
 //! Divides the memory of a node among the configuration and the tables.
 //!
 //! Each table is guaranteed an eighth of its share, and borrows the rest while the configuration leaves it free. Few
-//! tables are ever full, so the response cache does not count on estimates: it borrows what the process really leaves
-//! unused, and is the first to give it back. Then the counter table stops growing, and last the configuration does. Client
-//! connections also borrow what is unused, beyond their share.
+//! tables are ever full, so the response cache does not count on estimates: it borrows what the node really leaves
+//! unused, and is the first to give it back. Then the oldest draining process ends, the counter table stops growing, and
+//! last the configuration does. Client connections also borrow what is unused, beyond their share.
+
+use std::time::Duration;
 
 /// Number of equal parts of the memory, in which the shares are stated.
 const PARTS: u64 = 64;
@@ -11,6 +13,10 @@ const PARTS: u64 = 64;
 const PROGRAM_BYTES: u64 = 48 << 20;
 /// Percentage of the memory in use from which the response cache shrinks.
 const RESPONSES_YIELD_PERCENT: u64 = 75;
+/// Percentage of the memory in use from which the oldest draining process ends. The response cache has yielded by then.
+const DRAINING_YIELD_PERCENT: u64 = 78;
+/// Time in which a process that has handed over frees its configuration, and the allocator returns that memory.
+const SHRINKING_TIME: Duration = Duration::from_secs(15);
 /// Percentage of the memory in use from which new counters replace idle ones, and up to which clients borrow.
 const COUNTERS_YIELD_PERCENT: u64 = 80;
 /// Percentage of the memory in use from which the configuration cannot grow. The kernel needs the rest for sockets.
@@ -40,7 +46,7 @@ pub struct MemoryBudget {
     limit_bytes: u64,
     /// Estimated size of all entities, with their indexes and compiled forms.
     configuration_bytes: u64,
-    /// What the process really uses.
+    /// What all processes of the node really use.
     used_bytes: u64,
 }
 
@@ -94,6 +100,12 @@ impl MemoryBudget {
     pub fn counter_scale(self) -> TableScale {
         let is_pressed = self.used_bytes >= self.percent(COUNTERS_YIELD_PERCENT);
         if is_pressed { TableScale::GUARANTEED } else { self.table_scale() }
+    }
+
+    /// Whether the oldest draining process has to end, if the latest restart was this long ago.
+    pub fn ends_draining_process(self, since_restart: Duration) -> bool {
+        let percent = if since_restart < SHRINKING_TIME { FULL_PERCENT } else { DRAINING_YIELD_PERCENT };
+        self.used_bytes >= self.percent(percent)
     }
 
     /// Returns the room of a response cache of at most `bytes_max`, which has `stored_bytes` now.

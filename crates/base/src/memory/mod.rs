@@ -1,4 +1,4 @@
-//! The memory budget of the process. The configuration takes what it needs, and the tables that traffic fills share the
+//! The memory budget of the node. The configuration takes what it needs, and the tables that traffic fills share the
 //! rest.
 //!
 //! `MemoryBudget` makes all decisions. A task of the node measures it regularly and puts it in force (`enforce`). A
@@ -11,7 +11,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 pub use crate::memory::budget::{ConfigurationRoom, MemoryBudget, MemoryShare, TableScale};
-pub use crate::memory::system::{free_bytes, limit_bytes, resident_bytes, used_bytes};
+pub use crate::memory::system::{
+    free_bytes, limit_bytes, node_used_bytes, other_processes_bytes, refresh_limit, resident_bytes,
+    set_other_processes_bytes, used_bytes, used_bytes_of,
+};
 
 /// The `TableScale` of the budget in force.
 static TABLE_SCALE: AtomicU64 = AtomicU64::new(TableScale::WHOLE.0);

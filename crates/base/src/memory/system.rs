@@ -3,13 +3,30 @@
 use std::fs;
 use std::path::PathBuf;
 use std::sync::LazyLock;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use rustix::process::{Resource, getrlimit};
 
 /// Memory in bytes that is assumed if the system shows no limit.
 const ASSUMED_BYTES: u64 = 2 << 30;
 
-static LIMIT_BYTES: LazyLock<u64> = LazyLock::new(|| {
+static LIMIT_BYTES: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(read_limit()));
+/// The memory in bytes that the other processes of the node use.
+static OTHER_PROCESSES_BYTES: AtomicU64 = AtomicU64::new(0);
+
+/// Returns the memory that the node may use: the least of the machine's memory, the limits of its cgroups, and the limits
+/// of its address space and its resident set. Only the first call and `refresh_limit` read them.
+pub fn limit_bytes() -> u64 {
+    LIMIT_BYTES.load(Relaxed)
+}
+
+/// Reads the limits again, because a container or a machine can be resized. Returns the previous `limit_bytes`.
+pub fn refresh_limit() -> u64 {
+    LIMIT_BYTES.swap(read_limit(), Relaxed)
+}
+
+fn read_limit() -> u64 {
     let cgroup = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let cgroups = cgroup_limit_files(&cgroup).into_iter().filter_map(|file| {
         // Without a limit, the file contains `max`, which is not a number.
@@ -18,12 +35,6 @@ static LIMIT_BYTES: LazyLock<u64> = LazyLock::new(|| {
     let machine = read_size("/proc/meminfo", "MemTotal:");
     let process = [Resource::As, Resource::Rss].into_iter().filter_map(|resource| getrlimit(resource).current);
     cgroups.chain(machine).chain(process).min().unwrap_or(ASSUMED_BYTES)
-});
-
-/// Returns the memory that the process may use: the least of the machine's memory, the limits of its cgroups, and the
-/// limits of its address space and its resident set. Only the first call reads them.
-pub fn limit_bytes() -> u64 {
-    *LIMIT_BYTES
 }
 
 /// Returns the resident memory of the process; 0 if it is unknown.
@@ -36,6 +47,25 @@ pub fn used_bytes() -> u64 {
     read_size("/proc/self/status", "RssAnon:").unwrap_or_default()
 }
 
+/// Like `used_bytes`, for the process with this id; 0 if it has ended.
+pub fn used_bytes_of(process: u32) -> u64 {
+    read_size(&format!("/proc/{process}/status"), "RssAnon:").unwrap_or_default()
+}
+
+/// Returns the memory that the earlier processes of this node use after zero-downtime restarts.
+pub fn other_processes_bytes() -> u64 {
+    OTHER_PROCESSES_BYTES.load(Relaxed)
+}
+
+pub fn set_other_processes_bytes(bytes: u64) {
+    OTHER_PROCESSES_BYTES.store(bytes, Relaxed);
+}
+
+/// Returns the memory that all processes of this node use.
+pub fn node_used_bytes() -> u64 {
+    used_bytes() + other_processes_bytes()
+}
+
 /// Returns the memory that a further process of this node could use: the least that the machine, the cgroups and the limit
 /// of the resident set leave. Cached files count as free.
 pub fn free_bytes() -> u64 {
@@ -46,7 +76,7 @@ pub fn free_bytes() -> u64 {
         Some(limit.saturating_sub(anonymous_bytes_in(&statistics)?))
     });
     let machine = read_size("/proc/meminfo", "MemAvailable:");
-    let process = getrlimit(Resource::Rss).current.map(|limit| limit.saturating_sub(used_bytes()));
+    let process = getrlimit(Resource::Rss).current.map(|limit| limit.saturating_sub(node_used_bytes()));
     cgroups.chain(machine).chain(process).min().unwrap_or(ASSUMED_BYTES)
 }
 
@@ -62,16 +92,19 @@ fn cgroup_limit_files(cgroup: &str) -> Vec<PathBuf> {
     for line in cgroup.lines() {
         let mut parts = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { continue };
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
+        let (root, names): (_, &[_]) = match controllers {
+            // Above `memory.high`, the kernel slows the process down until it is of no use.
+            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
             _ if controllers.split(',').any(|name| name == "memory") => {
-                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
             }
             _ => continue,
         };
         // The limits of all parent groups apply as well.
         let path = PathBuf::from(path.trim_start_matches('/'));
-        files.extend(path.ancestors().map(|group| PathBuf::from(root).join(group).join(file)));
+        for group in path.ancestors() {
+            files.extend(names.iter().map(|name| PathBuf::from(root).join(group).join(name)));
+        }
     }
     files
 }
@@ -102,10 +135,15 @@ mod tests {
             let expected: Vec<_> = expected.iter().map(PathBuf::from).collect();
             assert_eq!(cgroup_limit_files(text), expected, "{text}");
         };
-        check("0::/\n", &["/sys/fs/cgroup/memory.max"]);
+        check("0::/\n", &["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory.high"]);
         check(
-            "0::/a/b\n",
-            &["/sys/fs/cgroup/a/b/memory.max", "/sys/fs/cgroup/a/memory.max", "/sys/fs/cgroup/memory.max"],
+            "0::/a\n",
+            &[
+                "/sys/fs/cgroup/a/memory.max",
+                "/sys/fs/cgroup/a/memory.high",
+                "/sys/fs/cgroup/memory.max",
+                "/sys/fs/cgroup/memory.high",
+            ],
         );
         check(
             "4:memory:/x\n3:cpu,cpuacct:/x\n",

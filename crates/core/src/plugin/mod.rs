@@ -100,6 +100,12 @@ pub trait Plugin: Send + Sync {
         true
     }
 
+    /// Whether `body_filter` or `log` looks up other customers than the one of the exchange. Otherwise a draining process
+    /// leaves them out of `Exchange::directory` once the response has begun.
+    fn reads_customers_late(&self) -> bool {
+        false
+    }
+
     /// Returns what the instance does with the named members of bodies and queries.
     fn member_use(&self) -> MemberUse {
         MemberUse::None

@@ -43,6 +43,11 @@ pub(super) fn build(config: InstanceConfig, tools: &Tools) -> BuildResult {
 }
 
 impl Plugin for CustomInstance {
+    fn reads_customers_late(&self) -> bool {
+        let phases = self.phases();
+        phases.body_filter || phases.log
+    }
+
     fn limits(&self) -> DeclaredLimits {
         crate::limits()
     }

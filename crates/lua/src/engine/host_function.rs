@@ -3,7 +3,7 @@
 use std::ptr;
 
 use futures_util::future::LocalBoxFuture;
-use mlua::{Function, LightUserData, Lua, MultiValue, Value};
+use mlua::{Function, IntoLua, LightUserData, Lua, MultiValue, Value};
 
 use crate::call::LuaCall;
 use crate::engine::arguments::{LuaArguments, LuaResult, failure, one};
@@ -61,6 +61,12 @@ impl Wait {
     #[expect(clippy::unnecessary_wraps, reason = "the last expression of a waiting function")]
     pub(crate) fn until(future: impl Future<Output = LuaResult> + 'static) -> LuaResult<Self> {
         Ok(Self::Pending(Box::pin(future)))
+    }
+}
+
+impl IntoLua for HostFunction {
+    fn into_lua(self, lua: &Lua) -> LuaResult<Value> {
+        self.create(lua).map(Value::Function)
     }
 }
 

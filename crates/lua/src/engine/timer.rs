@@ -71,10 +71,15 @@ pub(crate) fn is_stopping(lua: &Lua) -> bool {
     worker_data::<Timers>(lua).stopping.is_cancelled()
 }
 
-/// Runs the pending timers at once as premature ones, and waits a short time for all timers to end.
+/// Runs the pending timers at once as premature ones. From now on, only timers without a delay can start.
+pub(crate) fn begin_stop(lua: &Lua) {
+    worker_data::<Timers>(lua).stopping.cancel();
+}
+
+/// Like `begin_stop`, and waits a short time for all timers to end.
 pub(crate) async fn stop(lua: &Lua) {
+    begin_stop(lua);
     let timers = worker_data::<Timers>(lua);
-    timers.stopping.cancel();
     timers.tasks.close();
     if tokio::time::timeout(STOP_GRACE, timers.tasks.wait()).await.is_err() {
         tracing::warn!(timers = timers.running.get(), "Lua timers are ended because the worker stops");

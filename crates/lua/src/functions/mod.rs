@@ -106,6 +106,11 @@ pub fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for FunctionPlugin {
+    fn reads_customers_late(&self) -> bool {
+        let phases = self.phases();
+        phases.body_filter || phases.log
+    }
+
     fn limits(&self) -> DeclaredLimits {
         crate::limits()
     }

@@ -81,6 +81,11 @@ pub trait LuaHost: Send + Sync {
     fn broadcast(&self, event: &LuaClusterEvent);
 
     fn counters(&self) -> &Counters;
+
+    /// Returns the same counters, for a call that waits for the successor of this process.
+    fn shared_counters(&self) -> Option<Arc<Counters>> {
+        None
+    }
 }
 
 pub struct LuaNode {
@@ -133,6 +138,11 @@ impl LuaNode {
     /// Connects the running node, in place of an earlier one. Until then there are no entities, counters and peers.
     pub fn attach(&self, host: Box<dyn LuaHost>) {
         *self.host.locked() = Some(host.into());
+        self.reload_entities();
+    }
+
+    /// Replaces all entities by those of the host, without an event for each that differs.
+    pub fn reload_entities(&self) {
         if self.position.locked().take().is_some() {
             self.follow_entities();
             self.purge_caches();

@@ -1,15 +1,18 @@
 //! The module `tidegate.counters`: limits that hold for the whole cluster, on the counters of the rate limiting plugins.
-//! The node decides from what it knows, so no method waits.
+//! No method waits for a peer. In a draining process, `hit` waits for the successor, if its phase can wait.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use mlua::{Lua, LuaString, Table, UserData, UserDataMethods, Value};
+use mlua::{IntoLuaMulti, Lua, LuaString, Table, UserData, UserDataFields, UserDataMethods, Value};
 use tidegate_base::clock::unix_ms;
-use tidegate_counters::counter::{AnyLimit, AnyPeriod, Charge, Consistency, CounterName, Counters};
+use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::{AnyLimit, AnyPeriod, Charge, Consistency, CounterName, Counters, LimitHit, Verdict};
 use uuid::Uuid;
 
 use crate::engine::arguments::{LuaArguments, LuaResult, failure, one};
-use crate::engine::host_function::plain;
+use crate::engine::current::check_may_wait;
+use crate::engine::host_function::{Wait, plain, waiting};
 use crate::engine::library::table_of;
 use crate::node::LuaHost;
 use crate::shared::values::node;
@@ -73,26 +76,58 @@ fn key(lua: &Lua, value: Value) -> LuaResult<LuaString> {
     lua.coerce_string(value)?.ok_or_else(|| failure(format!("key must be a string, not {type_name}")))
 }
 
+/// The method `hit`: counts unless the limit is reached.
+fn hit(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
+    let counter = arguments.value(0).as_userdata().and_then(|counter| counter.borrow::<LuaCounter>().ok());
+    let counter = counter.ok_or_else(|| failure("call the method with a colon: counter:hit(key)"))?;
+    let key = key(lua, arguments.value(1).clone())?;
+    let amount = amount(arguments.value(2))?;
+    let host = host(lua)?;
+    let subject = counter.subject(host.counters(), &key);
+    let limit = counter.limit;
+    let charge = Charge { amount, ..Charge::ONE };
+
+    if host.counters().has_successor()
+        && check_may_wait().is_ok()
+        && let Some(counters) = host.shared_counters()
+    {
+        let lua = lua.clone();
+        let hit = LimitHit { subject, consistency: Consistency::Cluster, charge, is_held: false };
+        return Wait::until(async move {
+            let ruling = match counters.decide_rate(&hit, &[limit], (CounterFamily::UNKNOWN, Duration::ZERO), unix_ms())
+            {
+                Ok(ruling) => ruling,
+                Err(wait) => wait.finish().await,
+            };
+            hit_results(&counters, (subject, limit), amount, &ruling.verdict).into_lua_multi(&lua)
+        });
+    }
+
+    let verdict = host.counters().hit_any(subject, Consistency::Cluster, &[limit], charge, unix_ms());
+    if verdict.needs_name {
+        counter.set_name(host.counters(), &key);
+    }
+    hit_results(host.counters(), (subject, limit), amount, &verdict).into_lua_multi(lua).map(Wait::Ready)
+}
+
+/// Returns whether a hit has counted, what is left, and the seconds until it will count.
+fn hit_results(
+    counters: &Counters,
+    (subject, limit): (u64, AnyLimit),
+    amount: u64,
+    verdict: &Verdict,
+) -> (bool, u64, u64) {
+    let max = limit.max_requests();
+    if verdict.admitted {
+        return (true, max.saturating_sub(verdict.usage.iter().sum::<u64>() + amount), 0);
+    }
+    let counts = counters.window_counts(subject, Consistency::Cluster, limit.period, unix_ms());
+    (false, 0, counts.wait_ms(max).div_ceil(1_000).max(1))
+}
+
 impl LuaCounter {
     fn subject(&self, counters: &Counters, key: &LuaString) -> u64 {
         counters.subject(self.id, Uuid::nil(), &key.as_bytes())
-    }
-
-    /// Counts unless the limit is reached. Returns whether it did, what is left, and the seconds until it will.
-    fn hit(&self, counters: &Counters, key: &LuaString, amount: u64) -> (bool, u64, u64) {
-        let subject = self.subject(counters, key);
-        let max = self.limit.max_requests();
-        let now_ms = unix_ms();
-        let charge = Charge { amount, ..Charge::ONE };
-        let verdict = counters.hit_any(subject, Consistency::Cluster, &[self.limit], charge, now_ms);
-        if verdict.needs_name {
-            self.set_name(counters, key);
-        }
-        if verdict.admitted {
-            return (true, max.saturating_sub(verdict.usage.iter().sum::<u64>() + amount), 0);
-        }
-        let counts = counters.window_counts(subject, Consistency::Cluster, self.limit.period, now_ms);
-        (false, 0, counts.wait_ms(max).div_ceil(1_000).max(1))
     }
 
     fn add(&self, counters: &Counters, key: &LuaString, amount: u64) {
@@ -120,10 +155,11 @@ impl LuaCounter {
 }
 
 impl UserData for LuaCounter {
+    fn add_fields<F: UserDataFields<Self>>(fields: &mut F) {
+        fields.add_field("hit", waiting("hit", hit));
+    }
+
     fn add_methods<M: UserDataMethods<Self>>(methods: &mut M) {
-        methods.add_method("hit", |lua, counter, (of, by): (Value, Value)| {
-            Ok(counter.hit(host(lua)?.counters(), &key(lua, of)?, amount(&by)?))
-        });
         methods.add_method("add", |lua, counter, (of, by): (Value, Value)| {
             counter.add(host(lua)?.counters(), &key(lua, of)?, amount(&by)?);
             Ok(())

@@ -1,6 +1,8 @@
 //! Tunnels between a client and an upstream that have switched protocols, for example to WebSocket.
 
 use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::Poll;
 
 use tokio::io::AsyncWriteExt;
 
@@ -31,7 +33,7 @@ pub async fn run<S: Transport>(
     drop(head);
     client.allow_half_close();
 
-    let connection = &record.facts.connection;
+    let connection = Rc::clone(&record.facts.connection);
     let to_client = ByteCounts::default();
     let relay = Relay {
         buffers: &connection.worker.buffers,
@@ -42,12 +44,24 @@ pub async fn run<S: Transport>(
         download: &to_client,
         idle_timeout,
     };
-    let mut quiet = QuietResponse::default();
     let is_complete = tokio::select! {
         is_complete = relay.run(client, &mut upstream, [received, from_upstream], || {}) => is_complete,
-        () = recall::of_tunnel(record) => false,
-        () = poll_fn(|cx| quiet.poll_shed(cx, record, Some(Awaited::Socket))) => false,
+        () = interruption(record) => false,
     };
     record.is_complete = is_complete;
     record.add_response_bytes(usize::try_from(to_client.written.get()).unwrap_or(usize::MAX));
+}
+
+/// Returns when the tunnel is recalled or shed.
+async fn interruption(record: &mut ExchangeRecord) {
+    let mut quiet = QuietResponse::default();
+    loop {
+        tokio::select! {
+            () = recall::of_tunnel(record) => return,
+            () = poll_fn(|cx| quiet.poll_shed(cx, record, Some(Awaited::Socket))) => return,
+            // A hand-over wakes all quiet responses.
+            () = poll_fn(|_| if record.should_drop_customers() { Poll::Ready(()) } else { Poll::Pending }) => {}
+        }
+        record.drop_customers();
+    }
 }

@@ -73,7 +73,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
         started_at = clock::now();
     }
     let Some(snapshot) = connection.worker.snapshot_for(|| client_ip(connection, &request.head)) else {
-        // Not expected: listeners open after the first snapshot is published.
+        // Not expected: listeners open after the first snapshot, and a draining process keeps it while requests can come.
         return tracing::error!("cannot serve request: no configuration snapshot is published");
     };
     let ReceivedRequest { head, fields } = request;

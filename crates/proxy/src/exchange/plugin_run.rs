@@ -19,6 +19,7 @@ use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelling::GivenSpelling;
 use tidegate_core::plugin::chain::{BodyFilters, ChainRun, Instance, PluginChain, Selected};
+use tidegate_core::plugin::directory::Directory;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::details::ResponseSource;
@@ -59,6 +60,20 @@ impl PluginRun {
 
     pub fn snapshot(&self) -> &SnapshotHandle {
         &self.snapshot
+    }
+
+    /// Whether the exchange keeps all customers in memory, although its remaining phases need only its own.
+    pub fn has_needless_customers(&self) -> bool {
+        let state = self.state();
+        let mut instances = self.scope().chain.selected_instances(&state.run);
+        // The guard of a rollout follows the exchange through its snapshot.
+        self.snapshot.has_customers()
+            && !self.snapshot.is_in_trial()
+            && !instances.any(|instance| instance.plugin.reads_customers_late())
+    }
+
+    pub fn keep_only(&mut self, directory: Directory) {
+        self.snapshot = self.snapshot.with_only(directory);
     }
 
     /// Sets the matched route, whose plugins run in the following phases.

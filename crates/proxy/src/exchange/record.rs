@@ -15,6 +15,7 @@ use tidegate_core::http1::fields::{HopByHop, RequestFields};
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::directory::Principal;
+use tidegate_core::plugin::entry::redaction::RequestRedaction;
 use tidegate_core::plugin::exchange::external_consumers::ExternalConsumers;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_entity::syntax::path_readings::request_path;
@@ -254,6 +255,23 @@ impl ExchangeRecord {
             self.service_ended_at = Some(Instant::now());
             self.target_lease = None;
         }
+    }
+
+    /// Whether `drop_customers` is due, for an exchange whose response has begun.
+    #[inline]
+    pub(crate) fn should_drop_customers(&self) -> bool {
+        rarely(self.facts.connection.worker.shutdown.has_successor()) && self.plugins.has_needless_customers()
+    }
+
+    /// Lets a draining process free its customers while this response goes on.
+    #[cold]
+    pub(crate) fn drop_customers(&mut self) {
+        // From this call on, `facts` has the consumer.
+        let _ = self.consumer();
+        let credential = self.plugins.state().credential;
+        let redaction = RequestRedaction { directory: &self.plugins.snapshot().directory, credential };
+        let directory = redaction.needed_directory(&self.head);
+        self.plugins.keep_only(directory);
     }
 
     /// Takes the status of a gRPC call from its body, whose transfer has ended.

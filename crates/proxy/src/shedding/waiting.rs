@@ -109,6 +109,15 @@ impl WaitingRequests {
         self.entries.borrow_mut().insert(ListEntry { waiter, is_quiet: true, waker: Some(waker.clone()), shed: None })
     }
 
+    /// Has all quiet responses polled.
+    pub fn wake_quiet(&self) {
+        for (_, entry) in self.entries.borrow().iter().filter(|(_, entry)| entry.is_quiet) {
+            if let Some(waker) = &entry.waker {
+                waker.wake_by_ref();
+            }
+        }
+    }
+
     pub fn remove_quiet(&self, key: usize) {
         if let Some(ListEntry { waiter, .. }) = self.entries.borrow().get(key) {
             self.quiet.borrow_mut().remove(waiter.service, waiter.awaited == Awaited::Socket);

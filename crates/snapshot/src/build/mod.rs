@@ -302,6 +302,7 @@ impl SnapshotBuilder {
             upstreams: Arc::clone(&self.target_groups),
             has_grpc_services: self.has_grpc_services,
             has_cache: self.plugin_names.contains("proxy-cache"),
+            has_customers: true,
             blocks_addresses: self.directory.blocks().is_some_and(BlockIndex::has_addresses),
             destinations: Arc::clone(&self.destinations),
             router: Arc::clone(&self.router),

@@ -16,6 +16,7 @@ use arc_swap::ArcSwapOption;
 use arc_swap::cache::Cache;
 use tidegate_base::lock::Lock;
 use tidegate_core::balancer::manual_health::ManualHealth;
+use tidegate_core::plugin::directory::Directory;
 use tidegate_entity::Change;
 use tidegate_limits::escrow::reclaim::Reclaimer;
 use tidegate_limits::usage::report::UsageArchive;
@@ -36,6 +37,8 @@ pub struct LiveSnapshot {
     /// Previous snapshots. `publish` drops those that no request uses any more, so that no worker is delayed by
     /// dropping a large one. The latest previous snapshot is always kept until the next `publish`.
     previous: Mutex<Vec<Arc<Snapshot>>>,
+    /// The directories that running requests may still use after `drop_customers`.
+    dropped: Mutex<Vec<Weak<Directory>>>,
     /// The revision of the current snapshot, and the CPU time that building it took.
     published: watch::Sender<(Revision, Duration)>,
     /// Notified when a snapshot with other upstreams or targets is published.
@@ -126,6 +129,23 @@ impl LiveSnapshot {
         self.previous.locked().clear();
     }
 
+    /// Replaces the current snapshot by one without consumers and credentials, in a process that gets no further request.
+    pub fn drop_customers(&self) {
+        let mut previous = self.previous.locked();
+        let Some(current) = self.load().filter(|snapshot| snapshot.has_customers) else { return };
+        let snapshots = previous.iter().chain([&current]).flat_map(|it| [Some(it), it.candidate()]).flatten();
+        self.dropped.locked().extend(snapshots.map(|snapshot| Arc::downgrade(&snapshot.directory)));
+
+        self.current_snapshot.store(Some(Arc::new(current.with_only(Directory::default()))));
+        previous.clear();
+    }
+
+    /// Whether `drop_customers` was called, and no running request needs the customers any more.
+    pub fn are_customers_unused(&self) -> bool {
+        let is_dropped = self.load().is_some_and(|snapshot| !snapshot.has_customers);
+        is_dropped && self.dropped.locked().iter().all(|directory| directory.strong_count() == 0)
+    }
+
     /// Returns a channel that changes with each published snapshot.
     pub fn publications(&self) -> watch::Receiver<(Revision, Duration)> {
         self.published.subscribe()
@@ -203,6 +223,12 @@ impl WorkerHandles {
 }
 
 impl SnapshotHandle {
+    /// Returns a handle of the same routes and plugins, with only the customers of `directory`.
+    #[must_use]
+    pub fn with_only(&self, directory: Directory) -> Self {
+        Self(Rc::new(SharedSnapshot(Arc::new(self.0.0.with_only(directory)))))
+    }
+
     #[inline]
     fn is_of(&self, snapshot: &Arc<Snapshot>) -> bool {
         Arc::ptr_eq(&self.0.0, snapshot)

@@ -75,6 +75,13 @@ impl LedgerState {
         read(&self.state.read().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Removes all entities, and tells nobody.
+    pub fn clear(&self) {
+        let empty = CatalogState::new(StoreContents::default());
+        let before = std::mem::replace(&mut *self.state.write().unwrap_or_else(PoisonError::into_inner), empty);
+        drop(before);
+    }
+
     pub fn revisions(&self) -> watch::Receiver<Revision> {
         self.published.subscribe()
     }

@@ -25,9 +25,17 @@ pub(super) fn render(page: &mut MetricsPage, node: Uuid) {
 
 /// Adds how full the memory and the volume are.
 pub(super) fn capacity(page: &mut MetricsPage, ledger: &Ledger) {
-    page.gauge("tidegate_memory_limit_bytes", "Memory that the process may use.").value(memory::limit_bytes());
-    page.gauge("tidegate_memory_used_bytes", "Resident memory of the process, without the program's file.")
-        .value(memory::used_bytes());
+    page.gauge("tidegate_memory_limit_bytes", "Memory that the node may use.").value(memory::limit_bytes());
+    page.gauge(
+        "tidegate_memory_used_bytes",
+        "Resident memory of all processes of the node, without the program's file.",
+    )
+    .value(memory::node_used_bytes());
+    page.gauge(
+        "tidegate_memory_draining_bytes",
+        "The part of the used memory that processes hold which have handed the node over.",
+    )
+    .value(memory::other_processes_bytes());
     page.gauge("tidegate_configuration_bytes", "Estimated memory of all entities.")
         .value(ledger.read(Catalog::memory_bytes));
     page.gauge("tidegate_configuration_max_bytes", "Memory for entities on the member that has least of it.")

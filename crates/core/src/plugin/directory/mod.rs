@@ -82,6 +82,11 @@ impl Directory {
         Arc::make_mut(&mut self.credentials).blocks = blocks.map(Arc::new);
     }
 
+    /// Replaces all blocks by those of another directory.
+    pub fn share_blocks_of(&mut self, other: &Self) {
+        Arc::make_mut(&mut self.credentials).blocks.clone_from(&other.credentials.blocks);
+    }
+
     /// Returns `None` if the configuration has no blocks.
     #[inline]
     pub fn blocks(&self) -> Option<&BlockIndex> {

@@ -82,6 +82,41 @@ impl RequestRedaction<'_> {
         message
     }
 
+    /// Returns the least directory with which the redaction of this request gives the same results.
+    pub fn needed_directory(&self, head: &RequestHead) -> Directory {
+        let mut needed = Directory::default();
+        if self.credential.is_none() {
+            return needed;
+        }
+
+        let query = head.target.query().unwrap_or_default();
+        let arguments = query.split(|byte| *byte == b'&').filter_map(|it| it.splitn(2, |byte| *byte == b'=').nth(1));
+        let mut values = Vec::from_iter(arguments.map(|value| decode(value).to_vec()));
+        values.extend(head.header_map().values().map(|value| value.as_bytes().to_vec()));
+        let tokens = values.iter().filter_map(|value| bearer_token(value));
+
+        let own = self.own_key();
+        let keys = Arc::make_mut(&mut needed.credentials).of_kind(Kind::KEYAUTH_CREDENTIALS);
+        for value in values.iter().map(Vec::as_slice).chain(tokens).filter_map(|value| str::from_utf8(value).ok()) {
+            let resembling = || own.clone().filter(|own| self.is_bare_key(value.as_bytes(), Some(own)));
+            if let Some(credential) =
+                self.directory.find_credential(Kind::KEYAUTH_CREDENTIALS, value).or_else(resembling)
+            {
+                keys.insert(value.into(), credential);
+            }
+        }
+        // A key in the body is in no header. But a plugin may have copied it into one.
+        if let Some(own) = own {
+            let stored =
+                self.directory.credential_entity(own.reference.id).and_then(|entity| entity.doc().get("key").cloned());
+            if let Some(key) = stored.as_ref().and_then(|key| key.as_str()) {
+                keys.insert(key.into(), Arc::clone(&own));
+            }
+            needed.credentials_by_id.insert(own.reference.id, own);
+        }
+        needed
+    }
+
     fn is_encoded_key(&self, value: &[u8]) -> bool {
         self.credential.is_some() && self.is_key(&decode(value), self.own_key().as_deref())
     }

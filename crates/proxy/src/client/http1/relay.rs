@@ -71,6 +71,9 @@ where
         Poll::Ready(sent) => Poll::Ready(sent),
         Poll::Pending if recall.poll(cx, transfer.record, &transfer.body).is_ready() => Poll::Ready(Err(ClientGone)),
         Poll::Pending => {
+            if transfer.record.should_drop_customers() {
+                transfer.record.drop_customers();
+            }
             let awaited = transfer.body.awaited().filter(|_| client.output.is_empty());
             quiet.poll_shed(cx, transfer.record, awaited).map(|()| Err(ClientGone))
         }

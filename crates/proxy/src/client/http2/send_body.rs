@@ -109,6 +109,9 @@ impl ResponseTransfer {
         }
         self.body.keep_moving(cx, &mut self.source);
         self.source.report_upstream_buffer(self.body.buffer_bytes());
+        if self.record.should_drop_customers() {
+            self.record.drop_customers();
+        }
         let awaited = self.body.awaited().filter(|_| self.busy.is_some());
         if self.quiet.poll_shed(cx, &self.record, awaited).is_ready() {
             return Poll::Ready(TransferEnd::Incomplete);

@@ -193,9 +193,10 @@ impl WorkerContext {
     }
 
     /// Like `snapshot`, for the client whose address `client` returns. During a rollout, some clients get another one.
+    /// `None` also in a draining process that has dropped its customers.
     #[inline]
     pub(crate) fn snapshot_for(&self, client: impl FnOnce() -> IpAddr) -> Option<SnapshotHandle> {
-        self.reader.borrow_mut().load_for(|| Some(client()))
+        self.reader.borrow_mut().load_for(|| Some(client())).filter(|snapshot| snapshot.has_customers())
     }
 
     /// Whether the configuration has a gRPC service.

@@ -66,12 +66,16 @@ impl PoolResources {
     }
 
     /// Returns the number of further spares for which the worker has files that no request is likely to need. `None`: it
-    /// keeps no spares of this recipe.
+    /// keeps no spares of this recipe, or it drains and has dropped its customers.
     pub fn room_for_spares(&self, recipe: &SpareRecipe) -> Option<usize> {
         self.connection_count.left_of_half().filter(|_| {
             self.node.warms
                 && !SOCKETS.is_scarce()
-                && self.node.live.load().is_some_and(|snapshot| recipe.is_valid_in(&snapshot))
+                && self
+                    .node
+                    .live
+                    .load()
+                    .is_some_and(|snapshot| snapshot.has_customers() && recipe.is_valid_in(&snapshot))
         })
     }
 }
