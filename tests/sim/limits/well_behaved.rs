@@ -115,6 +115,16 @@ fn threads_that_obey_retry_after_get_most_of_their_limit() {
 }
 
 #[test]
+fn threads_that_return_to_several_regions_at_once_get_little_more_than_their_limit() {
+    check_table(table::returning);
+}
+
+#[test]
+fn a_client_that_was_refused_in_several_regions_is_served_below_its_limit() {
+    check_table(table::reformed);
+}
+
+#[test]
 fn random_clients_below_their_limit_are_never_refused() {
     check(Seeds::search(0..12), |seed| {
         let client = random_client(seed);

@@ -112,6 +112,11 @@ impl Quota {
         self.admitted_max
     }
 
+    /// Gives up the rest of the current round's quota.
+    pub fn give_up(&mut self, own: &OwnCounts) {
+        self.admitted_max = self.admitted_max.min(own.admitted);
+    }
+
     pub fn reset(&mut self) {
         *self = Self::default();
     }

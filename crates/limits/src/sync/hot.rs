@@ -169,6 +169,7 @@ impl CounterSync {
         counter.update_forecast(&self.sources, &conditions);
         counter.update_claims(|| self.counters.waiting_units(key, current.period), &conditions);
         counter.update_home(&conditions);
+        counter.update_return(&conditions);
         if let Some(ended) = counter.settled_window(&conditions) {
             self.counters.grant_overdue(key, ended, |waiting| counter.overdue_grant(ended, waiting, &conditions));
         }

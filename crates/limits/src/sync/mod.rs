@@ -13,6 +13,8 @@
 //! 6. A request that only the forecast refuses waits. It passes after a round trip if the limit has room for all waiting
 //!    requests (`claims`), and otherwise gets a part of the rest (`caps`).
 //! 7. In short windows, a client that bursts at one node only is admitted there without a wait (`home`).
+//! 8. A client that was refused on several nodes, and waits for the next window, is admitted there only after
+//!    the nodes have asked each other (`returning`).
 //!
 //! Nodes send totals, because each increment would have to arrive exactly once. A counter has no owner node, because
 //! then either every request waits for a round trip, or counts are out of date by two network delays instead of one.
@@ -43,6 +45,7 @@ mod receive;
 mod recovery;
 mod report;
 mod resync;
+mod returning;
 mod round;
 mod settled_units;
 mod shared_counter;

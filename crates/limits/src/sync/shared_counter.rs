@@ -14,6 +14,7 @@ use crate::sync::home::{Counting, Home, Role};
 use crate::sync::own_counts::OwnCounts;
 use crate::sync::pace::{PACED_MS, Pace, WindowRoom};
 use crate::sync::peer_slot::{PeerSlot, SlotChange, SlotReport};
+use crate::sync::returning::{ExpectedReturn, WindowUse};
 use crate::sync::sources::{CountSources, SourceIndex};
 
 /// Relative change of demand above which a node that refuses hits sends its slot again.
@@ -51,6 +52,7 @@ pub struct SharedCounter {
     pub sent: SentSlots,
     pub heat: Heat,
     pub home: Home,
+    pub expected_return: ExpectedReturn,
     /// The role of this node, as of the last update.
     role: Role,
     claims: Claims,
@@ -137,6 +139,7 @@ impl SharedCounter {
             sent: SentSlots::default(),
             heat: Heat { is_contended: false, is_watched: false, needed_ms: now_ms },
             home: Home::default(),
+            expected_return: ExpectedReturn::default(),
             role: Role::Equal,
             claims: Claims::default(),
             reserved_in: None,
@@ -224,6 +227,7 @@ impl SharedCounter {
         self.window = window;
         self.burst_cap.reset();
         self.quota.reset();
+        self.expected_return.end_window();
         self.claims = Claims::default();
     }
 
@@ -307,8 +311,31 @@ impl SharedCounter {
         self.role = self.home.update([own].into_iter().chain(self.slots.iter().map(of_slot)), self.limit, conditions);
     }
 
+    /// Updates the expected return of the client. A sliding window needs none, because it gains room gradually (`pace`).
+    pub fn update_return(&mut self, conditions: &Conditions) {
+        if self.window.period.is_sliding() {
+            return;
+        }
+        let used = WindowUse {
+            window: self.window,
+            is_full: self.limit > 0 && self.counted() >= self.limit,
+            own_count: self.own.admitted,
+            hit_ms: self.hit_ms,
+            is_asking: self.own.stopped,
+            asking_peers: self.slots.iter().filter(|slot| slot.stopped && slot.window == self.window.number).count(),
+        };
+
+        // The peer that asks takes its part of the rest after one round trip, and needs this node's count by then.
+        if self.expected_return.update(used, conditions.now_ms) {
+            self.quota.give_up(&self.own);
+            self.sent.due_count = self.sent.due_count.max(self.own.admitted);
+        }
+    }
+
     pub fn hints(&self, conditions: &Conditions) -> AdmissionHints {
-        AdmissionHints { claims_fit: self.claims.clears_requests(conditions), is_guest: self.role == Role::Guest }
+        // The hint also caps a window that has not been published yet, which is when a client returns.
+        let is_guest = self.role == Role::Guest || self.expected_return.is_pending(conditions.now_ms);
+        AdmissionHints { claims_fit: self.claims.clears_requests(conditions), is_guest }
     }
 
     /// Returns the own count plus the waiting units; `None` unless this node refuses hits while the limit has room.
@@ -332,6 +359,9 @@ impl SharedCounter {
             let left = self.left();
             let quota = &mut self.quota;
             AdmissionMode::Quota(quota.update(&self.own, left, rival_per_ms, self.window, conditions))
+        } else if let Some(cap) = self.expected_return.cap(self.limit, conditions) {
+            // Also at the home, because its guests have refused the client too.
+            AdmissionMode::Capped(cap)
         } else if !self.window.period.is_brief() || conditions.nodes < 2 || self.role == Role::Home {
             AdmissionMode::Forecast
         } else {

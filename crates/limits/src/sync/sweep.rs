@@ -38,13 +38,14 @@ impl CounterSync {
     }
 
     /// Cools the counters that have no reason to be hot. One that has exceeded its limit waits for `measure_overshoot`,
-    /// and one with a home stays hot for that, unless room is scarce.
+    /// and one with a home or an expected return stays hot for that, unless room is scarce.
     pub(super) fn cool_unneeded(&mut self, now_ms: u64) {
         let is_crowded = self.shared.len() > self.shared_max() / 2;
         let mut unneeded = Vec::new();
         for (key, counter) in self.shared.iter().filter(|(_, counter)| counter.may_cool(now_ms)) {
             let is_unsent = self.pending[Lane::of(counter.window.period) as usize].own.contains(key);
-            let is_useful = counter.has_unmeasured_overshoot() || counter.home.is_known();
+            let is_remembered = counter.home.is_known() || counter.expected_return.is_pending(now_ms);
+            let is_useful = counter.has_unmeasured_overshoot() || is_remembered;
             if !is_unsent && (is_crowded || !is_useful) {
                 unneeded.push(*key);
             }

@@ -137,12 +137,15 @@ impl ClientOutcome {
         let bounds = scenario.bounds;
         let (fullest, others) = self.admitted_max;
         let exceeds = |count: u64, most: u64| count * 100 > most * scenario.rule.limit;
+        let serves_more = |most: u64| self.served * 100 > most * allowed(scenario);
         let (fullest_max, others_max) = bounds.admitted_max.unzip();
         let checks = [
             (bounds.is_never_refused && self.refused > 0, format!("{} refused", self.refused)),
+            (bounds.is_served_below_limit && self.wrongly_refused > 0, "refused below the limit".to_owned()),
             (bounds.never_waits && self.waited > 0, format!("{} waited", self.waited)),
             (self.late_retries > 0, format!("{} sent away for too long", self.late_retries)),
             (bounds.served_min.is_some_and(|least| self.served_percent(scenario) < least), "too few served".to_owned()),
+            (bounds.served_max.is_some_and(serves_more), "too many served".to_owned()),
             (fullest_max.is_some_and(|most| exceeds(fullest, most)), format!("{fullest} in one window")),
             (others_max.is_some_and(|most| exceeds(others, most)), format!("{others} in another window")),
         ];
@@ -169,7 +172,12 @@ impl ClientOutcome {
 
     /// Returns the requests that were admitted after the warm-up, in percent of what the limit allows in that time.
     fn served_percent(&self, scenario: &ClientScenario) -> u64 {
-        let windows = (scenario.duration_ms() - scenario.warm_up_ms).div_ceil(scenario.rule.window_ms());
-        100 * self.served / (scenario.rule.limit * windows * scenario.clients() as u64)
+        100 * self.served / allowed(scenario)
     }
+}
+
+/// Returns the requests that the limit allows all clients after the warm-up.
+fn allowed(scenario: &ClientScenario) -> u64 {
+    let windows = (scenario.duration_ms() - scenario.warm_up_ms).div_ceil(scenario.rule.window_ms());
+    scenario.rule.limit * windows * scenario.clients() as u64
 }

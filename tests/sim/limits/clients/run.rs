@@ -17,8 +17,6 @@ use crate::network::event_queue::EventQueue;
 const BEGIN_MS: u64 = START_MS + 12 * 3_600_000;
 /// Interval in ms at which a request that waits for a permit looks for a change.
 const WATCH_MS: u64 = 5;
-/// Least and greatest time in ms that a thread needs between two requests.
-const TURNAROUND_MS: (u64, u64) = (10, 30);
 
 #[derive(Clone, Copy)]
 struct ClientRequest {
@@ -182,9 +180,9 @@ impl ClientRun<'_> {
         let decided = DecidedRequest { arrived_ms, decided_ms, retry_after_s, retry_of_ms };
         self.clients[client].1.record(decided, &mut self.outcome);
 
-        if let Behaviour::Threads { .. } = self.scenario.behaviour {
+        if let Behaviour::Threads { turnaround_ms, .. } = self.scenario.behaviour {
             let pause_ms = retry_after_s.map_or(self.scenario.rule.response_ms(), |seconds| seconds * 1_000);
-            let arrived_ms = decided_ms + pause_ms + self.random.between(TURNAROUND_MS.0, TURNAROUND_MS.1);
+            let arrived_ms = decided_ms + pause_ms + self.random.between(turnaround_ms, 3 * turnaround_ms);
             if arrived_ms < BEGIN_MS + self.scenario.duration_ms() {
                 self.send(ClientRequest { arrived_ms, retry_of_ms: retry_after_s.map(|_| decided_ms), ..request });
             }

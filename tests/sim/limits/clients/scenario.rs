@@ -17,8 +17,9 @@ pub struct ClientScenario {
 pub enum Behaviour {
     /// Sends these requests, whatever the answers are.
     Script(Vec<Series>),
-    /// Each thread sends one request after the other, and sleeps for `Retry-After` after a refusal.
-    Threads { count: u64, route: Itinerary, windows: u64 },
+    /// Each thread sends one request after the other, and sleeps for `Retry-After` after a refusal. It needs
+    /// between `turnaround_ms` and three times as long from a response to its next request.
+    Threads { count: u64, route: Itinerary, windows: u64, turnaround_ms: u64 },
 }
 
 /// Requests at even intervals.
@@ -45,9 +46,13 @@ pub enum Itinerary {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClientBounds {
     pub is_never_refused: bool,
+    /// Whether a client that exceeds its limit in some windows must be served in the others.
+    pub is_served_below_limit: bool,
     /// Whether no request may wait after the warm-up.
     pub never_waits: bool,
+    /// The least and the most that the windows after the warm-up admit on average.
     pub served_min: Option<u64>,
+    pub served_max: Option<u64>,
     /// The most that the fullest window of a client may admit, and the most that its other windows may.
     pub admitted_max: Option<(u64, u64)>,
 }
@@ -90,8 +95,10 @@ impl ClientBounds {
         };
         let words = [
             self.is_never_refused.then(|| "no refusal".to_owned()),
+            self.is_served_below_limit.then(|| "no refusal below the limit".to_owned()),
             self.never_waits.then(|| "no wait".to_owned()),
             self.served_min.map(|least| format!("served ≥ {least} %")),
+            self.served_max.map(|most| format!("served ≤ {most} %")),
             self.admitted_max.map(admitted),
         ];
         words.into_iter().flatten().collect::<Vec<_>>().join(", ")

@@ -12,15 +12,21 @@ use crate::limits::clients::scenario::Itinerary::{AtRandom, Away, Home, InTurn};
 use crate::limits::clients::scenario::{Behaviour, ClientBounds, ClientScenario, Itinerary, Series};
 
 /// The bounds of every client below its limit.
-const SERVED: ClientBounds =
-    ClientBounds { is_never_refused: true, never_waits: false, served_min: None, admitted_max: None };
+const SERVED: ClientBounds = ClientBounds {
+    is_never_refused: true,
+    is_served_below_limit: false,
+    never_waits: false,
+    served_min: None,
+    served_max: None,
+    admitted_max: None,
+};
 
 const CLUSTERS: [(usize, LimitPlugin); 4] = [(3, Shared), (5, Shared), (3, Strict), (5, Strict)];
 /// Time in ms after which a client is at home in its region, and the interval of its bursts.
 const SETTLED_MS: u64 = 2_000;
 
 pub fn client_scenarios() -> Vec<ClientScenario> {
-    [at_home(), roaming(), bursts(), leaving_home(), slow_services(), threads()].concat()
+    [at_home(), roaming(), bursts(), leaving_home(), slow_services(), threads(), returning(), reformed()].concat()
 }
 
 /// Clients that use one region. With a strict limit, they may wait for the permits of the others.
@@ -129,7 +135,12 @@ pub fn threads() -> Vec<ClientScenario> {
         name: name("threads", nodes, rule, &format!("{}-x{count}", route_name(route))),
         nodes,
         rule,
-        behaviour: Behaviour::Threads { count, route, windows: if rule.period.length_s() < 60 { 4 } else { 3 } },
+        behaviour: Behaviour::Threads {
+            count,
+            route,
+            windows: if rule.period.length_s() < 60 { 4 } else { 3 },
+            turnaround_ms: 10,
+        },
         warm_up_ms: rule.window_ms(),
         bounds: ClientBounds {
             served_min: Some(85),
@@ -147,6 +158,59 @@ pub fn threads() -> Vec<ClientScenario> {
         }
     }
     rows.push(row(3, rule(Quota { mode: QuotaMode::Hard, service_ms: 50 }, 60, Period::Minute), 8, InTurn));
+    rows
+}
+
+/// Threads in three regions that obey `Retry-After`, and so all return when a fixed window begins. The first two windows
+/// are not measured.
+pub fn returning() -> Vec<ClientScenario> {
+    let ten_seconds = AnyPeriod::fixed(10).unwrap();
+    let quota = Quota { mode: QuotaMode::Hard, service_ms: 5 };
+    let mut rows = Vec::new();
+    for (nodes, count, rule, windows) in [
+        (3, 3, rule(Shared, 30, ten_seconds), 14),
+        (3, 12, rule(Shared, 30, ten_seconds), 8),
+        (5, 3, rule(Shared, 30, ten_seconds), 8),
+        (3, 3, rule(Shared, 300, ten_seconds), 8),
+        (3, 3, rule(Held { check_ms: 5 }, 30, ten_seconds), 8),
+        (3, 3, rule(Shared, 30, Period::Second), 42),
+        (3, 3, rule(Shared, 30, AnyPeriod::fixed(3).unwrap()), 22),
+        (3, 3, rule(Shared, 30, Period::Minute), 6),
+        (3, 3, rule(quota, 30, Period::Minute), 6),
+    ] {
+        for turnaround_ms in [1, 10] {
+            rows.push(ClientScenario {
+                name: name("returning", nodes, rule, &format!("x{count}-{turnaround_ms}ms")),
+                nodes,
+                rule,
+                behaviour: Behaviour::Threads { count, route: InTurn, windows, turnaround_ms },
+                warm_up_ms: 2 * rule.window_ms(),
+                bounds: ClientBounds { served_min: Some(85), served_max: Some(110), ..ClientBounds::default() },
+            });
+        }
+    }
+    rows
+}
+
+/// Clients that are refused in all regions, pause, and send exactly their limit in the next two windows.
+pub fn reformed() -> Vec<ClientScenario> {
+    let quota = Quota { mode: QuotaMode::Hard, service_ms: 50 };
+    let mut rows = Vec::new();
+    for rule in [
+        rule(Shared, 30, Period::Second),
+        rule(Shared, 30, AnyPeriod::fixed(10).unwrap()),
+        rule(Shared, 5, AnyPeriod::fixed(10).unwrap()),
+        rule(quota, 100, Period::Minute),
+    ] {
+        let window_ms = rule.window_ms();
+        for (route, over_ms) in [(Home, 0), (Home, window_ms / 4), (AtRandom, 0), (AtRandom, window_ms / 4)] {
+            let below = |window: u64| Series { from_ms: window * window_ms, count: rule.limit, over_ms, route };
+            let script = vec![Series::burst(0, 6 * rule.limit, InTurn), below(1), below(2)];
+            let row = scripted("reformed", 3, rule, &format!("{}-{over_ms}ms", route_name(route)), script);
+            let bounds = ClientBounds { is_served_below_limit: true, ..ClientBounds::default() };
+            rows.push(ClientScenario { warm_up_ms: window_ms, bounds, ..row });
+        }
+    }
     rows
 }
 
