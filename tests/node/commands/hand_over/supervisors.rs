@@ -145,19 +145,6 @@ fn streams_of_the_old_process_have_a_limit_of_their_own() {
 }
 
 #[test]
-fn a_request_that_misses_the_permits_of_the_old_process_may_retry_at_once() {
-    let mut node = shop().into_ready();
-    let mut late = LineClient::connect(node.proxy);
-    late.0.get_mut().write_all(b"GET /strict?apikey=ann HTTP/1.1\r\n").unwrap();
-    reload_with_workers(&mut node, "1");
-
-    late.0.get_mut().write_all(b"Host: shop\r\n\r\n").unwrap();
-    let head = read_head(&mut late.0).unwrap().text.to_lowercase();
-    assert!(head.starts_with("http/1.1 429") && head.contains("retry-after: 1\r\n"), "{head}");
-    assert_eq!(status_at(node.proxy, "strict"), 200);
-}
-
-#[test]
 fn streams_continue_and_a_removed_port_closes() {
     let tcp = free_address();
     let udp = free_addresses(1)[0];

@@ -133,3 +133,40 @@ fn nothing_is_lost_in_twenty_restarts_on_each_store() {
     }
     in_a_cluster(LARGE, 75);
 }
+
+mod upgrade {
+    use super::*;
+    use crate::harness::process::released_program;
+
+    #[test]
+    #[ignore = "suite upgrade: needs the program of the last release"]
+    fn nothing_is_lost_from_the_last_release_to_this_one_and_back() {
+        let mut node = Node::new([("database", "embedded"), LONG_DRAIN]);
+        node.program = Some(released_program());
+        node.import(&configuration(&node, SMALL.strict_limit));
+        let mut node = node.into_ready();
+        let proxy = node.proxy;
+        let mut processes = Vec::new();
+        let mut held = Vec::new();
+
+        let clients = |is_over: &AtomicBool| load(proxy, 50, is_over);
+        let (answers, ()) = beside(clients, || {
+            for program in [None, Some(released_program()), None] {
+                held.push((websocket(&node), upload(&node)));
+                let mut slow_head = LineClient::connect(proxy);
+                slow_head.0.get_mut().write_all(b"GET /counted?apikey=ann HTTP/1.1\r\n").unwrap();
+                node.program = program;
+                processes.push(restart(&mut node));
+                assert_eq!(slow_head.ask("Host: shop\r\n\r"), "HTTP/1.1 200 OK");
+            }
+        });
+        held.into_iter().for_each(complete);
+
+        let count = |route, status| answers.iter().filter(|answer| **answer == (route, status)).count();
+        assert_eq!(count("counted", 200) + count("strict", 200) + count("strict", 429), answers.len(), "{answers:?}");
+        let rest = (0..=SMALL.strict_limit).take_while(|_| status_at(proxy, "strict") == 200).count();
+        assert_eq!(count("strict", 200) + rest, SMALL.strict_limit);
+        let requests = count("counted", 200) as u64 + 6;
+        assert_counted(&mut node, requests, requests + 3);
+    }
+}
