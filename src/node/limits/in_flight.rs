@@ -144,6 +144,7 @@ impl InFlightExchange {
                 reports.receiver.restart();
             }
         }
+        self.update_report_delay();
         self.inherited.notify_one();
     }
 
@@ -158,6 +159,18 @@ impl InFlightExchange {
         Some(self.cluster.view().nodes.into_iter().skip(1).filter(|peer| peer.state == MemberState::Alive).collect())
     }
 
+    /// Tells the requests that wait for a slot how long the next reports of all peers can take.
+    fn update_report_delay(&self) {
+        // While a node restarts, the amounts from before stay. They last until a new stream begins, or until they lapse.
+        let interruption = |reports: &Arc<Mutex<PeerReports>>| {
+            let receiver = &reports.locked().receiver;
+            receiver.silence_max_ms().filter(|_| receiver.has_amounts() && !receiver.is_complete())
+        };
+        let interrupted_ms = self.reports.locked().values().filter_map(interruption).max();
+        let usual = report_delay(&self.peers().unwrap_or_default());
+        self.counters.in_progress().set_report_delay(interrupted_ms.map_or(usual, Duration::from_millis));
+    }
+
     /// Receives the reports of all peers whenever the configuration needs them.
     async fn follow(&self) {
         let mut publications = self.live.publications();
@@ -167,7 +180,7 @@ impl InFlightExchange {
         loop {
             let peers = self.peers();
             let is_needed = peers.is_some();
-            self.counters.in_progress().set_report_delay(report_delay(peers.as_deref().unwrap_or_default()));
+            self.update_report_delay();
             if !is_needed {
                 followed.clear();
                 answers.clear();
@@ -195,8 +208,12 @@ impl InFlightExchange {
     /// Receives the reports of a peer until it has no answer and no amounts. Returns its id when it may be asked again.
     async fn follow_peer(&self, peer: String) -> String {
         let reports = self.reports_of(&peer);
-        let on_known = || _ = self.known.send_if_modified(|known| known.insert(peer.clone()));
+        let on_known = || {
+            self.known.send_if_modified(|known| known.insert(peer.clone()));
+            self.update_report_delay();
+        };
         let ask = || async {
+            self.update_report_delay();
             let error = receive(self.cluster.follow(IN_FLIGHT, &peer, &()), &reports, &on_known).await;
             if error != CallError::Unknown {
                 return error;

@@ -29,6 +29,7 @@ use std::time::Duration;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use crate::in_flight::share::SlotReport;
@@ -98,8 +99,8 @@ pub struct QueuedSlot {
     turn: oneshot::Receiver<()>,
     /// Whether the request has a place in the queue of its limit.
     is_in_queue: bool,
-    /// The time for which it waits for the reports of other processes; zero if the slots of this one are in its way.
-    report_wait: Duration,
+    /// Whether only the slots of other processes are in its way, so that it waits for their next reports.
+    awaits_reports: bool,
 }
 
 /// The reports of one peer. Dropping it frees the slots and the units of the peer.
@@ -148,16 +149,15 @@ impl InProgress {
         }
         let slot = |ticket| HeldSlot { table: Arc::clone(self), subject, ticket };
         let is_in_queue = slots.waiting.len() < limit.queue_len;
-        let report_wait_ms = if slots.has_room_without_others() { self.report_delay_ms.load(Relaxed) } else { 0 };
+        let awaits_reports = slots.has_room_without_others() && self.report_delay_ms.load(Relaxed) > 0;
         let outcome = if slots.free() > 0 {
             slots.held += 1;
             SlotOutcome::Taken(slot(None), slots.free())
-        } else if is_in_queue || report_wait_ms > 0 {
+        } else if is_in_queue || awaits_reports {
             let (sender, turn) = oneshot::channel();
             shard.next_ticket += 1;
             slots.waiting.insert(shard.next_ticket, sender);
-            let report_wait = Duration::from_millis(report_wait_ms);
-            SlotOutcome::Queued(QueuedSlot { slot: slot(Some(shard.next_ticket)), turn, is_in_queue, report_wait })
+            SlotOutcome::Queued(QueuedSlot { slot: slot(Some(shard.next_ticket)), turn, is_in_queue, awaits_reports })
         } else {
             slots.record_refusal();
             shard.refused += 1;
@@ -341,8 +341,15 @@ impl InProgress {
 impl QueuedSlot {
     /// Waits for a slot. `None` if there is none within `queue_timeout`, nor after the next reports of other processes.
     pub async fn wait(mut self, queue_timeout: Duration) -> Option<HeldSlot> {
-        if let Ok(Ok(())) = tokio::time::timeout(self.time_limit(queue_timeout), &mut self.turn).await {
-            return Some(self.slot);
+        let began = Instant::now();
+        // The time limit grows if the reports of a peer are interrupted meanwhile.
+        loop {
+            let left = self.time_limit(queue_timeout).saturating_sub(began.elapsed());
+            match tokio::time::timeout(left, &mut self.turn).await {
+                Ok(Ok(())) => return Some(self.slot),
+                Err(_) if !left.is_zero() => {}
+                Ok(Err(_)) | Err(_) => break,
+            }
         }
         self.refuse();
         None
@@ -361,7 +368,9 @@ impl QueuedSlot {
     }
 
     fn time_limit(&self, queue_timeout: Duration) -> Duration {
-        if self.is_in_queue { queue_timeout.max(self.report_wait) } else { self.report_wait }
+        let report_delay_ms = if self.awaits_reports { self.slot.table.report_delay_ms.load(Relaxed) } else { 0 };
+        let report_delay = Duration::from_millis(report_delay_ms);
+        if self.is_in_queue { queue_timeout.max(report_delay) } else { report_delay }
     }
 
     fn refuse(self) {
