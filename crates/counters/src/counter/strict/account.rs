@@ -25,7 +25,7 @@ pub struct ShareSchedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowPermits<P = Period> {
     pub window: Window<P>,
-    /// The latest limit, rounded up, less the requests that were admitted while it was not strict.
+    /// The latest limit, rounded up, minus the requests that this window admitted before the limit became strict.
     pub limit: u64,
     /// Permits from this node's share of the limit.
     pub base: u64,
@@ -59,7 +59,7 @@ pub struct Donation {
     pub spare: u64,
 }
 
-/// The permits of a credit that is not stored yet. They cannot be copied, so they are added at most once.
+/// The permits that a credit will add once it is stored. The type is not `Clone`, so they are added at most once.
 #[derive(Debug)]
 pub struct CreditPermits {
     pub(super) key: u64,
@@ -67,7 +67,7 @@ pub struct CreditPermits {
     pub(super) amount: u64,
 }
 
-/// The source from which a request without a permit may get one soon. The request waits unless this is `None`.
+/// Where a node that lacks a permit may get one soon. Requests wait for a permit unless this is `PermitProspect::None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PermitProspect {
     /// The node has no connected peers.
@@ -91,7 +91,8 @@ pub struct StrictStats {
     pub counters: u64,
 }
 
-/// The end of a reservation: the permits that a request has taken from a window, and those that it has spent.
+/// The result of a finished reservation: how many permits the request had `taken` from a window, and how many it
+/// `spent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReturnedPermits {
     pub subject: u64,
@@ -116,7 +117,8 @@ impl<P> WindowPermits<P> {
         self.spare().cast_signed() - self.debt().cast_signed()
     }
 
-    /// Returns these permits with `more` received ones. Of a negative number, what was not received counts as given.
+    /// Returns these permits with `more` added to `received`. If that would make `received` negative, the remainder is
+    /// added to `given` instead.
     pub(super) fn plus(self, more: i64) -> Self {
         let received = self.received.cast_signed().saturating_add(more);
         let given = self.given + received.min(0).unsigned_abs();
@@ -125,7 +127,7 @@ impl<P> WindowPermits<P> {
 }
 
 impl WindowPermits<AnyPeriod> {
-    /// Returns the same numbers with the period in the type that the caller has named it in.
+    /// Returns the same numbers with `period` as the window's period, to convert from `AnyPeriod` to the caller's type.
     pub(crate) fn with_period<P>(self, period: P) -> WindowPermits<P> {
         let WindowPermits { window, limit, base, received, given, admitted, refused } = self;
         WindowPermits {

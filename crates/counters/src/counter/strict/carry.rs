@@ -1,8 +1,9 @@
 //! Carries the count of a window over when a limit becomes strict, or ceases to be.
 //!
-//! Each request that a strict limit admits is also counted in an estimated counter of its own, the *twin*, which nodes
-//! exchange and store like any other. A limit that is not strict is lowered by the count of the twin, and a strict limit
-//! by the count of the ordinary counter. So no request counts twice, however often the guarantee changes.
+//! Each request that a strict limit admits is also counted in a separate estimated counter, the *twin*, which nodes
+//! exchange and store like any other. A limit that is not strict is lowered by the count of the twin, and a strict
+//! limit by the count of the subject's ordinary counter. So each request counts exactly once, however often the
+//! consistency of the limit changes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,13 +17,15 @@ use crate::counter::limit::{Charge, Limit};
 use crate::counter::period::{Consistency, Period};
 use crate::counter::sliding::WindowCounts;
 
-/// Exclusive or of a subject and that of its twin, and so also of their keys. It is part of stored counts.
+/// XOR mask that turns the subject or key of a strict counter into that of its twin, the estimated counter that counts
+/// the same requests. It must not change, because stored counts depend on it.
 pub(super) const TWIN_MASK: u64 = 0x5851_f42d_4c95_7f2d;
 
 /// Returns the credit of a subject in a window.
 pub(crate) type CreditLookup = Box<dyn Fn(u64, AnyWindow) -> Option<CreditParts> + Send + Sync>;
 
-/// The credits and resets of a window on this node, as a strict limit needs them.
+/// The credits and resets of one window on this node. `with_rights` is the credits that created permits, and
+/// `without_rights` the credits that were given while the limit was not strict.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct CreditParts {
     pub with_rights: u64,
@@ -30,29 +33,30 @@ pub(crate) struct CreditParts {
     pub reset: u64,
 }
 
-/// What the credits of a window, and the requests under limits that were not strict, change in a strict limit.
+/// The adjustments to a strict limit in one window, from credits and from requests admitted while it was not strict.
 #[derive(Default)]
 pub(super) struct CarriedAmounts {
-    /// The requests that no credit makes up for. They lower the base permits.
+    /// The requests admitted while the limit was not strict, minus credits and resets. They lower the base permits.
     pub carried: u64,
     /// The unused credits that were given while the limit was not strict. They raise the base permits.
     pub raised: u64,
-    /// The other unused credits, which have permits of their own.
+    /// The remaining unused credits. They do not change the base permits, because their permits were created
+    /// separately.
     pub credit: u64,
 }
 
-/// The estimated counters, as strict limits use them.
+/// Links the strict counters to the estimated ones, so that a window keeps its count when a limit changes consistency.
 #[derive(Default)]
 pub(crate) struct Carryover {
     /// `None`: nothing is carried over.
     pub(super) estimated: Option<Arc<EstimatedCounters>>,
     credit: Option<CreditLookup>,
-    /// Whether the cluster has or had strict limits. Until then, other limits do not look for twins.
+    /// Whether the cluster has or had strict limits. While false, requests skip the lookup of carried-over counts.
     is_on: AtomicBool,
 }
 
-/// Whether a window of this period is long enough for changes within it to matter: a minute or more. Shorter ones have
-/// no twins, and their debts are not settled.
+/// Whether the period has fixed windows of a minute or more. Only these keep their count when a limit changes
+/// consistency, and only in these do nodes settle debts after a limit is lowered.
 pub fn is_long(period: AnyPeriod) -> bool {
     period.length_s() >= Period::Minute.length_s() && !period.is_sliding()
 }
@@ -71,7 +75,8 @@ impl Carryover {
         self.is_on.load(Ordering::Relaxed)
     }
 
-    /// Sets the requests that limits have admitted which are not strict against the credits of the current `window`.
+    /// Returns the adjustments to a strict limit in the current `window`. The requests that were admitted while the
+    /// limit was not strict are first offset against the window's credits.
     #[inline]
     pub(super) fn amounts(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> CarriedAmounts {
         let count = self.counts(subject, Consistency::Cluster, window.period, unix_ms).map_or(0, |it| it.current);
@@ -89,14 +94,15 @@ impl Carryover {
     pub(crate) fn strict_count(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> u64 {
         let counts = |subject| self.counts(subject, consistency, period, unix_ms);
         let twin = counts(subject ^ TWIN_MASK).filter(|twin| twin.current > 0);
-        // After the clocks have gone back, the twin may be in a later window than the ordinary counter.
+        // The twin is the estimated counter of the strict requests. After the clocks have gone back, it may be in a
+        // later window than the ordinary counter; its count is then ignored.
         twin.filter(|twin| counts(subject).is_some_and(|own| own.window == twin.window)).map_or(0, |twin| twin.current)
     }
 
-    /// Counts requests that strict limits have admitted, or the used part of a reservation.
+    /// Adds `amount`, which strict limits have admitted, to their twins: the estimated counters that peers receive.
     pub(crate) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], amount: u64, unix_ms: u64) {
         let Some(estimated) = self.estimated.as_ref().filter(|_| self.is_on()) else { return };
-        // After the clocks have gone back, the twin may be in a later window than the permits.
+        // After the clocks have gone back, a twin may be in a later window than the spent permits. Skip that twin.
         let now_s = estimated.parameters.past_cluster_ms(unix_ms) / 1_000;
         let window = |period| estimated.counts(subject ^ TWIN_MASK, Consistency::Cluster, period, unix_ms).window;
         let has_twin = |period| is_long(period) && window(period) == Window::at(period, now_s);

@@ -1,9 +1,11 @@
-//! Credits of strict limits: further permits in one window, which only the process that stores the credit gets.
+//! Credits of strict limits. A credit creates extra permits in one window, on the one process that stores the credit.
 //!
-//! They are not divided by the shares, so they are whole even if a share is lost. Peers request them like any others.
-//! The stored credit only raises the count at which all nodes refuse. As far as requests were admitted while the limit
-//! was not strict, it makes up for these instead (`carry`), and has no permits of its own. Nor has a credit that was
-//! given before the limit became strict: its unused part raises the limit that the shares divide.
+//! These permits are not divided by the shares, so none is lost with a node's share. Peers request them like any
+//! others. On the other nodes, the stored credit only raises the count at which requests are refused.
+//!
+//! A credit creates no permits in two cases. The part that offsets requests admitted while the limit was not strict
+//! creates none (`carry`). Nor does a credit given before the limit became strict: its unused part raises the limit
+//! that the shares divide.
 
 use std::time::Duration;
 
@@ -14,11 +16,12 @@ use crate::counter::strict::decision::StrictHitOutcome;
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::RECORD_WAIT;
 
-/// Interval at which a credit checks whether the disk has its permits.
+/// Interval at which `add_credit` checks whether the new permits are written to the disk.
 const RECORD_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 impl StrictCounters {
-    /// Opens the window for a credit, before that is stored. `None` if it cannot be opened now.
+    /// Opens the current window, and returns the permits to pass to `add_credit` once the credit is stored. `None` if
+    /// the window cannot be opened now.
     pub fn prepare_credit(
         &self,
         subject: StrictSubject,
@@ -31,8 +34,8 @@ impl StrictCounters {
         Some(CreditPermits { key: limit.key(), window: limit.window, amount: amount.saturating_sub(limit.carried) })
     }
 
-    /// Adds the permits of a credit that this process has stored. The future ends when the disk has them, or after
-    /// `RECORD_WAIT`; the permits do not depend on it.
+    /// Adds the permits of a credit that this process has stored. They are added at once. The returned future only
+    /// waits until they are written to the disk, for at most `RECORD_WAIT`.
     pub fn add_credit(&self, CreditPermits { key, window, amount }: CreditPermits) -> impl Future<Output = ()> {
         let mut shard = self.shard_by(key, window.period);
         let mut outcome = StrictHitOutcome::default();

@@ -11,8 +11,8 @@ use crate::counter::strict::account::PermitProspect;
 use crate::counter::strict::family::{CounterFamily, StrictSubject};
 use crate::counter::strict::shard::{OpenError, StrictCounter, StrictShard};
 
-/// Number of admitted requests at which a counter without a display name requests one. It also requests one at each
-/// request from a tenth of its limit on.
+/// Number of admitted requests at which a counter without a display name asks the caller for one. It also asks at every
+/// request once a tenth of its limit is used.
 const NAMING_THRESHOLD: u64 = 8;
 /// Maximum number of requests that wait for the permits of one counter, and of those that wait in one shard for their
 /// windows to open. Further requests are refused at once.
@@ -27,9 +27,9 @@ pub(super) struct WindowLimit {
     pub configured: u64,
     /// Number of requests that were admitted while the limit was not strict.
     pub carried: u64,
-    /// The unused credits of that time, which the shares divide like the limit.
+    /// Unused credits that were given while the limit was not strict. They raise the limit that the shares divide.
     pub raised: u64,
-    /// The credits that have permits of their own.
+    /// Unused credits whose permits were created separately, and so are not among the base permits.
     pub credit: u64,
     /// Number of requests that strict limits have admitted on all nodes, as far as it was reported.
     pub counted: u64,
@@ -51,7 +51,7 @@ pub(super) enum Room {
     /// There is a permit, but the disk has not recorded it yet.
     Unrecorded,
     NoPermit,
-    /// The limit was lowered, and peers may have debts.
+    /// The limit was lowered, and the peers have not yet confirmed that none of them has overspent.
     Unsettled,
     /// The counts have reached the limit, so no permit would help.
     UsedUp,
@@ -67,14 +67,16 @@ impl WindowLimit {
         (self.configured + self.raised).saturating_sub(self.carried)
     }
 
-    /// Returns the usage to report if strict limits have admitted this many requests.
+    /// Returns the usage to report to the client if `spent` permits are spent: adds `carried`, and subtracts the
+    /// credits.
     fn usage(&self, spent: u64) -> u64 {
         (self.carried + spent).saturating_sub(self.credit + self.raised)
     }
 }
 
 impl StrictCounter {
-    /// Counts a request in a window as admitted or refused, as the verdict says. Returns whether a record is due.
+    /// Counts a request as admitted or refused in the window at index `at`. Returns whether the window's lease has to
+    /// be renewed on the disk.
     #[inline]
     fn count(&mut self, at: usize, verdict: &mut Verdict) -> bool {
         let permits = &mut self.windows[at];
@@ -102,7 +104,8 @@ impl StrictShard {
     pub(super) fn hit(&mut self, limits: &[WindowLimit], now_ms: u64, outcome: &mut StrictHitOutcome) -> Verdict {
         let mut verdict = Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
         let rooms: SmallVec<[_; 6]> = limits.iter().map(|limit| self.room(limit)).collect();
-        // Of several reasons for a refusal, the client is shown those that last until the end of a window.
+        // If a limit is used up, only the used-up limits are reported as reached. Their refusal lasts until the end of
+        // the window, while a missing permit may arrive soon.
         let is_used_up = rooms.contains(&Ok(Room::UsedUp));
         for (limit, room) in limits.iter().zip(rooms) {
             match room {
@@ -128,8 +131,8 @@ impl StrictShard {
         verdict
     }
 
-    /// Does what `hit` does in the most frequent case, with one look at the counter: the only limit is unchanged and has
-    /// a permit. `None`: nothing was changed, and `hit` has to decide.
+    /// The fast path of `hit`, for a request with a single limit that is unchanged and has a permit. `None`: nothing
+    /// was changed, and `hit` has to decide.
     #[inline]
     pub(super) fn hit_usual(&mut self, limit: &WindowLimit, now_ms: u64) -> Option<Verdict> {
         let (WindowLimit { subject, window, .. }, key) = (*limit, limit.key());
@@ -162,9 +165,9 @@ impl StrictShard {
         Some(verdict)
     }
 
-    /// Returns a channel for each limit that has no permit now but may get one soon. Empty if the request can be
-    /// decided: it has all permits, or one limit refuses it in any case. Without `awaits_permits`, it waits only for
-    /// the disk.
+    /// Returns a channel for each limit that has no usable permit now but may get one soon. Empty if the request can be
+    /// decided: it has all permits, or one limit refuses it in any case. If `awaits_permits` is false, the request
+    /// waits only for permits that the node has and the disk has not recorded yet.
     pub(super) fn changes_to_await(
         &mut self,
         limits: &[WindowLimit],
@@ -190,7 +193,7 @@ impl StrictShard {
         changes
     }
 
-    /// Gives the window of a request its limit, and returns whether that admits the request.
+    /// Opens the request's window if necessary, applies the limit to it, and returns whether a permit can be spent.
     pub(super) fn room(&mut self, limit: &WindowLimit) -> Result<Room, OpenError> {
         let (WindowLimit { subject, window, .. }, key) = (*limit, limit.key());
         if limit.base_permits() == 0 {
@@ -218,8 +221,8 @@ impl StrictShard {
         })
     }
 
-    /// Whether the limit was lowered in this window, and the connected peers have not confirmed that they have no debts.
-    /// The escrow then sends them an inquiry.
+    /// Whether the limit was lowered in this window, and the connected peers have not confirmed that none of them has
+    /// overspent. Records the lowering in the counter, so that the escrow task queries the peers.
     fn is_unsettled(&mut self, limit: &WindowLimit) -> bool {
         let period = limit.window.period.unshifted();
         let lowering = self.lowerings.get(&(limit.subject.family, period, limit.configured)).copied();
@@ -236,7 +239,8 @@ impl StrictShard {
         true
     }
 
-    /// Returns the channel on which a request waits for a permit, or for its record; `None` if it cannot get one.
+    /// Returns the channel on which a request waits for a permit, or with `has_permit` for the disk to record the
+    /// permit. `None` if no permit can arrive, or if too many requests wait already.
     fn await_permit(
         &mut self,
         limit: &WindowLimit,
@@ -275,7 +279,7 @@ impl StrictShard {
         }
     }
 
-    /// Adds a counter to the changed ones, unless it is among them.
+    /// Adds a counter to `changed`, unless it is listed there already.
     pub(super) fn list_changed(&mut self, key: u64, period: AnyPeriod, outcome: &mut StrictHitOutcome) {
         if self.counters.get_mut(&key).is_some_and(|counter| !std::mem::replace(&mut counter.is_listed, true)) {
             self.changed.push((key, period));

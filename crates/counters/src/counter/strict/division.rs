@@ -1,4 +1,4 @@
-//! Divides, counts and cancels the permits of a process that goes on running.
+//! Splits, inspects and cancels the permits of a running process, to rebalance shares and to reclaim lost permits.
 
 use tidegate_base::lock::Lock;
 
@@ -11,8 +11,10 @@ use crate::counter::strict::share::Share;
 use crate::counter::strict::{StrictCounters, by_shard};
 
 impl StrictCounters {
-    /// Replaces the inherited shares, and those of the schedule before `until_s`, with `kept`. Returns the shares
-    /// `given` with their part of each open window. The two must be disjoint parts of what they replace.
+    /// Splits this node's shares in the windows before `until_s`: the node keeps `kept`, and `given` goes to a peer.
+    /// Returns `given` with its part of the permits of each open window.
+    ///
+    /// `kept` and `given` must be disjoint parts of the node's inherited and scheduled shares, which they replace.
     #[doc(hidden)]
     pub fn divide(&self, until_s: u64, kept: &[InheritedShare], given: Vec<InheritedShare>) -> SavedPermits {
         let mut part = SavedPermits { inherited: given, ..SavedPermits::default() };
@@ -60,8 +62,9 @@ impl StrictCounters {
         }
     }
 
-    /// Visits each open window with its key, the number of permits that it has less than `shares` give it, and its
-    /// admitted requests. Reserved permits count as unspent, because they may be returned.
+    /// Calls `visit` for each open window with the key, the window, its deficit and its admitted requests. The deficit
+    /// is the permits that `shares` give the window, minus its unspent ones. Reserved permits count as unspent, because
+    /// they may be returned.
     #[doc(hidden)]
     pub fn visit_deficits(&self, shares: &[InheritedShare], mut visit: impl FnMut(u64, AnyWindow, i64, u64)) {
         for shard in &self.shards {
@@ -79,10 +82,10 @@ impl StrictCounters {
     }
 }
 
-/// Returns the part of a window's balance that goes with the shares `given`.
+/// Returns the part of a window's unspent permits that moves to a peer with the shares `given`; negative for a debt.
 ///
-/// A debt is divided so that both parts are paid by the same raise of the limit. Otherwise one node could spend what a
-/// raise gives it while the other still has a debt.
+/// A debt is split so that both parts reach 0 at the same higher limit. Otherwise, after a raise of the limit, one node
+/// could spend its new permits while the other still has a debt.
 fn given_balance(permits: &WindowPermits<AnyPeriod>, kept: &[InheritedShare], given: &[InheritedShare]) -> i64 {
     if given.iter().all(|share| share.in_window(permits.window) == Share::EMPTY) {
         return 0;

@@ -1,7 +1,10 @@
-//! Families of counters, by which a process that follows a crash recognises the limits that are new.
+//! Families of counters, which let a process tell after a crash which strict limits may have spent permits.
 //!
-//! A family consists of the counters whose subjects are hashed with the same two ids: the route and the service of a
+//! A *family* consists of the counters whose subjects are hashed with the same two ids: the route and the service of a
 //! plugin, or its namespace. Plugins of different families never share a counter.
+//!
+//! A family is *recorded* on the disk before it spends a permit. So a crash loses the open windows only in the recorded
+//! families, and a limit that is new gets its full share.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -12,10 +15,11 @@ use crate::counter::calendar::AnyWindow;
 use crate::counter::keys::key_of;
 use crate::counter::strict::saved::LostWindows;
 
-/// Maximum number of recorded pairs of a family and a period. Beyond it, all count as recorded.
+/// Maximum number of recorded pairs of a family and a period. Beyond this number, every family counts as recorded.
 const RECORDED_MAX: usize = 1_024;
 
-/// The hash of the two ids of a family. It is stored and sent to peers.
+/// Identifies a family: all counters whose subjects are hashed with the same route and service ids. The value is the
+/// hash of these two ids; it is stored and sent to peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CounterFamily(pub u64);
 
@@ -27,20 +31,20 @@ pub struct StrictSubject {
     pub family: CounterFamily,
 }
 
-/// The families and periods whose permits the processes on one disk may spend or give.
+/// The counter families and periods that are recorded on this node's disk. Only their permits may be spent or given.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedFamilies {
     /// Whether every family counts as recorded.
     has_all: bool,
     /// One key for each family and unshifted period, the oldest first.
     keys: Vec<u64>,
-    /// Number of `keys` at the last crash. These have lost the windows `lost`.
+    /// Length of `keys` at the last crash. The first `lost_len` keys have no base permits in the windows `lost`.
     lost_len: usize,
     lost: LostWindows,
 }
 
 impl CounterFamily {
-    /// Stands for any family.
+    /// A family that is not known. It is treated as if it could be any family.
     pub const UNKNOWN: Self = Self(0);
 
     /// Returns the family of the subjects that `Counters::subject` hashes with these ids.
@@ -69,8 +73,9 @@ impl RecordedFamilies {
         }
     }
 
-    /// Records that these windows are lost in the recorded families. Returns `false`, and changes nothing, if they are
-    /// lost in all families instead.
+    /// Records that the families recorded so far get no base permits in `windows`, after a crash. Returns `false`, and
+    /// changes nothing, if there is no list of families; the caller must then treat the windows as lost in all
+    /// families.
     pub fn lose(&mut self, windows: LostWindows) -> bool {
         let is_known = !self.has_all && !self.keys.is_empty();
         if is_known {
@@ -79,7 +84,7 @@ impl RecordedFamilies {
         is_known
     }
 
-    /// Returns the windows that are lost in some families.
+    /// Returns the windows that are lost in the families that were recorded before the last crash.
     pub fn lost(&self) -> LostWindows {
         self.lost
     }

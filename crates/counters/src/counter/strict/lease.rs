@@ -1,8 +1,9 @@
 //! Leases: in windows of an hour and longer, a counter spends and gives only as many permits as the disk has recorded.
 //!
-//! A *record* is a `SavedWindow` in which the permits that this node expects to spend next, its *lease*, count as
-//! given. The next record is due when half of the lease is used, so steady requests do not wait for it. A window
-//! without a record spends nothing, and so loses nothing in a crash. `tidegate_limits::escrow` has the records written.
+//! A *lease* is the batch of permits that this node expects to spend next. A *record* is a `SavedWindow` on the disk in
+//! which the lease already counts as given away, so a crash loses at most the lease. The next record is due when half
+//! of the lease is used, so steady requests do not wait for the disk. A window without a record spends nothing, and so
+//! loses nothing in a crash. `tidegate_limits::escrow` writes the records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,11 +18,12 @@ use crate::counter::strict::account::WindowPermits;
 use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedPermits, SavedWindow};
 use crate::counter::strict::shard::{ShardLeases, StrictCounter, StrictShard, inherited_permits};
 
-/// A lease is the limit divided by this, and at least 1.
+/// A lease, the most permits that a crash loses in a window, is normally the limit divided by this, and at least 1.
 const LEASE_DIVISOR: u64 = 100;
 
 impl StrictCounters {
-    /// Makes permits need records. Returns what is notified when one is due.
+    /// Turns leases on: permits of long windows must be recorded on the disk before they are spent. Returns the
+    /// `Notify` that is signalled when a record has to be written.
     #[doc(hidden)]
     pub fn require_records(&self) -> Arc<Notify> {
         let wake = Arc::new(Notify::new());
@@ -31,7 +33,8 @@ impl StrictCounters {
         wake
     }
 
-    /// Returns the records that are due, or with `is_whole` those of all windows. Permits need records afterwards.
+    /// Returns the lease records to write to the disk: those that are due, or with `is_whole` those of all long
+    /// windows. Also turns leases on.
     #[doc(hidden)]
     pub fn take_records(&self, is_whole: bool) -> SavedPermits {
         let mut records = SavedPermits::default();
@@ -39,7 +42,8 @@ impl StrictCounters {
         records
     }
 
-    /// Lets the counters use the last result of `take_records`, which is on the disk.
+    /// Confirms that the last result of `take_records` is on the disk, so that the counters may spend the leased
+    /// permits.
     #[doc(hidden)]
     pub fn confirm_records(&self) {
         for shard in &self.shards {
@@ -53,7 +57,8 @@ impl StrictCounters {
         }
     }
 
-    /// Lets the counters spend without records, because the disk has none from which a later process could continue.
+    /// Turns leases off, so that permits are spent without a write. For use when the disk has no records from which a
+    /// later process could continue.
     #[doc(hidden)]
     pub fn waive_records(&self) {
         for shard in &self.shards {
@@ -63,7 +68,8 @@ impl StrictCounters {
         }
     }
 
-    /// Whether the disk has recorded all that a window has spent and given, or need not.
+    /// Whether the record on the disk covers all permits that a window has spent and given. True if the window needs no
+    /// record.
     #[doc(hidden)]
     pub fn is_recorded(&self, key: u64, window: AnyWindow) -> bool {
         self.shard_by(key, window.period).is_recorded(key, window, 0)
@@ -71,7 +77,7 @@ impl StrictCounters {
 }
 
 impl StrictShard {
-    /// Whether the disk permits a window to spend `more` permits.
+    /// Whether the record on the disk covers `more` further permits of a window. True if the window needs no record.
     pub(super) fn is_recorded(&self, key: u64, window: AnyWindow, more: u64) -> bool {
         let is_covered = |counter: &StrictCounter| {
             let mut windows = counter.windows.iter().zip(counter.lease.recorded);
@@ -80,20 +86,21 @@ impl StrictShard {
         !self.leases.is_on || !window.period.is_lasting() || self.counters.get(&key).is_some_and(is_covered)
     }
 
-    /// Whether a record of a counter is due or being written.
+    /// Whether a write of the counter's lease to the disk is queued or in progress.
     pub(super) fn is_recording(&self, key: u64) -> bool {
         let ShardLeases { is_on, due, writing, .. } = &self.leases;
         *is_on && (due.contains(&key) || writing.iter().any(|(other, ..)| *other == key))
     }
 
-    /// Requests the next record of a window if it is due.
+    /// Queues a write of the counter's lease to the disk, if the lease of `window` needs renewal.
     pub(super) fn renew_lease(&mut self, key: u64, window: AnyWindow) {
         if self.window_mut(key, window).is_some_and(|(counter, at)| counter.is_record_due(at)) {
             self.request_record(key, window.period);
         }
     }
 
-    /// Requests the next record of a counter.
+    /// Queues a write of the counter's lease to the disk. Does nothing if leases are off or the period is below an
+    /// hour.
     pub(super) fn request_record(&mut self, key: u64, period: AnyPeriod) {
         let Some(counter) = self.counters.get_mut(&key).filter(|_| self.leases.is_on && period.is_lasting()) else {
             return;
@@ -117,7 +124,7 @@ impl StrictShard {
             counter.lease.is_due = false;
             for (at, permits) in counter.windows.iter().enumerate().filter(|(_, it)| it.window.period.is_lasting()) {
                 let record = WindowPermits { given: permits.given + counter.lease_len(permits), ..*permits };
-                // Until the write is confirmed, the disk may have either record.
+                // Until the write is confirmed, the disk may have the old or the new record, so the lower one applies.
                 counter.lease.recorded[at] = counter.lease.recorded[at].min(used(&record));
                 self.leases.writing.push((key, permits.window, used(&record)));
                 records.windows.push(SavedWindow::new(key, &record));
@@ -127,7 +134,8 @@ impl StrictShard {
 }
 
 impl StrictCounter {
-    /// Whether less than half of the lease of a window is left, or more than the whole.
+    /// Whether the lease of the window at index `at` must be written again: less than half of it is left, or the disk
+    /// allows more than a whole lease. False if a write is already queued.
     pub(super) fn is_record_due(&self, at: usize) -> bool {
         let permits = &self.windows[at];
         permits.window.period.is_lasting() && !self.lease.is_due && {
@@ -137,7 +145,8 @@ impl StrictCounter {
         }
     }
 
-    /// Returns the lease of a window. It is greater than usual if one reservation, or the waiting requests, need more.
+    /// Returns the number of permits to lease for a window. It exceeds the usual part of the limit if one reservation,
+    /// or the waiting requests, need more. It is 0 if no request has used the counter.
     fn lease_len(&self, permits: &WindowPermits<AnyPeriod>) -> u64 {
         let needed = self.lease.claim.max(self.awaited()).min(permits.spare());
         if self.lease.claim == 0 { 0 } else { (permits.limit / LEASE_DIVISOR).max(needed).max(1) }
@@ -145,8 +154,9 @@ impl StrictCounter {
 }
 
 impl SavedPermits {
-    /// Returns the permits that a process continues with, given the records of one that has crashed, oldest first. It
-    /// inherits the `own` shares of that process, and has none of the `unrecorded` windows. `None`: a record is invalid.
+    /// Computes the permits with which a process continues after a crash. `self` has the lease records of the crashed
+    /// process, oldest first, and `own` has its shares. The shares give no permits in the `unrecorded` windows. Returns
+    /// `None` if a record is invalid.
     #[doc(hidden)]
     pub fn after_crash(self, own: &[InheritedShare], unrecorded: LostWindows, now_s: u64) -> Option<Self> {
         let mut latest = BTreeMap::new();

@@ -1,4 +1,8 @@
-//! Limits that were lowered within a window. `tidegate_limits::escrow` finds them, and settles the debts that they cause.
+//! *Lowerings*: strict limits that were reduced while a window was open.
+//!
+//! A node that has already spent more than its share of the new limit has a *debt*, and its peers have that many
+//! permits too many. So the window admits nothing until its *settlement* is complete: all connected peers have
+//! confirmed that they have no debt. `tidegate_limits::escrow` detects lowerings and queries the peers.
 
 use std::collections::HashMap;
 
@@ -15,12 +19,12 @@ pub struct ConfiguredLimit {
     /// Id of the plugin entity.
     pub plugin: Uuid,
     pub family: CounterFamily,
-    /// A shifted period stands for all shifts of it.
+    /// The period. A billing period stands for the same unit with any time zone and start day.
     pub period: AnyPeriod,
     pub limit: u64,
 }
 
-/// A limit that is lower than one which its counters may have had.
+/// A configuration change to a limit that is lower than one which its counters may have had before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lowering {
     pub to: ConfiguredLimit,
@@ -28,20 +32,21 @@ pub struct Lowering {
     pub at_ms: u64,
 }
 
-/// The lowerings by the family, the unshifted period and the number of their limit.
+/// The lowered limits, by family, unshifted period and new value of the limit.
 pub type Lowerings = HashMap<(CounterFamily, AnyPeriod, u64), Lowering, FixedState>;
 
-/// What a lowering means for one window of a counter.
+/// The progress of checking, after a limit was lowered, that no peer has overspent in one window of a counter.
 #[derive(Default)]
 pub(super) struct Settlement {
     pub window_number: u32,
-    /// The latest lowering that a request has met.
+    /// The latest lowering that applied to a request in this window.
     pub lowering: Option<Lowering>,
-    /// The limit that this request gave to the window.
+    /// The window's limit under `lowering`, including credits and carried-over counts.
     pub limit: u64,
     /// Whether all peers have confirmed since `lowering` that they have no debt.
     pub is_complete: bool,
-    /// The window gets no higher limit than this, because a peer relies on the debt not growing.
+    /// Upper bound of the window's limit. It is set when this node answers a peer's query about debts, so that late
+    /// requests under the old limit cannot add to its debt.
     pub ceiling: Option<u64>,
 }
 

@@ -1,23 +1,23 @@
 //! Counters of limits with `Consistency::Strict`: the whole cluster never admits more than the limit.
 //!
-//! Each node may admit as many requests as it has permits. In each window of a counter it begins with its share of the
-//! limit, and it can give permits to peers and receive some. `tidegate_limits::escrow` moves the permits between nodes;
-//! its documentation proves that no limit is exceeded. That proof relies on seven properties of this module:
+//! A request spends a *permit*. A node that *opens* a window of a counter gets *base permits*: its *share* of the
+//! limit. Nodes give permits to each other; one that has used more than it has is in *debt*. A share is *lost* in
+//! windows whose permits may be spent already, as after a crash. `family`, `lease`, `lowering` and `carry` define
+//! further terms. `tidegate_limits::escrow` moves the permits. Its proof that no limit is exceeded relies on these
+//! properties:
 //!
 //! - A window that was dropped, or that is older than the two windows a counter keeps, is never opened again.
 //! - A window that starts at or after `ShareSchedule::until_s`, or is longer than `set_longest` permits, is not opened.
-//! - A window has the base permits of its latest limit. What was spent or given stays so when the limit changes.
+//! - A window has the base permits of its latest limit. Spent and given permits are unchanged by a new limit.
 //! - No permit is spent or given unless `set_families` has recorded the family of its counter.
 //! - A request returns reserved permits at most once, and only to the window from which it took them. After a
 //!   zero-downtime restart, the successor has that window (`predecessors`).
 //! - With leases, no permit of a long window is spent unless the disk has recorded it (`lease`).
 //! - After `close`, no permit is spent or given.
 //!
-//! All numbers of a counter, and the schedule, are changed under one lock per shard, so no permit can be spent twice.
-//! Strict limits do not use atomics as other limits do, because five numbers change together here.
-//!
-//! Memory is bounded: the number of strict counters follows from `CounterOptions::capacity`. When the table
-//! is full, further subjects are refused; no counter is evicted.
+//! All numbers of a counter, and the schedule, change under one lock per shard, so no permit can be spent twice.
+//! Atomics would not do, because five numbers change together. The number of counters follows from
+//! `CounterOptions::capacity`. When the table is full, further subjects are refused; no counter is evicted.
 
 pub mod share;
 
@@ -101,9 +101,9 @@ pub struct StrictCounters {
     has_changes: AtomicBool,
     /// Whether the next change has to call `wakeup`.
     sleeping: AtomicBool,
-    /// Length in seconds of the longest window that a request needed and that may not be opened yet; 0 if there is none.
+    /// Length in seconds of the longest window that a request needed and that may not be opened yet; 0 if none.
     early_length_s: AtomicU64,
-    /// Number of requests that were refused after they had waited for the whole of their time.
+    /// Number of requests that were refused because their wait for a permit timed out.
     timed_out: AtomicU64,
     /// Cluster time in ms until which requests wait longer, because a node restarts.
     restart_until_ms: AtomicU64,
@@ -129,12 +129,12 @@ impl StrictCounters {
         }
     }
 
-    /// Returns strict counters whose counts can carry over to these estimated ones and back.
+    /// Creates strict counters linked to `estimated`, so that a window keeps its count if its consistency changes.
     pub(super) fn beside(estimated: Arc<EstimatedCounters>, credit: CreditLookup, capacity: usize) -> StrictCounters {
         StrictCounters { carryover: Carryover::new(estimated, credit), ..StrictCounters::new(capacity) }
     }
 
-    /// Returns the number of requests that `retry` has refused because their time was over, while the node had its share.
+    /// Returns the number of requests whose wait for a permit timed out, except while the node awaited its share.
     pub fn timed_out(&self) -> u64 {
         self.timed_out.load(Ordering::Relaxed)
     }
@@ -147,8 +147,8 @@ impl StrictCounters {
         }
     }
 
-    /// Sets the length in seconds of the longest windows that may be opened, and adds windows in which the schedule
-    /// gives no permits. Waiting requests notice it at the next `set_schedule`.
+    /// Sets the length in seconds of the longest window that may be opened, and adds `lost` to the windows in which
+    /// this node gets no base permits. Waiting requests are woken only by the next `set_schedule`.
     pub fn set_longest(&self, longest_s: u64, lost: LostWindows) {
         for shard in &self.shards {
             let mut shard = shard.locked();
@@ -156,19 +156,19 @@ impl StrictCounters {
         }
     }
 
-    /// Sets the families whose permits may be spent and given. Waiting requests notice it at the next `set_schedule`.
+    /// Sets the counter families whose permits may be spent and given. Only `set_schedule` wakes waiting requests.
     pub fn set_families(&self, families: &RecordedFamilies) {
         let families = Arc::new(families.clone());
         self.shards.iter().for_each(|shard| shard.locked().families = families.clone());
     }
 
-    /// Sets the limits under which a counter admits nothing until `settle` is called for it.
+    /// Sets the recently lowered limits. A counter under one of them admits nothing until `settle` is called for it.
     pub fn set_lowerings(&self, lowerings: &Lowerings) {
         let lowerings = Arc::new(lowerings.clone());
         self.shards.iter().for_each(|shard| shard.locked().lowerings = lowerings.clone());
     }
 
-    /// Returns the lowering for which the requests in a window wait, and the limit that they give to the window.
+    /// Returns the lowering of a limit that blocks a window until `settle` is called, and the window's new limit.
     pub fn unsettled(&self, key: u64, window: Window<AnyPeriod>) -> Option<(Lowering, u64)> {
         let shard = self.shard_by(key, window.period);
         let settlement =
@@ -177,7 +177,7 @@ impl StrictCounters {
         Some((settlement.lowering.filter(is_current)?, settlement.limit))
     }
 
-    /// Records that no peer has a debt in a window after this lowering.
+    /// Unblocks a window after its limit was lowered: the peers have confirmed that none of them has overspent.
     pub fn settle(&self, key: u64, window: Window<AnyPeriod>, lowering: Lowering) {
         if let Some((counter, _)) = self.shard_by(key, window.period).window_mut(key, window) {
             let settlement = counter.settlement(window);
@@ -187,7 +187,7 @@ impl StrictCounters {
         }
     }
 
-    /// Sets the highest limit that an open window may get from now on.
+    /// Sets an upper bound for the limit of an open window; `None` removes the bound.
     pub fn set_ceiling(&self, key: u64, window: Window<AnyPeriod>, ceiling: Option<u64>) {
         if let Some((counter, _)) = self.shard_by(key, window.period).window_mut(key, window) {
             counter.settlement(window).ceiling = ceiling;
@@ -210,18 +210,18 @@ impl StrictCounters {
         self.shard_by(key, period).counters.get(&key).map_or(CounterFamily::UNKNOWN, |counter| counter.family)
     }
 
-    /// Whether this node has lost its share in a window of a family, and has inherited none.
+    /// Whether this node has lost its share in a window, as after a crash, and has inherited none from a peer.
     pub fn is_lost(&self, family: CounterFamily, window: Window<AnyPeriod>) -> bool {
         self.shards.iter().any(|shard| shard.locked().own_share(family, window).is_none())
             && self.inherited().iter().all(|share| share.in_window(window) == Share::EMPTY)
     }
 
-    /// Makes the counts of strict limits and of others carry over to each other.
+    /// Enables `carry`: from now on, a window keeps its count when a limit becomes strict or ceases to be strict.
     pub fn carry_counts_over(&self) {
         self.carryover.turn_on();
     }
 
-    /// Returns the strict counter whose admitted requests the estimated counter with this key counts, if there is one.
+    /// The reverse of `twin_of`: returns the strict counter whose requests the estimated counter `key` also counts.
     pub fn counted_by(&self, key: u64, period: AnyPeriod) -> Option<StrictReading<AnyPeriod>> {
         self.read(key ^ TWIN_MASK, period).filter(|reading| reading.windows.iter().any(|permits| permits.limit > 0))
     }
@@ -231,13 +231,13 @@ impl StrictCounters {
         key ^ TWIN_MASK
     }
 
-    /// Returns the windows in which the schedule gives no permits to some or all counters, whatever their family is.
+    /// Returns the windows in which this node has lost its share in at least one shard, for counters of every family.
     pub fn lost(&self) -> LostWindows {
         self.shards.iter().fold(LostWindows::default(), |lost, shard| lost.union(shard.locked().lost))
     }
 
-    /// Gives up the shares in all windows that may be open, unless none is. To be called before subjects get other
-    /// hashes, because each subject then has new counters.
+    /// Gives up this node's shares in all windows that may be open, unless there are no counters. Call it before the
+    /// hash key changes: each subject then gets new counters, which would get the same base permits again.
     pub fn lose_open_windows(&self) {
         if self.stats().counters > 0 {
             for shard in &self.shards {
@@ -248,7 +248,7 @@ impl StrictCounters {
         }
     }
 
-    /// Sets whether requests without a permit wait for one.
+    /// Sets where missing permits may come from, and thereby whether requests wait for them.
     pub fn set_prospect(&self, prospect: PermitProspect) {
         for shard in &self.shards {
             shard.locked().set_prospect(prospect);
@@ -265,7 +265,7 @@ impl StrictCounters {
         self.shard_by(key, window.period).set_exhausted(key, window, is_exhausted);
     }
 
-    /// Takes all permits out. Afterwards, every request is refused and no permit is given.
+    /// Removes and returns all permits when the process stops. Afterwards, no permit is spent or given.
     pub fn close(&self) -> SavedPermits {
         let mut saved = SavedPermits::default();
         for shard in &self.shards {
@@ -275,8 +275,8 @@ impl StrictCounters {
         saved
     }
 
-    /// Takes the permits that `close` returned in the previous process, before any window is opened. `until_s` is that
-    /// of its schedule. Where the table has no room for them, the shares in windows before `until_s` are lost.
+    /// Restores the permits that `close` returned in the previous process, before any window is opened. `until_s` is
+    /// from that process's schedule. If the permits are invalid or do not fit, the shares before `until_s` are lost.
     pub fn restore(&self, saved: &SavedPermits, until_s: u64) {
         let Some(windows) = by_shard(saved) else {
             return self.shards.iter().for_each(|shard| shard.locked().lose(until_s));
@@ -287,8 +287,8 @@ impl StrictCounters {
         self.take_back_early_returns();
     }
 
-    /// Adds the permits of a peer that has stopped. Its own shares must be among `saved.inherited`. Returns `false`,
-    /// and adds nothing, if they are invalid.
+    /// Adds the permits of a peer that has stopped. The peer's own shares must be among `saved.inherited`. Returns
+    /// `false`, and adds nothing, if a saved window is invalid.
     pub fn inherit(&self, saved: &SavedPermits) -> bool {
         let Some(windows) = by_shard(saved) else { return false };
         let limited = |share: &InheritedShare| InheritedShare { ended_s: share.ended_s.max(saved.ended_s), ..*share };
@@ -299,7 +299,7 @@ impl StrictCounters {
         true
     }
 
-    /// Returns the inherited shares that apply to all counters.
+    /// Returns the shares taken over from other processes, as far as every shard has them.
     pub fn inherited(&self) -> Vec<InheritedShare> {
         let mut shares = self.shards.first().map(|shard| shard.locked().inherited.clone()).unwrap_or_default();
         for shard in &self.shards {

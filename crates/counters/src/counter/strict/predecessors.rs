@@ -1,7 +1,7 @@
-//! The permits that running requests took before a zero-downtime restart, or from the successor after it.
+//! Permits that are reserved by requests in a *predecessor*: a process that drains after a zero-downtime restart.
 //!
-//! The successor has these permits as admitted. While the requests run, it also counts them as reserved. When a request
-//! ends, its draining process passes the unused part on as `ReturnedPermits`, which the successor takes back.
+//! The successor counts these permits as admitted, and while the requests run also as reserved. When a request ends,
+//! the predecessor sends the result as `ReturnedPermits`, and the successor takes back the unused permits.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use crate::counter::strict::account::{ReturnedPermits, STRICT_LIMIT_MAX};
 use crate::counter::strict::decision::StrictHitOutcome;
 use crate::counter::strict::shard::StrictShard;
 
-/// The ends of reservations in a process whose permits have gone to its successor. It passes between releases, and must be
-/// taken back at most once.
+/// The reservations that ended in a draining process after its permits went to its successor. Pass the value to
+/// `take_back` at most once. The successor may be of another release, so the serialized form must stay compatible.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PermitReturns(Vec<ReturnedPermits>);
 
@@ -27,19 +27,20 @@ impl PermitReturns {
 }
 
 impl StrictCounters {
-    /// Removes and returns what requests have given back since `close`.
+    /// Removes and returns the reservations that have ended since `close`, to be sent to the successor.
     #[doc(hidden)]
     pub fn take_returns(&self) -> PermitReturns {
         PermitReturns(self.shards.iter().flat_map(|shard| std::mem::take(&mut shard.locked().returned)).collect())
     }
 
-    /// Takes back what the requests of a predecessor have not used.
+    /// Makes the permits available again that requests in a draining process reserved and did not use.
     #[doc(hidden)]
     pub fn take_back(&self, PermitReturns(returns): PermitReturns) {
         let mut outcome = StrictHitOutcome::default();
         for returned in returns {
             let mut shard = self.shard_of(returned.subject);
-            // The permits of the predecessor are restored only after the first write of this process.
+            // The window may not be open yet: `restore` runs only after the first disk write of this process. Keep the
+            // return until then.
             if !shard.end_reservation(returned, &mut outcome) {
                 shard.returned.push(returned);
             }
@@ -47,7 +48,8 @@ impl StrictCounters {
         self.report(outcome);
     }
 
-    /// Replaces the permits that requests in other processes hold. Both maps are by subject and window.
+    /// Updates the permits that requests in draining processes have reserved, from `before` to `after`. Both maps are
+    /// keyed by subject and window.
     pub(crate) fn replace_lent(
         &self,
         before: &BTreeMap<(u64, AnyWindow), u64>,
@@ -69,7 +71,8 @@ impl StrictCounters {
         }
     }
 
-    /// Ends the reservation of a request that another process continues. The permits stay admitted.
+    /// Removes `amount` from this process's reservations, because a request in another process holds the permits from
+    /// now on. They still count as admitted.
     pub(crate) fn pass_on(&self, subject: u64, window: AnyWindow, amount: u64) {
         let mut shard = self.shard_of(subject);
         if let Some((counter, _)) = shard.window_mut(key_of(subject, window.period), window)
@@ -79,7 +82,7 @@ impl StrictCounters {
         }
     }
 
-    /// Takes back the returns that have arrived before their windows were open.
+    /// Applies the returned permits that arrived from a draining process before `restore` had opened their windows.
     pub(super) fn take_back_early_returns(&self) {
         self.take_back(self.take_returns());
     }

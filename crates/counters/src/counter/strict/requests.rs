@@ -64,9 +64,9 @@ impl StrictCounters {
         verdict
     }
 
-    /// Decides a request like `hit`, unless it lacks a permit that it may get soon. Without `awaits_permits`, the request
-    /// waits only if it has all permits, and the disk has not recorded them yet. With `is_held`, the caller passes an
-    /// admitted request to `Counters::hold_rights`.
+    /// Decides a request like `hit`, but returns a wait if a missing permit may arrive soon. If `awaits_permits` is
+    /// false, the request waits only for the disk to record permits that the node has. If `is_held` is true, the caller
+    /// must pass an admitted request to `Counters::hold_rights`.
     pub fn try_hit<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: StrictSubject,
@@ -91,15 +91,16 @@ impl StrictCounters {
         verdict.ok_or_else(|| Box::new(PermitWait { subject, limits: limits.collect(), is_held, unix_ms, changes }))
     }
 
-    /// Decides a request again that has `waited`. It is decided as soon as it has its permits or cannot get them, and
-    /// after its time limit at the latest. If it has them then, it waits up to `RECORD_WAIT` longer for the disk.
+    /// Retries a request that has `waited` for permits. The request is decided as soon as it has its permits or cannot
+    /// get them, and at its time limit at the latest. If only the disk write is missing then, it waits up to
+    /// `RECORD_WAIT` longer.
     pub(crate) fn retry(
         &self,
         mut wait: PermitWait,
         deadline: &mut PermitDeadline,
         waited: Duration,
     ) -> Result<Verdict, Box<PermitWait>> {
-        // Otherwise the request would find itself among the waiting ones.
+        // Drop the receivers first. They count as waiting requests, so this request would compete with itself.
         wait.changes.clear();
         let unix_ms = deadline.arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
         let timeout = deadline.timeout.saturating_mul(self.wait_factor(deadline.arrival_ms));
@@ -121,7 +122,8 @@ impl StrictCounters {
         self.restart_until_ms.store(until_ms, Ordering::Relaxed);
     }
 
-    /// Returns the factor of the time limit of a request that waits at this time.
+    /// Returns the multiplier for the time limit of a wait that begins at `unix_ms`: `RESTART_FACTOR` while a node
+    /// restarts, else 1.
     pub(super) fn wait_factor(&self, unix_ms: u64) -> u32 {
         if self.cluster_ms(unix_ms) < self.restart_until_ms.load(Ordering::Relaxed) { RESTART_FACTOR } else { 1 }
     }
@@ -138,7 +140,8 @@ impl StrictCounters {
         self.shard_of(subject.hash).permits_with(limit.key(), limit.window, subject.family, limit.base_permits())
     }
 
-    /// Returns how many requests the reported counts leave of the base permits of a counter, and of its credits.
+    /// Returns how much of a strict limit is left in the cluster: `base_permits` plus credits, minus the reported
+    /// count.
     #[doc(hidden)]
     pub fn left(&self, key: u64, window: AnyWindow, base_permits: u64, now_ms: u64) -> u64 {
         let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
@@ -148,7 +151,7 @@ impl StrictCounters {
         base_permits.saturating_add(credit).saturating_sub(counted)
     }
 
-    /// Returns the credits of a counter that have permits of their own.
+    /// Returns the unused credits of a window whose permits were created separately from the base permits.
     #[doc(hidden)]
     pub fn credit(&self, key: u64, window: AnyWindow, now_ms: u64) -> u64 {
         let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));

@@ -1,8 +1,8 @@
 //! Requests that take many permits at once, and return those that they do not use.
 //!
-//! Reserved permits count as admitted, so they can be neither spent again nor given. A return lowers that number, in
-//! the window from which the permits came, and only while this process or its successor has the window open. Otherwise they
-//! stay spent.
+//! Reserved permits count as admitted, so they can be neither spent again nor given to a peer. Returning permits lowers
+//! `admitted` in the window from which they came. If neither this process nor its successor has that window open, the
+//! permits stay spent.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,15 +21,15 @@ use crate::counter::strict::shard::{OpenError, StrictShard};
 use crate::counter::strict::wait::ReservationWait;
 
 impl StrictCounters {
-    /// Returns the number of permits for which reservations wait; `None` unless requests to this node reserve permits
-    /// of the counter.
+    /// Returns the number of permits for which reservations wait; `None` if no request on this node has tried to
+    /// reserve permits of the counter.
     pub fn awaited(&self, key: u64, period: AnyPeriod) -> Option<u64> {
         let shard = self.shard_by(key, period);
         Some(shard.counters.get(&key)?.reserved.as_ref()?.awaited.load(Ordering::Relaxed))
     }
 
-    /// Takes `amount` permits. Returns their window, and whether the counter needs a name. The error has a wait if the
-    /// permits may come soon.
+    /// Reserves `amount` permits. Returns their window, and whether the counter needs a display name. If permits are
+    /// missing, the error contains a wait when they may arrive soon.
     pub(crate) fn reserve(
         &self,
         subject: StrictSubject,
@@ -47,8 +47,8 @@ impl StrictCounters {
         reserved.map(|needs_name| (limit.window, needs_name))
     }
 
-    /// Ends a reservation of `amount` permits in a window, of which the request has used `spent`. More than `amount`
-    /// takes further permits, or causes a debt.
+    /// Ends a reservation of `amount` permits in a window, of which the request has used `spent`. If `spent` exceeds
+    /// `amount`, the excess takes further permits, or becomes a debt.
     pub(crate) fn release(
         &self,
         subject: u64,
@@ -64,7 +64,7 @@ impl StrictCounters {
         let mut shard = self.shard_of(subject);
         match shard.window_mut(key, window).and_then(|(counter, _)| counter.reserved.as_mut()) {
             Some(permits) => permits.change(window, |reserved| reserved.saturating_sub(amount)),
-            // The permits were recorded as spent when they were taken, and no request waits for them.
+            // Nothing to return: all permits were used, and they have counted as admitted since they were taken.
             None if spent == amount => return,
             None => {}
         }
@@ -79,7 +79,7 @@ impl StrictCounters {
         self.report(outcome);
     }
 
-    /// Counts a refused reservation as demand.
+    /// Records a refused reservation. Its amount counts as demand when the node requests permits from peers.
     pub(crate) fn refuse(&self, subject: StrictSubject, limit: AnyLimit, amount: u64, unix_ms: u64) {
         let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1000);
         let key = key_of(subject.hash, limit.period);
@@ -141,7 +141,8 @@ impl StrictShard {
         let peers_may_give = !self.is_out_of_reach(limit.key(), limit.window, true);
         let is_recorded = self.is_recorded(limit.key(), limit.window, amount);
         let (counter, at) = self.window_mut(limit.key(), limit.window).ok_or(None)?;
-        // The window may have a lower ceiling than the limit that `balance` assumes.
+        // `balance` uses the configured limit, but `Settlement::ceiling` may have lowered the window's limit. So check
+        // the window's unspent permits too.
         let has_permits =
             matches!(room, Room::Permit | Room::Unrecorded) && amount <= free.min(counter.windows[at].spare());
         let may_come = amount <= left && (peers_may_give || reserved > 0);
@@ -163,7 +164,7 @@ impl StrictShard {
             Err(None)
         };
         self.renew_lease(limit.key(), limit.window);
-        // More than half of the lease may be left, and still be too little.
+        // `renew_lease` writes only when half of the lease is used, but this reservation may need more than is left.
         if has_permits && !is_recorded && !self.is_recording(limit.key()) {
             self.request_record(limit.key(), limit.window.period);
         }

@@ -9,10 +9,12 @@ use crate::counter::calendar::AnyWindow;
 use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowPermits};
 use crate::counter::strict::share::Share;
 
-/// All permits of a process, apart from those that its `ShareSchedule` gives it in windows that it has not opened.
+/// The permits of a process in serializable form: its open windows and its inherited shares. The base permits that its
+/// `ShareSchedule` gives in unopened windows are not included.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedPermits {
-    /// Windows that end no later than this Unix time in seconds may have been opened without being in `windows`.
+    /// Windows that end no later than this Unix time in seconds may have been opened and dropped, so they must not be
+    /// opened again.
     pub ended_s: u64,
     pub inherited: Vec<InheritedShare>,
     pub windows: Vec<SavedWindow>,
@@ -23,21 +25,22 @@ pub struct SavedPermits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedWindow(u64, u32, u32, [u64; 5]);
 
-/// The share that a stopped peer had in some windows. It applies to the counters that the peer had not opened.
+/// A share that this node has taken over from another process, such as a stopped peer, for a range of windows. It gives
+/// base permits in the counters that the other process had not opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InheritedShare {
     /// The share applies to windows that start at this Unix time in seconds or later, and before `until_s`.
     pub from_s: u64,
     pub until_s: u64,
-    /// `Share::bounds`.
+    /// The interval of the share, as `Share::bounds` returns it.
     pub bounds: (u32, u32),
     /// The share does not apply to these windows, nor to those that end no later than `ended_s`.
     pub lost: LostWindows,
     pub ended_s: u64,
 }
 
-/// The windows that start before `until_s` and are at most `length_s` long. A share gives no permits in them, because
-/// these may have been spent.
+/// The windows that start before `until_s` and are at most `length_s` long. A share gives no permits in these windows,
+/// because an earlier process may have spent the permits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostWindows {
     pub length_s: u64,
@@ -53,7 +56,7 @@ impl SavedPermits {
         self.windows.retain(|saved| saved.read().is_none_or(|(_, permits)| permits.window.start_s() < until_s));
     }
 
-    /// Returns the valid ones of the open windows.
+    /// Returns the saved windows, skipping invalid ones.
     #[doc(hidden)]
     pub fn open_windows(&self) -> impl Iterator<Item = AnyWindow> {
         self.windows.iter().filter_map(|saved| Some(saved.read()?.1.window))
@@ -66,7 +69,7 @@ impl SavedWindow {
         SavedWindow(key, permits.window.period.code(), permits.window.number, numbers)
     }
 
-    /// Returns a window that has these unspent permits under this limit, or with a negative number this debt.
+    /// Returns a saved window with `balance` unspent permits under `limit`. A negative `balance` is a debt.
     #[doc(hidden)]
     pub fn with_balance(key: u64, window: AnyWindow, limit: u64, balance: i64) -> SavedWindow {
         let none = WindowPermits { window, limit, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
@@ -96,14 +99,14 @@ impl InheritedShare {
         }
     }
 
-    /// Returns the part for the windows that start within these times; `None` if there is none.
+    /// Restricts the share to the windows that start within `starts`; `None` if no window remains.
     #[doc(hidden)]
     pub fn within(self, starts: Range<u64>) -> Option<Self> {
         let part = Self { from_s: self.from_s.max(starts.start), until_s: self.until_s.min(starts.end), ..self };
         (part.from_s < part.until_s).then_some(part)
     }
 
-    /// Returns the times at which every window of an hour or more may start that gets the share.
+    /// Returns the range of start times, in Unix seconds, in which the share applies to windows of an hour or more.
     #[doc(hidden)]
     pub fn lasting_starts(&self) -> Range<u64> {
         let lost_until_s = if self.lost.length_s > LostWindows::SHORT.length_s { self.lost.until_s } else { 0 };
@@ -118,8 +121,8 @@ impl InheritedShare {
         if applies { Share::from_bounds(self.bounds) } else { Share::EMPTY }
     }
 
-    /// Returns the parts of this share that remain when further windows are lost. The union of the lost windows would
-    /// lose more: the long windows of one until the later time of the other.
+    /// Returns this share without the windows `lost`, in up to two parts. Not `LostWindows::union`, which combines the
+    /// greater length with the later time, and so would lose windows that are in neither set.
     #[doc(hidden)]
     pub fn without(self, lost: LostWindows) -> impl Iterator<Item = Self> {
         let mut both = [self.lost, lost];
@@ -151,7 +154,7 @@ impl LostWindows {
         window.period.length_s() <= self.length_s && window.start_s() < self.until_s
     }
 
-    /// Returns windows that include both these and the others.
+    /// Returns the smallest `LostWindows` that contains both sets. It may contain further windows.
     #[must_use]
     pub fn union(self, other: LostWindows) -> LostWindows {
         LostWindows { length_s: self.length_s.max(other.length_s), until_s: self.until_s.max(other.until_s) }

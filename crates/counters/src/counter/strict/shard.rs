@@ -43,10 +43,11 @@ pub(crate) struct StrictShard {
     pub inherited: Vec<InheritedShare>,
     pub families: Arc<RecordedFamilies>,
     pub lowerings: Arc<Lowerings>,
-    /// Whether the permits were taken out, because the process stops.
+    /// Whether `close` has removed all permits, because the process stops.
     pub is_closed: bool,
     pub prospect: PermitProspect,
-    /// The unshifted periods in whose current windows the connected nodes lack shares, with the places of the peers.
+    /// The unshifted periods in whose current windows part of the limit belongs to no connected node. Each has the
+    /// combined size of the connected peers' shares, out of `SHARE_PLACES`.
     pub shortages: Vec<(AnyPeriod, u32)>,
     /// Whether all requests are refused, even if there are permits.
     pub suspended: bool,
@@ -58,11 +59,12 @@ pub(crate) struct StrictShard {
     pub(super) spent_at_peers: HashMap<(u64, AnyWindow), u64, FixedState>,
     /// The admitted permits that requests in draining processes may still return, by key and window.
     pub(super) lent: HashMap<(u64, AnyWindow), u64, FixedState>,
-    /// The ends of reservations whose windows are not open in this process: not yet, or no longer because it is closed.
+    /// Finished reservations whose windows are not open in this process. They wait for `restore`, or after `close` for
+    /// being sent to the successor.
     pub(super) returned: Vec<ReturnedPermits>,
     /// Counters that changed since they were last drained.
     pub changed: Vec<(u64, AnyPeriod)>,
-    /// For each class of periods, the end in Unix seconds of the newest window whose counter was freed. Windows that
+    /// For each `AnyPeriod::class`, the end in Unix seconds of the newest window whose counter was freed. Windows that
     /// end no later are not opened again.
     pub(super) dropped_until_s: [u64; 6],
     /// Wakes the requests that wait for their windows to open.
@@ -77,7 +79,8 @@ pub(super) struct StrictCounter {
     /// Newest first, at most two: clocks of nodes differ slightly, so a window may begin before the previous one has
     /// ended.
     pub windows: SmallVec<[WindowPermits<AnyPeriod>; WINDOWS_MAX]>,
-    /// Unknown until `StrictShard::set_limit` has found it recorded.
+    /// The counter's family. `UNKNOWN` until `StrictShard::set_limit` has checked that the family is recorded on the
+    /// disk.
     pub family: CounterFamily,
     /// Number of the newest window that was removed from `windows`.
     newest_dropped: Option<u32>,
@@ -103,25 +106,26 @@ pub(super) struct ReservedPermits {
     pub awaited: Arc<AtomicU64>,
 }
 
-/// The leases of one shard.
+/// The state of a shard's lease writes, which record permits on the disk before they are spent (see `lease`).
 #[derive(Default)]
 pub(super) struct ShardLeases {
-    /// Whether permits need a record.
+    /// Whether permits of long windows must be recorded on the disk before they are spent.
     pub is_on: bool,
-    /// Keys of the counters whose next record is due.
+    /// Keys of the counters whose lease has to be written to the disk.
     pub due: Vec<u64>,
-    /// The windows that are being written, each with its next `CounterLease::recorded`.
+    /// The windows of the write in progress, each with the value that `CounterLease::recorded` gets when it is
+    /// confirmed.
     pub writing: Vec<(u64, AnyWindow, u64)>,
-    /// Notified when the first record becomes due.
+    /// Notified when a key is added to `due`.
     pub wake: Arc<Notify>,
 }
 
-/// The lease of one counter.
+/// How many permits one counter may use before it needs another disk write (see `lease`).
 #[derive(Default)]
 pub(super) struct CounterLease {
-    /// For each of the counter's windows, the number of admitted and given permits that the disk permits.
+    /// For each window of the counter, the maximum of admitted plus given permits that the record on the disk allows.
     pub recorded: [u64; 2],
-    /// The permits that the latest request has claimed. A counter that has had none needs no lease.
+    /// Number of permits that the latest request asked for. 0 if there was no request; the counter then needs no lease.
     pub claim: u64,
     /// Whether the counter is in `ShardLeases::due`.
     pub is_due: bool,
@@ -130,8 +134,8 @@ pub(super) struct CounterLease {
 /// Why a window cannot be opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OpenError {
-    /// The window starts at or after `ShareSchedule::until_s`, is longer than `StrictShard::longest_s`, or its family
-    /// is not recorded.
+    /// The window starts at or after `ShareSchedule::until_s`, or is longer than `StrictShard::longest_s`, or the
+    /// counter's family is not recorded on the disk yet.
     NotYet,
     /// The window is older than those that the counter keeps, or it was dropped before, or the shard is closed.
     Past,
@@ -250,7 +254,7 @@ impl StrictShard {
     }
 
     /// Removes up to `wish` unspent permits, to be given to a peer. At least `need` of them remain, or half if that is
-    /// less. `None` if the window cannot be opened, or its family may not be recorded.
+    /// less. `None` if the window cannot be opened, or if the counter's family is not known to be recorded on the disk.
     pub fn give(&mut self, key: u64, window: AnyWindow, limit: u64, wish: u64, need: u64) -> Option<Donation> {
         self.open(key, window, limit.min(STRICT_LIMIT_MAX)).ok()?;
         let is_any_recorded = self.families.contains(CounterFamily::UNKNOWN, window.period);
@@ -306,7 +310,7 @@ impl StrictShard {
         Some((counter, at))
     }
 
-    /// Opens a window unless it is open, and gives it this limit, or its ceiling if that is lower. Returns its permits.
+    /// Opens a window unless it is open, and sets its limit, capped by `Settlement::ceiling`. Returns its permits.
     pub fn set_limit(
         &mut self,
         key: u64,
@@ -375,7 +379,7 @@ impl StrictShard {
         WindowPermits { limit, base, ..before }.plus(inherited(limit) - inherited(before.limit))
     }
 
-    /// Returns this node's share in a window; `None` if it is lost.
+    /// Returns this node's share in a window; `None` if the node has lost the share, for example in a crash.
     pub(super) fn own_share(&self, family: CounterFamily, window: AnyWindow) -> Option<Share> {
         let is_lost = self.lost.contains(window) || self.families.is_lost(family, window);
         (!is_lost).then(|| self.schedule.share(window.start_s()))
@@ -402,7 +406,7 @@ impl ReservedPermits {
         self.by_window.iter().find(|(number, _)| *number == window.number).map_or(0, |(_, reserved)| *reserved)
     }
 
-    /// Replaces the number of a window that is open.
+    /// Applies `change` to the number of reserved permits in an open window.
     pub fn change(&mut self, window: AnyWindow, change: impl FnOnce(u64) -> u64) {
         let reserved = change(self.in_window(window));
         self.by_window.retain(|(number, _)| *number != window.number);
@@ -422,7 +426,8 @@ impl StrictCounter {
         }
     }
 
-    /// Returns the settlement of a window, in place of that of another one.
+    /// Returns the `Settlement` of a window, creating it if necessary. A counter has only one, so that of another
+    /// window is dropped.
     pub fn settlement(&mut self, window: AnyWindow) -> &mut Settlement {
         self.settlement.take_if(|settlement| settlement.window_number != window.number);
         let new = || Box::new(Settlement { window_number: window.number, ..Settlement::default() });
@@ -443,7 +448,8 @@ impl StrictCounter {
         reserved.max(self.waiting_count())
     }
 
-    /// Adds a window, which must be newer than the older of two existing ones; that one is removed.
+    /// Adds a window. If the counter already has two, the older one is removed; the new window must be newer than that
+    /// one.
     fn open(&mut self, permits: WindowPermits<AnyPeriod>) {
         if self.windows.len() == WINDOWS_MAX
             && let Some(dropped) = self.windows.pop()

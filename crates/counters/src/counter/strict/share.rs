@@ -1,4 +1,5 @@
-//! Divides every limit into shares that add up to the limit exactly, by intervals on a cycle of 2^20 places.
+//! Divides every limit into shares that add up to the limit exactly. A share is an interval on a ring of 2^20
+//! positions, called *places*; the ring is called the *cycle*.
 //!
 //! The permits of a limit are numbered, and each number has a place on the cycle; consecutive numbers are far apart. A
 //! node's share is an interval, and its base permits are the permits whose places are in the interval. Example: a limit
@@ -12,12 +13,13 @@
 //! The limit times a weight, rounded down, would lose up to one permit per node: a limit of 20 over 35 nodes would
 //! admit nothing. Distributing the remainder by a rule would assign too many permits while nodes have different limits.
 
-/// Base-2 logarithm of the number of places: weights are exact to a millionth.
+/// Base-2 logarithm of the number of positions on the ring of shares. With 20, weights are exact to a millionth.
 pub const SHARE_PLACES_LOG2: u32 = 20;
-/// Number of places on the cycle.
+/// Number of positions (places) on the ring that the shares of all nodes divide.
 pub const SHARE_PLACES: u32 = 1 << SHARE_PLACES_LOG2;
 
-/// An interval of places; the end is excluded. One that ends after `SHARE_PLACES` continues at place 0.
+/// A node's part of every strict limit: a half-open interval on a ring of `SHARE_PLACES` positions. An interval that
+/// ends after `SHARE_PLACES` wraps around to 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Share {
     from: u32,
@@ -35,7 +37,7 @@ impl Share {
         if from < to { Share { from, to } } else { Share::EMPTY }
     }
 
-    /// The inverse of `bounds`. Unlike `new`, it continues at the beginning of the cycle.
+    /// The inverse of `bounds`. Unlike `new`, it wraps around at the end of the ring.
     #[doc(hidden)]
     pub fn from_bounds((from, to): (u32, u32)) -> Share {
         match to.saturating_sub(from) {
@@ -45,7 +47,7 @@ impl Share {
         }
     }
 
-    /// Returns the intervals between these shares.
+    /// Returns the intervals of the ring that none of `shares` covers.
     #[doc(hidden)]
     pub fn gaps(shares: impl Iterator<Item = Share>) -> Vec<Share> {
         let mut taken: Vec<(u32, u32)> = shares.filter(|share| *share != Share::EMPTY).map(Share::bounds).collect();
@@ -64,13 +66,13 @@ impl Share {
         gaps
     }
 
-    /// Returns the number of places.
+    /// Returns the length of the interval, out of `SHARE_PLACES`.
     #[doc(hidden)]
     pub fn places(self) -> u32 {
         self.to - self.from
     }
 
-    /// Returns the first place, and the one after the last.
+    /// Returns the start of the interval and its exclusive end.
     pub fn bounds(self) -> (u32, u32) {
         (self.from, self.to)
     }
@@ -123,7 +125,7 @@ fn places_below(rest: u32, end: u32) -> u32 {
     below
 }
 
-/// Returns the place of a permit.
+/// Returns the position on the ring of the permit with this number: the number with its 20 bits reversed.
 fn place(number: u32) -> u32 {
     number.reverse_bits() >> (32 - SHARE_PLACES_LOG2)
 }

@@ -1,4 +1,5 @@
-//! What a client can still get of a strict limit whose permits are not all within reach.
+//! Bounds the permits that a node can still obtain from peers. In a *shortage*, part of a limit belongs to no connected
+//! node, for example because a peer is down.
 
 use tidegate_base::lock::Lock;
 
@@ -13,7 +14,8 @@ use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
 
 impl StrictCounters {
-    /// Sets the unshifted periods in which the connected nodes lack shares, with the places that the peers have.
+    /// Sets the unshifted periods in which part of the limit belongs to no connected node. Each comes with the combined
+    /// size of the connected peers' shares, out of `SHARE_PLACES`.
     #[doc(hidden)]
     pub fn set_shortages(&self, shortages: &[(AnyPeriod, u32)]) {
         for shard in &self.shards {
@@ -25,8 +27,8 @@ impl StrictCounters {
         }
     }
 
-    /// Returns the most permits that peers can give to a counter; `u64::MAX` if nothing is known to be missing.
-    /// `may_return`: whether requests at peers hold permits that they may give back.
+    /// Returns an upper bound of the permits that peers can give to a counter; `u64::MAX` if no bound is known.
+    /// `may_return` is whether requests at peers may give reserved permits back.
     pub(crate) fn at_peers(&self, subject: StrictSubject, limit: AnyLimit, may_return: bool, unix_ms: u64) -> u64 {
         let window = AnyWindow::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
         let shard = self.shard_of(subject.hash);
@@ -39,8 +41,8 @@ impl StrictCounters {
 }
 
 impl StrictShard {
-    /// Whether it is useless to wait for a permit from a peer. `may_return`: running requests can give reserved permits
-    /// back, so peers that have none now may have some soon. That is not awaited while a node's share is missing.
+    /// Whether no permit can be expected from a peer. With `may_return`, running requests can give reserved permits
+    /// back, so peers that have none now may have some soon. That chance is ignored while a node's share is missing.
     pub(super) fn is_out_of_reach(&self, key: u64, window: AnyWindow, may_return: bool) -> bool {
         let is_exhausted = || self.counters.get(&key).is_some_and(|it| it.exhausted_in == Some(window.number));
         match self.prospect {
@@ -50,7 +52,8 @@ impl StrictShard {
         }
     }
 
-    /// Returns the places that the peers have in a period in which shares are missing.
+    /// Returns the combined size of the connected peers' shares, if part of the limit belongs to no connected node in
+    /// this period.
     fn shortage(&self, period: AnyPeriod) -> Option<u32> {
         self.shortages.iter().find(|(short, _)| *short == period.unshifted()).map(|(_, places)| *places)
     }

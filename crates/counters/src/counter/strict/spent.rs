@@ -1,7 +1,8 @@
-//! How much of a strict limit the whole cluster has spent, as far as this node can tell.
+//! A lower bound of how much of a strict limit the whole cluster has spent.
 //!
-//! There are two sources, and both are lower bounds: the counts that nodes exchange in long windows (`carry`), and the
-//! numbers in the grants of peers. The latter arrive just when this node has run out of permits, and in every window.
+//! It is the greater of two numbers. One is the shared count that nodes exchange for windows of a minute or more
+//! (`carry`). The other comes from the spent permits that peers report when they answer a request for permits. These
+//! reports exist for every period, and arrive just when this node has run out of permits.
 
 use crate::counter::calendar::AnyWindow;
 use crate::counter::limit::AnyLimit;
@@ -25,7 +26,8 @@ impl StrictCounters {
         }
     }
 
-    /// Returns the number of permits that this node has spent for good. `held`: those that requests may still return.
+    /// Returns the number of permits that this node has spent for good. `held` permits are left out, because running
+    /// requests may still return them.
     pub(crate) fn spent_here(&self, key: u64, window: AnyWindow, held: u64) -> u64 {
         self.shard_by(key, window.period).spent_here(key, window, held)
     }
@@ -42,7 +44,7 @@ impl StrictCounters {
 }
 
 impl StrictShard {
-    /// Returns the number of permits that all nodes have spent at least, if this node has spent `here`.
+    /// Returns a lower bound of the permits that all nodes have spent, given that this node has spent `here`.
     pub(super) fn spent_in_cluster(&self, limit: &WindowLimit, here: u64) -> u64 {
         limit.counted.max(here + self.spent_at_peers(limit.key(), limit.window))
     }

@@ -20,7 +20,8 @@ impl StrictShard {
         }
     }
 
-    /// Returns a time after which no window ends that was dropped. A counter drops a window only for a newer one.
+    /// Returns a Unix time in seconds by which all windows that this shard has dropped have ended. A counter drops a
+    /// window only for a newer one, so the start of its older window is such a time.
     pub(super) fn ended_s(&self) -> u64 {
         let oldest = self.counters.values().filter_map(|counter| Some(counter.windows.get(1)?.window.start_s()));
         oldest.chain(self.dropped_until_s).max().unwrap_or(0)
@@ -55,13 +56,15 @@ impl StrictShard {
                 Err(OpenError::NotYet | OpenError::Full | OpenError::Suspended) => has_all = false,
             }
         }
-        // If a window of the peer were opened later, it would get the peer's base permits a second time.
+        // Keep the peer's shares only if all its windows were taken over. A window that was left out and is opened
+        // later would get the peer's base permits a second time.
         if has_all {
             self.inherited.extend_from_slice(shares);
         }
     }
 
-    /// Adds the permits that a peer's window would have under the limit of this node's window.
+    /// Adds a peer's unspent permits or debt to the same window on this node, converted to the limit of this node's
+    /// window.
     fn take_over(&mut self, key: u64, of_peer: &WindowPermits<AnyPeriod>, shares: &[InheritedShare]) {
         let Some((counter, at)) = self.window_mut(key, of_peer.window) else { return };
         let of_shares = |limit| inherited_permits(shares, of_peer.window, limit);

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use crate::counter::limit::AnyLimit;
 use crate::counter::strict::family::StrictSubject;
 
-/// Time for which a request that has its permits waits for their record, beyond its wait for the permits.
+/// Maximum additional time for which a request that has its permits waits until the disk has recorded them.
 pub(super) const RECORD_WAIT: Duration = Duration::from_secs(1);
 
 /// A request that has no permit yet, and was not counted. While this value exists, the node requests a permit for it.
@@ -68,16 +68,17 @@ impl PermitWait {
 #[derive(Debug)]
 pub struct ReservationWait {
     pub(super) change: watch::Receiver<()>,
-    /// `ReservedPermits::awaited` and the part of this request in it; `None` if the request waits for its window to open.
+    /// The counter's total of awaited permits, and this request's part of it, which is subtracted on drop. `None` if
+    /// the request waits for its window to open.
     pub(super) awaited: Option<(Arc<AtomicU64>, u64)>,
-    /// Whether the node has the permits, and only their record is missing.
+    /// Whether the node has the permits, and the request waits only until the disk has recorded them.
     pub(super) has_permits: bool,
-    /// `StrictCounters::wait_factor` at the attempt.
+    /// Multiplier of the time limit; above 1 if a node was restarting when the wait began.
     pub(super) factor: u32,
 }
 
 impl ReservationWait {
-    /// Returns for how long in all a request may wait that waits up to `timeout` for permits.
+    /// Returns the total time for which the request may wait, given the configured `timeout` for permits.
     pub fn time_limit(&self, timeout: Duration) -> Duration {
         let timeout = timeout.saturating_mul(self.factor);
         if self.has_permits { timeout + RECORD_WAIT } else { timeout }
