@@ -1,7 +1,11 @@
-//! The *anchors* from which the billing periods of consumers follow, and the period that runs after a change of one.
+//! Finds the current billing period of a consumer whose billing date has changed.
 //!
-//! A period follows the anchor that its consumer has when it begins. So the first period after a change is only the rest
-//! of a window of the new anchor. Stores have the replaced anchors as entities; nodes without one merge an `AnchorLog`.
+//! An *anchor* is the date on which a consumer's billing periods begin: its creation time, or its tag `billing-day`. A
+//! running period keeps the anchor that it began with. So the first period after a change is only the rest of a window
+//! of the new anchor.
+//!
+//! A store keeps the replaced anchors as entities. Nodes without a store merge an `AnchorLog` of *sightings*: the times
+//! at which a node first loaded each anchor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +20,14 @@ use crate::counter::calendar::AnyWindow;
 /// Maximum number of anchors of one consumer in a log; the oldest is dropped.
 const SIGHTINGS_MAX: usize = 256;
 
-/// The last version that any `EarlierAnchors` of the process has got.
+/// The last version number given to any `EarlierAnchors` in this process, so that no two share a version.
 static LAST_VERSION: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BillingAnchor {
     /// The consumer's `created_at`.
     pub created_s: Option<i64>,
-    /// The number in its tag `billing-day`.
+    /// The number in the consumer's tag `billing-day`.
     pub day: Option<u8>,
 }
 
@@ -32,21 +36,21 @@ pub(crate) type ReplacedAnchors = BTreeMap<Uuid, Vec<(u64, BillingAnchor)>>;
 /// By consumer: anchors with the Unix time in seconds at which a node first loaded each, the oldest first.
 pub type AnchorSightings = BTreeMap<Uuid, Vec<(u64, BillingAnchor)>>;
 
-/// The replaced anchors, in the form that requests read.
+/// The earlier billing dates (anchors) of consumers, which requests read without a lock.
 #[derive(Default)]
 pub struct EarlierAnchors {
     replaced: ArcSwap<ReplacedAnchors>,
     version: AtomicU64,
 }
 
-/// A billing period. It ends with the window of its counters, but may begin later.
+/// A billing period. It ends with `window`, but begins later than `window` if the billing date has just changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunningPeriod {
     pub start_s: u64,
     pub window: AnyWindow,
 }
 
-/// The anchors that the declarative configurations of all nodes have had.
+/// The history of each consumer's billing date (anchor), merged from the declarative configurations of all nodes.
 #[derive(Default)]
 pub struct AnchorLog {
     sightings: AnchorSightings,
@@ -62,13 +66,15 @@ impl EarlierAnchors {
         }
     }
 
-    /// Returns a number that changes with the anchors. A cache of periods reads it before `running`.
+    /// Returns a number that changes whenever `set` changes the anchors. To cache a period, read it before calling
+    /// `running`.
     #[inline]
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Returns the period of a consumer at `now_s`. `window_at` returns the window of an anchor at a Unix time in seconds.
+    /// Returns the billing period of a consumer at `now_s`. `present` is the consumer's current anchor, and `window_at`
+    /// returns the window that an anchor gives at a Unix time in seconds.
     pub fn running(
         &self,
         (consumer, present): (Uuid, BillingAnchor),
@@ -77,7 +83,7 @@ impl EarlierAnchors {
     ) -> RunningPeriod {
         let all = self.replaced.load();
         let mut in_force = present;
-        // The end of the last period of the anchors before.
+        // End of the last period that began under one of the anchors visited so far.
         let mut from_s = 0;
         for &(until_s, anchor) in all.get(&consumer).into_iter().flatten() {
             if until_s < from_s {
@@ -110,7 +116,7 @@ impl AnchorLog {
         self.is_loaded = true;
     }
 
-    /// Adds the sightings of a peer or of a file.
+    /// Merges the anchor history from a peer or a file. After `load`, consumers that this node lacks are ignored.
     pub fn merge(&mut self, other: AnchorSightings) {
         for (id, sightings) in other {
             if !self.is_loaded || self.sightings.contains_key(&id) {

@@ -1,12 +1,13 @@
 //! Credits and resets: amounts that an operator gives back to one counter in one window.
 //!
-//! A count is never lowered, because peers keep the highest one. The credits of a window are a second total, by which
-//! the limit is raised. Credits add up. Of several resets the greatest counts, so two at the same time act as one.
+//! A *credit* gives back a fixed amount, and a *reset* gives back what was counted so far. A count is never lowered,
+//! because peers keep the highest one. Instead, the limit of the window is raised. Credits add up. Of several resets
+//! only the greatest counts, so two at the same time act as one.
 //!
 //! No record is ever changed: a credit is revoked by a second record. So nodes may receive records in any order and
-//! several times, and neither a late copy nor an older export undoes a revocation. Without a store, a node has the union
-//! of all records (`Credits::add`). With a store it has those of the store, also after a restore (`Credits::follow`).
-//! Credits whose windows have ended are kept apart, only to be listed (`EndedCredits`).
+//! several times, and neither a late copy nor an older export undoes a revocation. Without a store, a node keeps the
+//! union of all records (`Credits::add`). With a store, it keeps exactly the store's records, also after a restore
+//! (`Credits::follow`). Credits whose windows have ended are kept apart, only to be listed (`EndedCredits`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasher;
@@ -25,11 +26,11 @@ use crate::counter::keys::key_of;
 use crate::counter::sliding::WindowCounts;
 use crate::counter::strict::carry::CreditParts;
 
-/// Maximum number of credits and resets in current windows. As many revocations can be added.
+/// Maximum number of credits and resets in current windows. There is room for as many revocations in addition.
 pub const CREDITS_MAX: usize = 100_000;
 /// Maximum number of credits and revocations of ended windows. Each takes 1 to 3 kB of memory.
 const ENDED_MAX: usize = 20_000;
-/// The member of a note that marks a credit for which no process got the permits of a strict limit.
+/// The JSON member in `CreditRecord::note` that marks a credit which has created no permits of a strict limit.
 const WITHOUT_PERMITS: &str = r#""without_rights":true"#;
 /// The bits in which the id of a revocation differs from that of its credit.
 const REVOCATION_BITS: u128 = 0xffff_ffff_ffff;
@@ -42,16 +43,18 @@ pub struct Credit {
     pub counter: String,
     /// Start of the window in Unix seconds.
     pub window_start: u64,
-    /// Unix time in seconds from which the credit is dropped; not before decisions stop needing the window.
+    /// Unix time in seconds at which the credit is dropped; no earlier than the end of the window plus its grace
+    /// period.
     pub until: u64,
     pub amount: u64,
     pub is_reset: bool,
-    /// The only node for which a reset applies, because each node has a count of its own.
+    /// For a reset of a local limit, where each node has its own count: the node to which it applies. `None`: all
+    /// nodes.
     pub node: Option<String>,
 }
 
-/// A credit as it is stored and sent, with the members of an entity of the kind `limit_credits`. Nodes of the first build of 0.2.0
-/// write and pass on only the members of `credit`.
+/// A credit as it is stored and sent, with the members of an entity of the kind `limit_credits`. Nodes of the first
+/// build of 0.2.0 write and pass on only the members of `credit`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CreditRecord {
     #[serde(flatten)]
@@ -74,7 +77,7 @@ pub struct WindowCredit {
     reset: u64,
     /// The greatest reset for each single node.
     node_resets: BTreeMap<String, u64>,
-    /// The total on this node.
+    /// The amount by which the limit is raised on this node: `granted` plus the greatest reset that applies here.
     here: u64,
 }
 
@@ -93,7 +96,8 @@ pub struct Credits {
 pub struct EndedCredits {
     /// Time in seconds for which a record is kept after its `until`.
     retention_s: u64,
-    /// A revocation follows its credit, so it is never dropped first.
+    /// By `until`, whether the record is a revocation, and id. A revocation sorts after its credit, so it is never
+    /// dropped before the credit.
     records: BTreeMap<(u64, bool, Uuid), Arc<CreditRecord>>,
 }
 
@@ -101,7 +105,7 @@ pub struct EndedCredits {
 struct KnownRecords {
     by_id: BTreeMap<Uuid, Arc<CreditRecord>>,
     ended: EndedCredits,
-    /// The ids of the records that apply although the store has not had them yet.
+    /// The ids of the records that already apply, but have not appeared in the store yet (`Credits::hold`).
     held: BTreeSet<Uuid>,
     digest: u64,
 }
@@ -136,7 +140,8 @@ impl Credit {
 }
 
 impl CreditRecord {
-    /// Of two records with one id, the one with the lower rank applies: the earlier one, and one that is complete.
+    /// Returns the precedence among records with the same id; the lowest wins. That is the earliest record, and a
+    /// record with `created_ms` wins over one without.
     pub fn rank(&self) -> (u64, Option<&str>) {
         (self.created_ms.unwrap_or(u64::MAX), self.note.as_deref())
     }
@@ -158,7 +163,8 @@ impl WindowCredit {
     fn add(&mut self, CreditRecord { credit, note, .. }: &CreditRecord) {
         if !credit.is_reset {
             self.granted = self.granted.saturating_add(credit.amount);
-            // Not parsed, because each change visits all records. Within a JSON string, the quotes would be escaped.
+            // A substring search, because parsing the JSON of all records at each change is slow. It cannot match
+            // inside a JSON string, where the quotes would be escaped.
             if note.as_ref().is_some_and(|note| note.contains(WITHOUT_PERMITS)) {
                 self.without_rights = self.without_rights.saturating_add(credit.amount);
             }
@@ -177,11 +183,13 @@ impl EndedCredits {
         Self { retention_s: u64::from(retention_days) * 86_400, records: BTreeMap::new() }
     }
 
-    /// Adds the credits and revocations among `records`. Drops those beyond the retention, and the oldest beyond the bound.
+    /// Adds the credits and revocations among `records`. Then drops the records that are past the retention time, and
+    /// the oldest ones beyond `ENDED_MAX`.
     pub fn add(&mut self, records: impl IntoIterator<Item = Arc<CreditRecord>>, now_s: u64) {
         for record in records {
             let Credit { id, until, amount, is_reset, .. } = record.credit;
-            // A record without an amount is a revocation, or has the answer to a reset.
+            // Resets are not kept. A record with amount 0 is a revocation, unless it has a note: then it stores the
+            // Admin API's response to a reset.
             let is_of_reset = is_reset || amount == 0 && record.note.is_some();
             let key = (until, amount == 0, id);
             if !is_of_reset && self.records.get(&key).is_none_or(|other| record.rank() < other.rank()) {
@@ -237,7 +245,8 @@ impl Credits {
         self.change(node_id, |known| known.add(records, now_s));
     }
 
-    /// As `add`, for records that apply before they are stored: `follow` keeps each until the store has had it.
+    /// Like `add`, for records that must apply before they are stored. `follow` keeps them until they appear in the
+    /// store.
     pub fn hold(&self, records: &[Arc<CreditRecord>], node_id: &str, now_s: u64) {
         self.change(node_id, |known| {
             known.held.extend(records.iter().map(|record| record.credit.id));
@@ -279,9 +288,10 @@ impl Credits {
         self.changed.notified().await;
     }
 
-    /// Returns the resets for a node that may have continued the counts of others. Where it has no reset of its own, it
-    /// gets the greatest one of the nodes that do not run, up to its count. `count` returns that, for the key of a
-    /// counter and the start of a window.
+    /// Returns the resets that this node needs because it may have taken over the counts of nodes that no longer run.
+    ///
+    /// In each window without a reset for `node_id`, the node gets the greatest reset of a node for which `runs` is
+    /// false, capped at its own count. `count` returns that count for a counter key and a window start.
     pub fn resets_to_take_over(
         &self,
         node_id: &str,
@@ -313,7 +323,8 @@ impl Credits {
         self.known.locked().all().cloned().collect()
     }
 
-    /// Whether a credit was revoked. With a new window, an `Idempotency-Key` may give another credit the same id.
+    /// Whether a credit was revoked. The id alone does not identify it: in a later window, the same `Idempotency-Key`
+    /// may give another credit the same id.
     pub fn is_revoked(&self, credit: &Credit) -> bool {
         let known = self.known.locked();
         let id = credit.revocation_id();
@@ -351,7 +362,8 @@ impl Credits {
         Some(CreditParts { with_rights: granted - without_rights, without_rights, reset: here - granted })
     }
 
-    /// Returns the credits of a subject on this node, in the form of counts. `at_ms` is cluster time.
+    /// Returns by how much credits and resets raise a subject's limit on this node, in `window` and for a sliding
+    /// period in the window before. `at_ms` is cluster time.
     pub(crate) fn here(&self, subject: u64, window: AnyWindow, at_ms: u64) -> WindowCounts {
         let totals = self.totals.load();
         let key = key_of(subject, window.period);

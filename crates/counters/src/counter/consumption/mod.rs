@@ -1,4 +1,5 @@
-//! Shows and corrects how much of its limits a client has consumed: where a plugin counts it, and the counts of each node.
+//! Reads and corrects how much of its limits a client has consumed. A `Meter` describes one counter of a plugin, and a
+//! `CountQuery` asks a node for its counts. The submodules have credits, billing dates and quota webhooks.
 
 pub mod anchors;
 pub mod credits;
@@ -24,15 +25,15 @@ pub struct Meter {
     /// What is counted, if not requests; for a quota, the name of the limit.
     pub unit: Option<String>,
     pub subject: u64,
-    /// Known for strict limits.
+    /// The counter's family if the limit is strict; otherwise it may be `CounterFamily::UNKNOWN`.
     pub family: CounterFamily,
     pub consistency: Consistency,
-    /// `None`: requests in progress.
+    /// The period of the limit; `None` for a limit on requests in progress.
     pub period: Option<AnyPeriod>,
     pub limit: u64,
 }
 
-/// The question to a node for its counts.
+/// A request to a node for its counts of some counters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CountQuery {
     /// Cluster time in Unix ms, so that all nodes read the same windows.
@@ -40,25 +41,26 @@ pub struct CountQuery {
     counters: Vec<QueriedCounter>,
 }
 
-/// The subject, `AnyPeriod::code`, and for a strict limit its number and its family.
+/// The subject, the `AnyPeriod::code` (`None` for a concurrency limit), and for a strict limit its value and its
+/// family.
 type QueriedCounter = (u64, Option<u32>, Option<(u64, CounterFamily)>);
 
 /// The counts of one node for one counter. The arrays have the current and the previous window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeCounts {
-    /// The requests to this node.
+    /// The requests that this node has counted.
     pub own: [u64; 2],
-    /// The requests to all nodes, as far as they were reported to this one.
+    /// The requests that all nodes have counted, as far as they were reported to this node.
     pub total: [u64; 2],
-    /// The requests that wait for a place.
+    /// The requests that wait for a concurrency slot.
     pub waiting: u64,
     /// The unspent permits of a strict limit.
     pub spare: u64,
 }
 
 impl Meter {
-    /// Returns the meter of a subject's requests in progress, from which `for_limits` derives those of windows. `name`:
-    /// the attribute that identifies the subject, and its value.
+    /// Returns a meter without a period, as for a concurrency limit; `for_limits` derives meters with periods from it.
+    /// `name` is the attribute that identifies the subject, and its value.
     pub fn new(subject: u64, name: (&'static str, String), consistency: Consistency, limit: u64) -> Self {
         let family = CounterFamily::UNKNOWN;
         Self {
@@ -73,7 +75,7 @@ impl Meter {
         }
     }
 
-    /// Returns the meter of the penalties that the counts of this one contain. Only sliding windows have any.
+    /// Returns the meter that counts only the penalties among this meter's counts. `None` unless the period is sliding.
     pub fn penalties(&self) -> Option<Self> {
         self.period?.is_sliding().then(|| Self { subject: penalties_of(self.subject), ..self.clone() })
     }

@@ -1,13 +1,14 @@
-//! Decides when a node sends the message that a payer has crossed a threshold of a quota.
+//! Decides which node sends the webhook (the *message*) when a payer crosses a threshold of a quota, and when.
 //!
-//! Each node that sees the crossing in its counts keeps the message. The nodes agree by a *mark*: a counter that they
-//! exchange and store like any other. Each attempt adds 1 to it, and a delivery adds `ATTEMPTS_MAX`, at which all nodes
-//! drop the message. The node whose request has crossed the threshold sends at once. The others wait, and wait again
-//! whenever the mark grows, so they send only if the sender has gone. Nodes that cross a threshold together, or cannot
-//! reach each other, may each send the message.
+//! Each node that sees the crossing in its counts keeps the message. The nodes coordinate through a *mark*: a counter
+//! of delivery attempts that they exchange and store like any other counter. Each attempt adds 1 to the mark, and a
+//! delivery adds `ATTEMPTS_MAX`, at which all nodes drop the message. The node whose request crossed the threshold
+//! sends at once. Each other node waits for its *turn*, and waits again whenever the mark grows, so it sends only if
+//! the sender has gone. Nodes that cross a threshold together, or cannot reach each other, may each send the message.
 //!
-//! A threshold has one message for each of the *terms* under which it is crossed: the limit and the credits. Nodes of
-//! 0.2.0 have one mark and one id for all terms. The first terms use these, which a second counter records.
+//! The *terms* are the limit and the credits at the time of the crossing. A threshold has one message for each set of
+//! terms under which it is crossed. Nodes of 0.2.0 use one mark and one id for all terms. To agree with them, the first
+//! terms use that mark and id, and a second counter records which terms were first.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,47 +27,48 @@ use crate::counter::period::{Consistency, Period};
 
 /// Number of attempts of all nodes after which a message is given up: about three days.
 const ATTEMPTS_MAX: u64 = 100;
-/// Number of failed attempts from which a failure counts as lasting: about 20 s.
+/// Number of attempts, about 20 s of retries, from which `lasting_failure` reports a message.
 const LASTING_ATTEMPTS: u64 = 8;
-/// First and longest pause in ms between two attempts, and its growth.
+/// First and longest pause in ms between two attempts, and the factor of the exponential backoff.
 const PAUSE_MIN_MS: f64 = 1_000.0;
 const PAUSE_MAX_MS: f64 = 3_600_000.0;
 const PAUSE_GROWTH: f64 = 1.3;
-/// Time in ms in which a mark reaches the peers: a batch of the counter sync, and its way.
+/// Time in ms within which peers see an attempt: the batching interval of the counter sync plus the network delay.
 const REPORT_MS: u64 = 5_000;
-/// Interval in ms at which the mark of a waiting message is read.
+/// Interval in ms at which a waiting message checks whether a peer has attempted or delivered it.
 pub const CHECK_MS: u64 = 1_000;
-/// Maximum number of messages on a node. Further ones are found again while their window lasts.
+/// Maximum number of pending messages on a node. A dropped message is created again by a later request in its window.
 const PENDING_MAX: usize = 10_000;
-/// Time in seconds after the end of its window for which a message waits for a receiver that takes no attempts.
+/// Time in seconds after the end of its window at which a message is given up if its receiver is still not ready.
 const WAITING_MAX_S: u64 = 3 * 86_400;
-/// The least number that stands for terms; all are less than twice this. The sum of 1,000 fits the 32 bits of a past window.
+/// Lower bound of the hash codes that `claim_first` gives to a limit and its credits; all codes are below twice this
+/// value. The sum of 1,000 codes fits the 32 bits in which the count of a previous window is kept.
 const TERMS_CODE_MIN: u64 = 1 << 21;
 
 /// One threshold of one counter in one window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Threshold {
-    /// The subject of the mark.
+    /// The subject of the mark: the shared counter of delivery attempts for this threshold.
     mark: u64,
     window: AnyWindow,
 }
 
-/// The message about a threshold.
+/// The webhook message that reports a crossed threshold.
 #[derive(Debug)]
 pub struct Crossing {
     pub threshold: Threshold,
     /// The plugin entity whose config has the receiver.
     pub plugin: Uuid,
-    /// The same on all nodes.
+    /// The id of the message; the same on all nodes.
     pub id: String,
     pub body: String,
 }
 
 /// The messages of one node that are not known to be delivered.
 pub struct Outbox {
-    /// They have the marks.
+    /// The counters in which the nodes count their delivery attempts.
     counters: Arc<EstimatedCounters>,
-    /// By the subject of the mark.
+    /// The pending messages, by `Threshold::mark`.
     pending: Mutex<BTreeMap<u64, Pending>>,
     added: Notify,
     /// Grows when the result of `saved` changes.
@@ -74,7 +76,7 @@ pub struct Outbox {
     changed: Notify,
 }
 
-/// A message in the file of a node.
+/// A pending message, in the form in which it is saved to the disk for the next process.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SavedMessage {
     mark: u64,
@@ -86,26 +88,26 @@ pub struct SavedMessage {
     body: String,
 }
 
-/// What a poll needs of its driver.
+/// The inputs of `Outbox::poll`: the clocks, this node's identity, and a bound on new attempts.
 #[derive(Clone, Copy, Debug)]
 pub struct OutboxPoll {
     pub mono_ms: u64,
     pub unix_ms: u64,
-    /// A number that differs between nodes, and orders their turns.
+    /// A number that differs between nodes. It is hashed into a delay, so that nodes do not send at the same time.
     pub node: u64,
     /// Maximum number of attempts to begin.
     pub attempts_max: usize,
 }
 
-/// Times are monotonic.
+/// An undelivered message and the state of its attempts. Times are of the monotonic clock.
 #[derive(Debug)]
 struct Pending {
     crossing: Arc<Crossing>,
     turn: Turn,
-    /// The mark when it was last read, and the time of the next reading.
+    /// The value of the shared attempt counter when it was last read. `check_ms` is the time of the next read.
     mark: u64,
     check_ms: u64,
-    /// Number of attempts of all nodes. It is more than the mark if that has expired meanwhile.
+    /// Number of attempts of all nodes. It exceeds `mark` if the shared counter has expired meanwhile.
     attempts: u64,
     /// Why the last attempt of this node has failed.
     failure: Option<String>,
@@ -113,16 +115,16 @@ struct Pending {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
-    /// A request to this node has crossed the threshold.
+    /// A request to this node has crossed the threshold, so this node sends at once.
     First,
-    /// The counts show the crossing, and no time is planned yet.
+    /// This node only found the crossing in the counts, and has not scheduled an attempt yet.
     Found,
     At(u64),
     Sending,
 }
 
 impl Threshold {
-    /// `subject` is that of the counter.
+    /// Returns the threshold at `percent` of the limit, for the quota counter of `subject` in `window`.
     pub fn new(subject: u64, window: AnyWindow, percent: u16) -> Self {
         let parts = [subject, window.period.unshifted().code().into(), window.start_s(), percent.into()];
         Self { mark: xxh3_64(parts.map(u64::to_le_bytes).as_flattened()), window }
@@ -133,15 +135,17 @@ impl Threshold {
         limit.saturating_mul(percent.into()).div_ceil(100).max(1)
     }
 
-    /// Returns another threshold of the same window, with a mark of its own for each value of `terms`.
+    /// Returns a variant of this threshold for `terms`, such as the limit and the credits. Each variant has its own
+    /// attempt counter, and so its own message.
     #[must_use]
     pub fn under(self, terms: &[u64]) -> Self {
         let mix = |mark: u64, term: &u64| xxh3_64([mark, *term].map(u64::to_le_bytes).as_flattened());
         Self { mark: terms.iter().fold(self.mark, mix), ..self }
     }
 
-    /// Returns the periods in which the mark is counted now: that of the window while it lasts, and from shortly before
-    /// its end a sliding hour. That is stored even for a window of a minute, and outlasts the window.
+    /// Returns the periods in which attempts are counted at `now_s`. One is the window's own period while the window
+    /// runs, if that period is stored. From an hour before the window's end, the other is a sliding hour, which is
+    /// stored even for a window of a minute, and outlasts the window.
     fn periods(self, now_s: u64) -> impl Iterator<Item = AnyPeriod> {
         let period = self.window.period;
         let end_s = self.window.end_s();
@@ -174,10 +178,12 @@ impl Outbox {
         }
     }
 
-    /// Whether these are the first terms under which a threshold is crossed. Records them if there were none.
+    /// Whether `terms`, the limit and the credits, are the first under which a threshold is crossed. Records them if no
+    /// terms were recorded before.
     ///
-    /// Each node that finds none adds the code of its terms to a counter. If nodes add different codes at the same time,
-    /// the sum is a multiple of neither, and both terms get a message of their own.
+    /// A node that finds no recorded terms adds a hash code of its terms to a shared counter. If nodes add different
+    /// codes at the same time, the sum is a multiple of neither code. Then neither is first, and each gets its own
+    /// message.
     pub fn claim_first(&self, threshold: Threshold, terms: [u64; 2], unix_ms: u64) -> bool {
         let code = TERMS_CODE_MIN + threshold.under(&terms).mark % TERMS_CODE_MIN;
         let claims = threshold.under(&[u64::MAX]);
@@ -188,7 +194,7 @@ impl Outbox {
         sum.is_multiple_of(code)
     }
 
-    /// Keeps a message, unless it is here already, delivered or given up. `is_own`: whether a request to this node has
+    /// Queues a message, unless it is already queued, delivered or given up. `is_own` is whether a request to this node
     /// crossed the threshold. `message` returns the plugin, the id and the body.
     pub fn add(
         &self,
@@ -214,7 +220,8 @@ impl Outbox {
         }
     }
 
-    /// Returns the messages for the next process, whose counts do not show the thresholds of windows that have ended.
+    /// Returns the pending messages, to be saved for the next process. That process could not recreate the messages of
+    /// ended windows from its counts.
     pub fn saved(&self) -> Vec<SavedMessage> {
         let crossings = Vec::from_iter(self.pending.locked().values().map(|it| Arc::clone(&it.crossing)));
         let save = |crossing: &Arc<Crossing>| SavedMessage {
@@ -238,7 +245,7 @@ impl Outbox {
         }
     }
 
-    /// Drops the messages about a customer, because they have its names.
+    /// Drops the messages about an erased customer, because their bodies contain the customer's names.
     pub fn erase(&self, customer: Uuid) {
         let id = customer.to_string();
         self.retain(|it| !it.crossing.body.contains(&id));
@@ -263,7 +270,8 @@ impl Outbox {
         self.pending.locked().is_empty()
     }
 
-    /// Drops the messages that are done, and returns those to send now. Each has to be passed to `finish` or `withdraw`.
+    /// Drops the messages that are delivered or given up, and returns those to send now. The caller must pass each to
+    /// `finish` or `withdraw`.
     pub fn poll(&self, poll: OutboxPoll) -> Vec<Arc<Crossing>> {
         self.poll_ready(poll, |_| true)
     }
@@ -327,7 +335,8 @@ impl Outbox {
         self.note_change();
     }
 
-    /// Returns the plugin and the last reason of a message that has failed for long.
+    /// Returns the plugin and the last error of a message that is undelivered after `LASTING_ATTEMPTS` attempts, if
+    /// any.
     pub fn lasting_failure(&self) -> Option<(Uuid, String)> {
         let pending = self.pending.locked();
         let mut lasting = pending.values().filter(|it| it.attempts >= LASTING_ATTEMPTS);
@@ -350,14 +359,16 @@ impl Outbox {
 }
 
 impl Pending {
-    /// Reads the mark, and plans the next attempt of this node: after the one that a peer has begun, if there is one.
+    /// Reads the shared attempt counter, and schedules this node's next attempt. If a peer has made an attempt
+    /// meanwhile, this node waits until after the peer's next retry is due.
     fn follow_mark(&mut self, counters: &EstimatedCounters, OutboxPoll { mono_ms, unix_ms, node, .. }: OutboxPoll) {
         let threshold = self.crossing.threshold;
         let mark = threshold.read(counters, unix_ms);
         let of_peers = mark.saturating_sub(std::mem::replace(&mut self.mark, mark));
         self.attempts = mark.max(self.attempts + of_peers);
         self.check_ms = mono_ms + CHECK_MS;
-        // On average, the turns of two nodes are as far apart as a mark needs to travel.
+        // Spread the nodes' attempts so that they are on average `REPORT_MS` apart, the time in which peers see an
+        // attempt.
         let turns_ms = REPORT_MS * u64::from(counters.parameters.nodes());
         let spread_ms = || xxh3_64(&(node ^ threshold.mark).to_le_bytes()) % turns_ms;
         self.turn = match self.turn {

@@ -1,18 +1,18 @@
 //! The entries of the table that have changed since a reader last took them, with one bit for each entry.
 //!
-//! A second level has one bit for each word of the first, so the reader finds the changes without reading all words. Not
-//! a queue, because a set cannot overflow while its reader is busy or lacks the bytes to send.
+//! A second level has one bit for each word of the first, so the reader finds the changes without reading all words.
+//! Not a queue, because a queue could overflow while its reader is busy or has no bandwidth to send.
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-/// Any thread inserts, and one takes.
+/// A lock-free set of changed table entries. Any thread may insert; only one thread may call `take`.
 #[derive(Debug)]
 pub(crate) struct ChangedEntries {
     words: Box<[AtomicU64]>,
-    /// One bit for each of `words`, which is set after the word has become other than 0.
+    /// One bit for each of `words`, which is set after that word has become non-zero.
     summary: Box<[AtomicU64]>,
-    /// The index in `summary` at which the next call of `take` begins, so that all entries get their turn.
+    /// The index in `summary` at which the next call of `take` begins, so that no entry starves.
     next: AtomicUsize,
 }
 
@@ -38,7 +38,8 @@ impl ChangedEntries {
         self.summary.iter().all(|word| word.load(SeqCst) == 0)
     }
 
-    /// Removes entries and passes them to `visit`, which returns whether it has room for more. Up to 63 follow anyway.
+    /// Removes entries from the set and passes them to `visit`, until `visit` returns `false`. The rest of the current
+    /// word, up to 63 entries, is still visited after that.
     pub(crate) fn take(&self, mut visit: impl FnMut(usize) -> bool) {
         let first = self.next.load(Relaxed);
         for at in (first..self.summary.len()).chain(0..first) {

@@ -1,4 +1,4 @@
-//! A queue of the watched counters that changed since they were last reported to peers: worker threads push, one task drains.
+//! A queue of the changed counters that must be reported to peers at once: worker threads push, one task drains.
 //!
 //! A counter is pushed only if it is not in the queue already, which its dirty flag tells; so a hit on a busy counter
 //! does not touch the queue. The queue is a ring buffer. When the task falls behind by more than its length, the oldest
@@ -80,8 +80,8 @@ impl DirtyQueue {
             }
             let entry = self.ring[*tail as usize & (self.ring.len() - 1)].load(Acquire);
             if *tail == head || (entry >> 32) as u32 != sequence(*tail) {
-                // The queue is empty, or the entry is still being written, or it was overwritten just now; the next
-                // turn or call sees that.
+                // The queue is empty, or the entry is still being written, or it was overwritten just now. The next
+                // call of `drain` handles the last two cases.
                 break;
             }
             take(entry as u32);

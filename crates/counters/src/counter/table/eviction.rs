@@ -11,23 +11,24 @@ use crate::counter::view::ColdReading;
 const SAMPLE_LEN: u32 = 16 * ENTRIES_PER_COUNTER as u32;
 /// Number of samples that are tried before a new key is left to the count-min sketch.
 const SAMPLES_MAX: usize = 6;
-/// Time in ms for which one sample suffices, after all samples of a search had only counters that are in use.
+/// Time in ms for which evictions read only one sample, after a full search has found no counter that is safe to evict.
 const SHORT_SEARCH_MS: u64 = 1_000;
 
 /// What the eviction of a counter costs, from the least to the most.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Harm {
-    /// No window counts any more.
+    /// The counter's windows have ended, so nothing is lost.
     Ended,
     /// The checkpoint has its counts, and restores them if the client returns.
     Idle,
     /// The count of a short window is lost.
     Short,
-    /// The count of a long window has to wait for the checkpoint.
+    /// The window is an hour or longer, and the checkpoint lacks its latest count, which must be kept until it is
+    /// stored.
     Unstored,
 }
 
-/// The harm of an eviction, and the usage of the counter as a share of its limit. The least rank is evicted.
+/// The harm of an eviction, then the used fraction of the counter's limit. The counter with the lowest rank is evicted.
 type Rank = (Harm, f64);
 
 /// An entry that may be evicted, unless its own count changes first.
@@ -50,8 +51,8 @@ impl CounterTable {
     /// Frees one expired counter, or evicts the one with the least rank of a sample. Returns `false` if no sample has
     /// a counter that may be evicted.
     ///
-    /// Adjacent counters were often created at the same time. So a sample can have only counters that are in use although
-    /// most others are idle, and further samples are read before a count is lost.
+    /// Adjacent counters were often created at the same time. So a sample may contain only busy counters although most
+    /// others are idle. Therefore further samples are read before a count is lost.
     fn free_one_of_samples(&self, shard: &TableShard, allocator: &mut Allocator, now_ms: u64) -> bool {
         let has_checkpoint = self.recall.has_checkpoint();
         let mut least: Option<Candidate> = None;
@@ -81,10 +82,11 @@ impl CounterTable {
         false
     }
 
-    /// Returns `false` if a request has used the counter since it was chosen.
+    /// Evicts the chosen counter. Returns `false` if a request has hit the counter since it was chosen.
     fn evict_candidate(&self, shard: &TableShard, allocator: &mut Allocator, chosen: Candidate, now_ms: u64) -> bool {
         let Candidate { rank: (harm, _), entry, own } = chosen;
-        // Before the entry is free, so that a concurrent hit finds one of the two.
+        // Record the eviction and keep the counts before the entry is freed, so that a concurrent hit finds either the
+        // entry or the kept counts.
         self.evicted.fetch_add(1, Relaxed);
         if let Some(counter) = shard.counter(entry).filter(|_| harm != Harm::Ended) {
             self.keep_counts(entry, counter.read_cold(allocator.period(entry, counter), now_ms));
@@ -121,7 +123,7 @@ impl Allocator {
     }
 }
 
-/// Returns `None` if the counter has used half of its limit, and so may not be evicted.
+/// Returns the eviction rank of a counter; `None` if it has used half of its limit, and so must not be evicted.
 fn rank(counter: &Counter, period: AnyPeriod, is_stored: bool, now_ms: u64) -> Option<Rank> {
     let latest = counter.latest_window(period, now_ms);
     let last_counted = if period.is_sliding() { latest.next() } else { latest };

@@ -1,7 +1,8 @@
-//! Tells the persister and the counter sync which counters have changed, so that neither has to read the whole table.
+//! *Feeds*: sets of changed table entries, so that no background task has to read the whole table. The persister, which
+//! stores counts, has one feed, and the counter sync, which sends counts to peers, has another.
 //!
-//! The first hit after a counter was read sets its dirty flag, and adds its entry to the feeds that want it. A reader
-//! clears the flag before it reads the count, so it sees a hit, or the hit adds the entry again.
+//! The first hit after a counter was read sets its dirty flag, and adds its entry to the feeds that apply to it. A
+//! reader clears the flag before it reads the count. So either the reader sees a hit, or the hit adds the entry again.
 
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
@@ -14,20 +15,20 @@ use crate::counter::period::Consistency;
 use crate::counter::table::changed::ChangedEntries;
 use crate::counter::view::ColdReading;
 
-/// Maximum number of evicted counters that wait to be sent. The peers get further ones when they compare their
-/// checkpoints.
+/// Maximum number of evicted counters whose counts wait to be sent to peers. Beyond it, peers get the counts only when
+/// the nodes compare their checkpoints.
 const EVICTED_MAX: usize = 1 << 15;
 
-/// Entries are numbered across all shards.
+/// The sets of changed entries that the persister and the counter sync read. Entries are numbered across all shards.
 #[derive(Debug)]
 pub(crate) struct ChangeFeeds {
-    /// The counters whose counts are stored.
+    /// The changed counters with a period of an hour or longer, which the persister has to store.
     pub lasting: ChangedEntries,
-    /// Number of times that `lasting` was taken.
+    /// Number of times that the persister has read `lasting`.
     lasting_reads: AtomicU64,
-    /// The counters whose totals are sent in rounds.
+    /// The changed shared counters with a period of 10 s or longer, which the next periodic round sends to peers.
     pub unsent: ChangedEntries,
-    /// The last readings of those among them that were evicted.
+    /// The last readings of counters that were evicted while they were in `unsent`.
     evicted: Mutex<Vec<ColdReading>>,
 }
 
@@ -50,7 +51,7 @@ impl ChangeFeeds {
         }
     }
 
-    /// Returns the number of the read of `lasting` that begins, from 1.
+    /// Counts a new read of `lasting`, and returns its sequence number, starting at 1.
     pub(crate) fn begin_lasting_read(&self) -> u64 {
         self.lasting_reads.fetch_add(1, Relaxed) + 1
     }

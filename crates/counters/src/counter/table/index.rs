@@ -21,21 +21,21 @@ use std::sync::atomic::Ordering::Release;
 /// Maximum number of entries: an entry's number has 24 bits, and 0 marks a free word.
 pub(crate) const ENTRIES_MAX: usize = (1 << 24) - 1;
 const ENTRY_MASK: u32 = (1 << 24) - 1;
-/// Minimum number of words in the smallest level, if the index has several. Each level has four times as many words as
-/// the one before.
+/// Minimum number of words in the smallest hash table (level), if the index has several. Each level has four times as
+/// many words as the one before.
 const WORDS_MIN: usize = 1 << 10;
-/// Maximum number of levels.
+/// Maximum number of levels: the successively larger hash tables through which the index grows.
 const LEVELS: usize = 9;
 
 #[derive(Debug)]
 pub(crate) struct CounterIndex {
     /// The tables, smallest first; allocated when needed.
     levels: [OnceLock<Box<[AtomicU32]>>; LEVELS],
-    /// The level in use.
+    /// Index in `levels` of the table in use.
     level: AtomicUsize,
     /// Number of words in the largest level, a power of two.
     words_max: usize,
-    /// The largest level.
+    /// Index in `levels` of the largest table.
     last_level: usize,
 }
 

@@ -1,19 +1,17 @@
 //! The counters of a node by key, with bounded memory and eviction.
 //!
 //! A lookup takes no lock. Assigning an entry to a key and freeing it happen under the lock of the table shard. Each
-//! key has two adjacent home entries and gets one of them if one is free, which is mostly the case; so most hits read
-//! main memory once, for the counter, and not also for the index. The homes are in the first part of the shard, which
-//! doubles as the shard fills; counters that were created before are then found through the index. There are twice as
-//! many entries as counters, so that homes are free also in a full table, and the home range doubles early, so that few
-//! keys are created before the last doubling. With only as many entries as counters, fewer keys would be in a home
-//! entry, and each other key reads two or three further cache lines.
+//! key hashes to two adjacent *home* entries, and usually gets one of them. A hit then reads main memory once, for the
+//! counter; any other key also reads two or three cache lines of the index. The homes lie in the *home range*, the
+//! first part of the shard. That range doubles as the shard fills, and older counters are then found through the index.
+//! There are twice as many entries as counters, so that homes are free even in a full table. The range doubles early,
+//! so that few keys are created before the last doubling.
 //!
-//! Memory is allocated in chunks and blocks when first needed, and reused. When the table is full, a new key evicts the
-//! counter of a sample whose loss does least harm (`eviction`). A counter that has used half of
-//! its limit is never evicted, so a flood of new keys mostly evicts itself and resets no client that is near its limit.
-//! If several samples contain only such counters, the count-min sketch decides about the new key instead. The oldest
-//! entry is not the one that is evicted, because a flood of new keys is always younger than the counters that it should
-//! not displace.
+//! Memory is allocated in chunks and blocks when first needed, and reused. When the table is full, a new key samples
+//! some counters, and evicts the one whose loss does least harm (`eviction`). A counter that has used half of its limit
+//! is never evicted, so a flood of new keys mostly evicts itself and resets no client that is near its limit. If
+//! several samples contain no evictable counter, the count-min sketch decides about the new key. The oldest entry is
+//! not the one to evict, because a flood of new keys is always younger than the counters that it should not displace.
 //!
 //! Expired counters are freed by a periodic task, and a few by each new key.
 
@@ -67,7 +65,7 @@ const CHUNK_LEN: usize = 1 << 10;
 const CHUNKS_MAX: usize = 16;
 /// Number of entries per counter of the capacity.
 const ENTRIES_PER_COUNTER: usize = 2;
-/// Initial length of the home range.
+/// Initial length of the home range: the first entries of a shard, to which keys hash directly.
 const HOMES_MIN: u32 = CHUNK_LEN as u32;
 /// The home range doubles when it has this many entries per counter or fewer. A counter then takes 512 bytes of memory,
 /// and 1 KB just after doubling.
@@ -81,7 +79,7 @@ pub(crate) struct CounterTable {
     pub names: CounterNames,
     pub recall: Recall,
     pub feeds: ChangeFeeds,
-    /// The capacity for which the memory budget has room.
+    /// Number of counters that the memory budget currently allows; at most the capacity.
     room: AtomicUsize,
     evicted: AtomicU64,
     /// Number of times that counts of an open window were dropped for lack of room.
@@ -91,7 +89,7 @@ pub(crate) struct CounterTable {
 #[derive(Debug)]
 #[repr(align(128))]
 struct TableShard {
-    /// Finds counters that are not in a home entry.
+    /// Finds the counters that are not in one of the two entries to which their key hashes.
     index: CounterIndex,
     /// Entries up to `CHUNKS_MAX * CHUNK_LEN`.
     chunks: Box<[OnceLock<Box<[Counter]>>]>,
@@ -103,7 +101,7 @@ struct TableShard {
     growth_max: AtomicUsize,
     /// Number of entries, free or not.
     entries: u32,
-    /// Length of the home range, a power of two.
+    /// Number of entries at the start of the shard to which keys hash directly (the home range); a power of two.
     homes: AtomicU32,
     /// Number of counters.
     len: AtomicUsize,
@@ -120,11 +118,11 @@ struct Allocator {
     sweep: u32,
     /// First entry of the next sample for an eviction.
     sample: u32,
-    /// Time until which an eviction takes the best counter of its first sample, even if that is in use.
+    /// Until this time, an eviction reads only one sample, and takes its best counter even if a count is lost.
     short_search_until_ms: u64,
     backoff: SearchBackoff,
-    /// By entry: the code of a period that is not one of the calendar, else 0. A `Counter` has no room for it, and hits
-    /// bring their period with them. Empty while there are only calendar periods.
+    /// By entry: `AnyPeriod::code` of a non-calendar period, else 0. A `Counter` has no room for the code, and hits do
+    /// not need it, because they pass their period. Empty while there are only calendar periods.
     period_codes: Vec<u32>,
 }
 
@@ -171,7 +169,7 @@ impl CounterTable {
         Some(((at as u32) << 24 | entry, shard.counter(entry)?))
     }
 
-    /// Like `find`. A counter that this process has not hit in this window gets its stored counts first.
+    /// Like `find`, but a counter not yet hit in `window` first loads its counts from the checkpoint and peers' totals.
     #[inline]
     pub(crate) fn find_recalled(&self, key: u64, window: AnyWindow, now_ms: u64) -> Option<(u32, &Counter)> {
         let found = self.find(key);
@@ -416,8 +414,8 @@ impl TableShard {
         }
     }
 
-    /// Returns the number of counters from which a new one replaces another. The memory of the home range is never given
-    /// back, so the shard uses it whatever the budget is.
+    /// Returns the number of counters at which a new key must evict one. The memory of the home range is never freed,
+    /// so the shard may use that memory even if the budget has shrunk.
     fn len_max(&self) -> usize {
         self.growth_max.load(Relaxed).max(self.homes.load(Relaxed) as usize / ENTRIES_PER_COUNTER)
     }

@@ -7,13 +7,14 @@ use crate::counter::table::{CHUNK_LEN, CounterTable};
 use crate::counter::view::{AnyReading, ChangeMarks, ColdReading, ScanCursor};
 
 impl CounterTable {
-    /// Adds an entry, whose dirty flag the caller has just set, to the feeds that want it.
+    /// Adds an entry to the sets of changed entries that apply to its period and consistency. The caller has just set
+    /// its dirty flag.
     pub(crate) fn on_changed(&self, number: u32, period: AnyPeriod, consistency: Consistency) {
         self.feeds.insert(self.position(number), period, consistency);
     }
 
-    /// Visits the counters with a lasting period that have changed since the last call. If that had other `marks`, or if
-    /// there was none, visits all of them.
+    /// Visits the counters with a period of an hour or longer that have changed since the last call. Visits all of them
+    /// if the last call passed different `marks`, or if there was none.
     pub(crate) fn lasting_changes(&self, marks: &mut ChangeMarks, now_ms: u64, mut visit: impl FnMut(&AnyReading)) {
         let read = self.feeds.begin_lasting_read();
         let has_followed = std::mem::replace(&mut marks.0, read) + 1 == read && read > 1;
@@ -31,7 +32,8 @@ impl CounterTable {
         while !has_followed && self.visit_chunk(&mut cursor, &mut visit_lasting) {}
     }
 
-    /// Takes the changed counters whose totals are sent in rounds, until `visit` returns that it has no more room.
+    /// Visits the changed counters that have to be sent to peers, and marks them as read, until `visit` returns
+    /// `false`.
     pub(crate) fn take_unsent(&self, now_ms: u64, mut visit: impl FnMut(&ColdReading) -> bool) {
         while let Some(reading) = self.feeds.pop_evicted() {
             if !visit(&reading) {
@@ -68,12 +70,13 @@ impl CounterTable {
         cursor.entry.is_some()
     }
 
-    /// Returns the number that an entry has in the feeds.
+    /// Converts an entry number, which has the shard in its upper 8 bits, to the entry's index in `ChangeFeeds`.
     pub(super) fn position(&self, number: u32) -> usize {
         (number >> 24) as usize * self.shards[0].entries as usize + (number & 0xff_ffff) as usize
     }
 
-    /// Clears the dirty flag of an entry from a feed, and runs `with` on its counter; `None` if the entry is free.
+    /// Clears the dirty flag of the entry with this index in `ChangeFeeds`, and runs `with` on its counter; `None` if
+    /// the entry is free.
     fn with_changed<R>(&self, position: usize, with: impl FnOnce(&Counter, AnyPeriod) -> R) -> Option<R> {
         let entries = self.shards[0].entries as usize;
         let handle = self.take(((position / entries) << 24 | (position % entries)) as u32)?;

@@ -1,7 +1,5 @@
-//! Gives a counter the counts that are kept outside the table: those in the checkpoint, and those that peers have sent.
-//!
-//! For long windows, the table is only a cache of the checkpoint. The own count of an evicted counter waits here until
-//! the checkpoint has it.
+//! Loads the counts that are kept outside the table: those in the checkpoint on the disk, and those that peers have
+//! sent.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
@@ -17,19 +15,21 @@ use crate::counter::period::Consistency;
 use crate::counter::table::received::{ReceivedCount, ReceivedTotals};
 use crate::counter::view::AnyReading;
 
-/// Maximum number of evicted counters that wait for the checkpoint. Further ones lose what it lacks.
+/// Maximum number of evicted counters that wait for the checkpoint. Further ones lose the counts that are not stored
+/// yet.
 const EVICTED_MAX: usize = 1 << 17;
 
-/// Returns the counts of the counter with this key, by the checkpoint and by these totals that it may lack.
+/// Returns the counts of a key and window from the checkpoint, merged with the given totals of peers, which the
+/// checkpoint may lack.
 pub(crate) type StoredLookup = Box<dyn Fn(u64, AnyWindow, &[ReceivedCount]) -> Option<StoredCount> + Send + Sync>;
 
-/// Returns this number of the fullest counters in the checkpoint, at a cluster time in ms.
+/// Returns the fullest counters in the checkpoint. The arguments are their maximum number, and the cluster time in ms.
 pub(crate) type StoredRanking = Box<dyn Fn(usize, u64) -> Vec<(u64, AnyWindow, StoredCount)> + Send + Sync>;
 
 /// The stored counts of a counter, in the previous and the current window.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoredCount {
-    /// Of this process, and whether it has counted them with the policy `local`.
+    /// The counts of this process. `is_local` is whether it counted them under `Consistency::Local`.
     pub own: [u64; 2],
     pub is_local: bool,
     pub others: [u64; 2],
@@ -42,7 +42,7 @@ pub struct StoredCount {
 pub(crate) struct Recall {
     lookup: ArcSwapOption<StoredLookup>,
     pub ranking: ArcSwapOption<StoredRanking>,
-    /// By key: the last reading, and whether the persister has seen it.
+    /// The last reading of each evicted counter, by key, and whether `visit_evicted` has passed it to the persister.
     evicted: Mutex<HashMap<u64, (AnyReading, bool), FixedState>>,
     received: RwLock<ReceivedTotals>,
     /// Grows with each change of the checkpoint or of the received totals.
@@ -50,7 +50,8 @@ pub(crate) struct Recall {
 }
 
 impl StoredCount {
-    /// Returns the index of a count of `counted` while `current` runs; `None` if it does not count then.
+    /// Returns the index in `own` and `others` for a count of the window `counted`: 1 if that is `current`, 0 if it is
+    /// the previous window of a sliding period, else `None`.
     pub fn position(counted: AnyWindow, current: AnyWindow) -> Option<usize> {
         let is_previous = current.period.is_sliding() && counted == current.previous();
         [is_previous, counted == current].iter().position(|is_it| *is_it)
@@ -61,7 +62,8 @@ impl StoredCount {
         self.sources += u32::from(position == 1 && count > 0);
     }
 
-    /// Returns the sum of totals, of which each process has at most one in a window.
+    /// Sums up the totals that peers have sent; `None` if there are none. Each process must have at most one per
+    /// window.
     fn of_received(totals: &[ReceivedCount], window: AnyWindow) -> Option<Self> {
         let mut stored = Self { limit: totals.iter().map(|total| total.limit).max()?, ..Self::default() };
         for total in totals {
@@ -72,8 +74,8 @@ impl StoredCount {
 }
 
 impl Recall {
-    /// Uses a checkpoint that has all readings which `visit_evicted` has given out, and all received totals that were
-    /// taken.
+    /// Switches to a new checkpoint. It must contain all readings that `visit_evicted` has visited, and all totals that
+    /// `ReceivedTotals::take_lasting` has visited.
     pub(crate) fn use_stored(&self, lookup: StoredLookup, now_ms: u64) {
         self.lookup.store(Some(Arc::new(lookup)));
         self.evicted.locked().retain(|_, (_, is_seen)| !*is_seen);
@@ -84,7 +86,7 @@ impl Recall {
         self.lookup.load().is_some()
     }
 
-    /// Returns `false` if the reading is dropped for lack of room.
+    /// Keeps the reading of an evicted counter until the checkpoint has it. Returns `false` if there is no room for it.
     pub(crate) fn on_evicted(&self, reading: AnyReading) -> bool {
         let mut evicted = self.evicted.locked();
         let has_room = evicted.len() < EVICTED_MAX || evicted.contains_key(&reading.key);
@@ -112,15 +114,17 @@ impl Recall {
         received
     }
 
-    /// Whoever changes the stored counts raises the counter afterwards, if there is one. So a hit that creates the counter
-    /// has to repeat its `find` if this number has changed meanwhile.
+    /// Returns a number that changes with the stored counts. A writer of stored counts updates the counter only if it
+    /// exists. So a hit that creates a counter has to repeat its `find` if this number has changed meanwhile.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(SeqCst)
     }
 
-    /// `has_evicted`: whether the table has ever been full. If not, the evicted counters need no lock.
+    /// Returns the counts of a counter from the checkpoint, the totals of peers and the evicted readings. `has_evicted`
+    /// is whether the table has ever evicted a counter; if not, the lock of the evicted readings is skipped.
     pub(crate) fn find(&self, key: u64, window: AnyWindow, has_evicted: bool) -> Option<StoredCount> {
-        // Both before the checkpoint, because they are removed only after the checkpoint that has them is in use.
+        // Read the received totals and the evicted reading before the checkpoint. They are removed only after a
+        // checkpoint that contains them is in use, so this order misses no count.
         let received = self.received().of_counter(key, window);
         if !window.period.is_lasting() {
             return StoredCount::of_received(&received, window);

@@ -1,6 +1,9 @@
-//! The totals that peers have sent, in about 25 bytes each. A counter that only peers count needs nothing else here.
+//! The totals that peers have sent, in about 25 bytes each. A *total* is the count of one process in one window of one
+//! counter. A counter that only peers hit needs no entry in the counter table.
 //!
-//! The totals of a window below an hour stay until it has expired. Those of long windows move into the checkpoint.
+//! The totals of a window below an hour stay until the window has expired. Those of longer windows move into the
+//! checkpoint: they are *untaken* until the persister reads them, then *taken*, and *booked* once the checkpoint has
+//! them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher;
@@ -12,16 +15,17 @@ use smallvec::SmallVec;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::table::row::Row;
 
-/// Maximum number of pairs of a process and a limit in one window. Further totals get another limit of their process.
+/// Maximum number of distinct pairs of a process and a limit in one window. Beyond it, a total is stored with another
+/// limit of the same process, or dropped if that process has none.
 const GROUPS_MAX: usize = 16_384;
-/// Time in ms for which totals stay after the checkpoint has them. A peer that has lost its connection to their process
-/// requests them within this time.
+/// Time in ms for which totals are kept after the checkpoint has them. Within this time, a peer that has lost its
+/// connection to the counting process can request them from this node.
 const BOOKED_MS: u64 = 20_000;
 
-/// A process that has counted.
+/// The process that has counted a total.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    /// Its id in checkpoints.
+    /// The id of the process in checkpoints.
     pub id: u64,
     pub node_id: String,
     pub incarnation: u64,
@@ -44,23 +48,23 @@ pub struct ReceivedTotals {
     short: Windows,
     /// The totals of long windows that the persister has yet to take.
     untaken: Windows,
-    /// Those that it has taken, and that the checkpoint in use lacks.
+    /// The totals that the persister has taken, and that the checkpoint in use lacks.
     taken: Vec<Windows>,
-    /// Those that the checkpoint has, each with the time since when. The oldest first.
+    /// The totals that the checkpoint has, each batch with the time in ms since when. Oldest first.
     booked: VecDeque<(u64, Windows)>,
-    /// Number of rows in all of them.
+    /// Number of totals in the four collections above.
     len: usize,
 }
 
 type Windows = BTreeMap<AnyWindow, WindowTotals>;
 
-/// Has at most one row for each key and process.
+/// The totals of one window, with at most one row for each key and process.
 #[derive(Debug, Default)]
 struct WindowTotals {
     rows: HashTable<Row>,
-    /// The process and the limit of rows.
+    /// The distinct pairs of a process and a limit. Each row refers to one by its index.
     groups: Vec<(Sender, u64)>,
-    /// By process and limit.
+    /// The index in `groups`, by process id and limit.
     group_indexes: HashMap<(u64, u64), usize, FixedState>,
 }
 
@@ -89,8 +93,8 @@ impl ReceivedTotals {
         true
     }
 
-    /// Visits the totals that count in the `window` of a counter, and that the checkpoint lacks. A process may have
-    /// several.
+    /// Visits the totals of a counter that the checkpoint lacks, in `window` and for a sliding period also in the
+    /// window before. One process may be visited several times.
     pub fn visit_counter(&self, key: u64, window: AnyWindow, mut visit: impl FnMut(&Sender, ReceivedCount)) {
         let previous = window.period.is_sliding().then(|| window.previous());
         for window in previous.into_iter().chain([window]) {
@@ -103,7 +107,7 @@ impl ReceivedTotals {
         }
     }
 
-    /// Returns what `visit_counter` visits.
+    /// Returns the totals that `visit_counter` visits.
     pub(crate) fn of_counter(&self, key: u64, window: AnyWindow) -> SmallVec<[ReceivedCount; 4]> {
         let mut totals = SmallVec::new();
         self.visit_counter(key, window, |_, total| totals.push(total));
@@ -120,7 +124,8 @@ impl ReceivedTotals {
         !self.untaken.is_empty()
     }
 
-    /// Visits the totals of long windows that no earlier call has visited. They count until `on_booked`.
+    /// Visits the totals of long windows that no earlier call has visited. Lookups still find them until `on_booked`
+    /// confirms that the checkpoint has them.
     pub fn take_lasting(&mut self, mut visit: impl FnMut(&Sender, ReceivedCount)) {
         for (sender, total) in totals_in(&self.untaken) {
             visit(sender, total);
@@ -155,7 +160,7 @@ impl ReceivedTotals {
 }
 
 impl WindowTotals {
-    /// Returns whether the process has a row for the key.
+    /// Raises the sender's stored total for the key. Returns `false` if the sender has no row for the key.
     fn raise(&mut self, sender: &Sender, total: ReceivedCount) -> bool {
         let Some(group) = self.group_index(sender, total.limit) else { return false };
         let groups = &self.groups;
@@ -165,14 +170,15 @@ impl WindowTotals {
         true
     }
 
-    /// Returns whether the row was added.
+    /// Adds a row for a total. Returns `false` if `groups` is full and lacks the sender.
     fn insert(&mut self, sender: &Sender, total: ReceivedCount) -> bool {
         let Some(group) = self.group_index(sender, total.limit) else { return false };
         self.rows.insert_unique(hash(total.key), Row::new(total.key, group, total.count), |row| hash(row.key));
         true
     }
 
-    /// Adds the group if it is new.
+    /// Returns the index of a sender and limit in `groups`, adding the pair if it is new. If `groups` is full, returns
+    /// the sender's last group, if any.
     fn group_index(&mut self, sender: &Sender, limit: u64) -> Option<usize> {
         if let Some(index) = self.group_indexes.get(&(sender.id, limit)) {
             return Some(*index);

@@ -2,15 +2,15 @@
 
 use crate::counter::packed::COUNT_MAX;
 
-/// Number of the bits of a row's word that are its count.
+/// Number of low bits in `Row::word` that hold the count.
 const COUNT_BITS: u32 = 40;
-/// Number of groups that rows can tell apart.
+/// Maximum number of groups: the group index has the 24 bits of `Row::word` above the count.
 pub const GROUPS_MAX: usize = 1 << (u64::BITS - COUNT_BITS);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
     pub key: u64,
-    /// The index of the group, above the count.
+    /// The group index in the upper 24 bits, and the count in the lower 40.
     word: u64,
 }
 

@@ -1,6 +1,6 @@
 //! Limits the searches in a full table whose counters may not be evicted.
 
-/// Maximum number of new keys in a row that are left to the sketch without a search.
+/// Maximum number of consecutive new keys that go to the count-min sketch without a search for a counter to evict.
 const SKIPPED_SEARCHES_MAX: u32 = 63;
 
 /// Exponential backoff after searches that freed nothing. Without it, each request of a flood would read all samples
