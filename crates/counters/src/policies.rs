@@ -1,7 +1,9 @@
-//! Decides which local counts become shared ones after a change of the policy.
+//! Decides which local counts become shared after a limit's policy has changed from `local` to one for the whole
+//! cluster.
 //!
-//! A counter is a hash, and does not know its limit. But if no limit of its period is local any more, neither is its own.
-//! Otherwise the counter sync shares the count when a peer reports requests of the same client.
+//! A counter's key is a hash, so a counter cannot be traced to its limit. But if no configured limit with the counter's
+//! period is local any more, the counter's own limit is not local either, and its count is shared at once. Otherwise
+//! the counter sync shares the count when a peer reports requests of the same client.
 
 use crate::counter::{AnyPeriod, Consistency};
 

@@ -1,4 +1,4 @@
-//! Relates the periods of statements to the windows of counters.
+//! Converts between the billing periods of usage statements (`LimitPeriod`) and the windows of counters.
 
 use crate::counter::{AnyPeriod, AnyWindow};
 use crate::usage::context::LimitPeriod;
@@ -9,7 +9,7 @@ impl LimitPeriod {
         Self { start_s: window.start_s(), end_s: window.end_s(), name: name.to_owned(), code: window.period.code() }
     }
 
-    /// Whether limits with this period have statements: a day and longer.
+    /// Whether usage statements are kept for limits with this period: it is a day or longer.
     pub fn has_statements(period: AnyPeriod) -> bool {
         period.length_s() >= DAY_S
     }

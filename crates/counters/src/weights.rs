@@ -25,8 +25,8 @@ impl StrictWeights {
     }
 }
 
-/// The fields of the entity `automatic_weights`. A *term* is a number that a node takes anew, greater than before, whenever it gets a new
-/// disk or returns after it has left.
+/// The fields of the entity `automatic_weights`, in which the nodes give themselves equal shares. A node is listed with
+/// its *term*, a number that it increases whenever it gets a new disk or returns after it has left.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutomaticWeights {
     /// 0, or the epoch of the `strict_weights` that these weights replaced.

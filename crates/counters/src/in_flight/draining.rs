@@ -1,4 +1,5 @@
-//! Tells the requests of a process that a successor owns the node, and wakes the task that writes to that successor.
+//! Signals for a zero-downtime restart: one notifies requests that a successor process has taken over, and one wakes
+//! the task that sends this process's state to the successor.
 
 use std::pin::pin;
 use std::sync::atomic::AtomicBool;
@@ -24,7 +25,7 @@ impl DrainSignal {
         self.begun.notify_waiters();
     }
 
-    /// Returns once `has_begun`.
+    /// Waits until `begin` has been called.
     pub(crate) async fn begun(&self) {
         let mut notified = pin!(self.begun.notified());
         // Registers before the flag is read, so that a `begin` in between is not missed.

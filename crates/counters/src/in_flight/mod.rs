@@ -5,11 +5,11 @@
 //!
 //! - **Concurrency slots.** A request has a [`HeldSlot`] and frees it by dropping it, so every way in which an exchange
 //!   can end frees the slot exactly once. A request may wait for a slot in a queue of its node. For limits of the whole
-//!   cluster, each node reports how many slots it holds and wants ([`InProgress::report`]), and computes its own part from
-//!   the reports of its peers (`share`). A report may show a slot that is free already. So a request that only the slots
-//!   of other processes keep out waits for their next report, even without a queue.
-//! - **Units** that a request holds in the window of a limit while its price is open. Those of this node are beside its
-//!   counters (`counter::reserved`), and those of peers are here (`units`).
+//!   cluster, each node reports how many slots it holds and wants ([`InProgress::report`]), and computes its own part
+//!   from the reports of its peers (`share`). A reported slot may have been freed since. So a request that is blocked
+//!   only by the slots of other processes waits for their next report, even without a queue.
+//! - **Units** that a request holds in the window of a limit until its price is final. The units of this node are in
+//!   `counter::reserved`, and those of peers are here (`units`).
 //!
 //! A subject is in the table only while a node holds or wants something of it, so the number of own subjects is bounded
 //! by the number of open requests.
@@ -51,9 +51,9 @@ pub use crate::in_flight::{
 };
 
 const SHARDS: usize = 32;
-/// Maximum number of reports of peers in a shard, about 500,000 in all. Reports about further subjects are ignored.
+/// Maximum number of peers' slot reports per shard, about 500,000 in all. Further reports are ignored.
 const PEER_REPORTS_MAX: usize = 1 << 14;
-/// Time in ms after which the slots that cannot be divided equally go to other nodes.
+/// Interval in ms at which the slots left over from an equal division are assigned to nodes anew.
 const LOTTERY_ROUND_MS: u64 = 2_000;
 
 /// The amounts in flight of all subjects, shared by the worker threads of a node.
@@ -63,7 +63,8 @@ pub struct InProgress {
     pub(crate) peer_units: PeerUnits,
     pub(crate) signal: ReportSignal,
     pub(crate) draining: DrainSignal,
-    /// Time in ms within which a slot that another process has freed is reported; 0 if no request waits for that.
+    /// Time in ms within which this process sees that another process has freed a slot. With 0, no request waits for
+    /// that.
     report_delay_ms: AtomicU64,
 }
 
@@ -79,7 +80,7 @@ pub struct SlotLimit {
 
 /// The decision about one request.
 pub enum SlotOutcome {
-    /// The request may start. The number is that of the slots which this node may still fill.
+    /// The request may start. The number is how many further slots this node may still fill.
     Taken(HeldSlot, u32),
     Queued(QueuedSlot),
     Refused,
@@ -89,7 +90,8 @@ pub enum SlotOutcome {
 pub struct HeldSlot {
     table: Arc<InProgress>,
     subject: u64,
-    /// The position in the queue, if the request had to wait. It holds a slot once the queue lacks the ticket.
+    /// The request's key in the queue, if it had to wait. While the queue contains this key, the request has no slot
+    /// yet.
     ticket: Option<u64>,
 }
 
@@ -97,13 +99,13 @@ pub struct HeldSlot {
 pub struct QueuedSlot {
     slot: HeldSlot,
     turn: oneshot::Receiver<()>,
-    /// Whether the request has a place in the queue of its limit.
+    /// Whether the request fits within `SlotLimit::queue_len`. If not, it waits only for reports.
     is_in_queue: bool,
     /// Whether only the slots of other processes are in its way, so that it waits for their next reports.
     awaits_reports: bool,
 }
 
-/// The reports of one peer. Dropping it frees the slots and the units of the peer.
+/// The slots and units that one peer has reported. Dropping the value removes them from this node's decisions.
 pub struct PeerAmounts {
     table: Arc<InProgress>,
     peer: u64,
@@ -113,7 +115,7 @@ pub struct PeerAmounts {
     windows: HashSet<UnitWindow>,
 }
 
-/// The requests of this node.
+/// Statistics of the requests under concurrency limits on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SlotStats {
     pub held: u64,
@@ -126,9 +128,9 @@ pub struct SlotStats {
 struct Shard {
     /// Subjects are keyed hashes, so clients cannot cause collisions.
     subjects: HashMap<u64, SubjectSlots, FixedState>,
-    /// The subjects that the next `report` looks at.
+    /// The subjects that the next call of `report` has to check for changes.
     pending: HashSet<u64, FixedState>,
-    /// `None`: the node has no peers.
+    /// Decides which nodes get the slots left over from an equal division. `None` until `InProgress::join` is called.
     lottery: Option<Lottery>,
     next_ticket: u64,
     peer_reports: usize,
@@ -167,8 +169,8 @@ impl InProgress {
         outcome
     }
 
-    /// Sets the time within which this process learns that a peer or a predecessor has freed a slot. A request that only
-    /// their slots keep out waits for so long.
+    /// Sets the time within which a slot freed by a peer or a draining process is reported to this process. A request
+    /// that is blocked only by their slots waits this long.
     #[doc(hidden)]
     pub fn set_report_delay(&self, delay: Duration) {
         self.report_delay_ms.store(delay.as_millis() as u64, Relaxed);
@@ -193,24 +195,26 @@ impl InProgress {
         stats
     }
 
-    /// Makes shared limits count the requests of peers. From then on, the caller calls `report` after each `changed`.
+    /// Makes shared limits count the requests of peers. From then on, the caller must call `report` whenever `changed`
+    /// returns.
     pub fn join(&self, node_id: &str) {
         let lottery = Lottery { me: node_hash(node_id), round: 0 };
         self.shards.iter().for_each(|shard| shard.locked().lottery = Some(lottery));
     }
 
-    /// Waits until `report` has work.
+    /// Waits until there may be changes to report to peers.
     pub async fn changed(&self) {
         self.signal.raised().await;
     }
 
-    /// Whether `report` has work.
+    /// Whether there may be changes to report to peers.
     #[doc(hidden)]
     pub fn has_changed(&self) -> bool {
         self.signal.is_raised()
     }
 
-    /// Whether this node or a peer may hold units. `Counters::units_in_flight` then has to review them at intervals.
+    /// Whether this node or a peer may hold units. If so, the caller must call `Counters::units_in_flight` with
+    /// `is_review` at intervals.
     #[doc(hidden)]
     pub fn needs_review(&self) -> bool {
         self.signal.needs_review()
@@ -222,7 +226,7 @@ impl InProgress {
         !self.peer_units.is_empty()
     }
 
-    /// Returns the reports that differ from the previous ones, by subject. `now_ms` is cluster time.
+    /// Returns this node's slot reports that have changed since the last call, by subject. `now_ms` is cluster time.
     pub fn report(&self, now_ms: u64) -> Vec<(u64, SlotReport)> {
         self.signal.lower();
         let mut changes = Vec::new();
@@ -290,7 +294,7 @@ impl InProgress {
         HeldSlot { table: Arc::clone(self), subject, ticket: None }
     }
 
-    /// Changes the number of slots that this node holds for requests without a `HeldSlot`.
+    /// Changes the number of slots that requests in draining processes hold for a subject, from `before` to `after`.
     pub(crate) fn replace_held(&self, subject: u64, (before, after): (u32, u32), is_shared: bool) {
         let mut guard = self.shard(subject);
         let shard = &mut *guard;
@@ -355,7 +359,8 @@ impl QueuedSlot {
         None
     }
 
-    /// Like `wait`, for a caller that has `waited` by its own clock, and tries again after an error.
+    /// Non-blocking form of `wait`, for a caller with its own clock. Returns `Err(self)` if the request must keep
+    /// waiting.
     pub(crate) fn try_finish(mut self, queue_timeout: Duration, waited: Duration) -> Result<Option<HeldSlot>, Self> {
         if self.turn.try_recv().is_ok() {
             return Ok(Some(self.slot));
@@ -406,7 +411,8 @@ impl PeerAmounts {
     #[doc(hidden)]
     pub fn receive_units(&mut self, window: UnitWindow, report: UnitReport) {
         if self.table.peer_units.store(self.peer, window, report) {
-            // The peer is near the limit, so this node reports its own units of the subject at once.
+            // A peer reports units only near the limit. So after its first report about a window, this node reports its
+            // own units of the subject at once.
             self.table.signal.on_units(self.windows.insert(window));
         } else {
             self.windows.remove(&window);

@@ -11,18 +11,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// What a node reports about one subject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SlotReport {
-    /// Number of requests in progress: those that started minus those that finished.
+    /// Number of requests in progress on the node.
     pub held: u32,
     /// Number of slots that the node would fill; more than `held` while it refuses or queues requests.
     pub wanted: u32,
 }
 
-/// Decides which nodes get the slots that are left over when a limit is divided equally. All nodes get the same result.
+/// Decides which nodes get the slots that are left over when a limit is divided equally. All nodes compute the same
+/// result.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lottery {
     /// Hash of this node's id.
     pub me: u64,
-    /// Changes regularly, so that every node gets a turn when there are fewer slots than nodes.
+    /// Seed of the lottery. It changes regularly, so that every node gets a turn when there are fewer slots than nodes.
     pub round: u64,
 }
 
@@ -32,7 +33,7 @@ pub(crate) fn allowance(limit: u32, peers: &[(u64, SlotReport)], lottery: Lotter
     fair_part(limit, peers, lottery).min(limit.saturating_sub(held))
 }
 
-/// Returns the part that this node gets if it wants all slots.
+/// Returns this node's max-min fair part of `limit`, assuming that this node wants all slots.
 fn fair_part(limit: u32, peers: &[(u64, SlotReport)], lottery: Lottery) -> u32 {
     let mut rivals: SmallVec<[(u32, u64); 8]> = peers.iter().map(|(peer, report)| (report.wanted, *peer)).collect();
     rivals.sort_unstable_by(|a, b| b.cmp(a));

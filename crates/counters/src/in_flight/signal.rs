@@ -5,16 +5,17 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 use tokio::sync::Notify;
 
-/// Shares no cache line with a lock, because every held request reads it.
+/// Flags that wake the task which reports slots and held units to peers. Every request that holds units reads them, so
+/// they share no cache line with a lock.
 ///
 /// A request sets a flag after it has taken the lock of its amount, and the task clears the flag before it takes that
-/// lock. So the task sees the amount, or the flag is set again.
+/// lock. So either the task sees the amount, or the flag is set again.
 #[derive(Default)]
 #[repr(align(128))]
 pub(crate) struct ReportSignal {
     /// Whether the next report is due as soon as possible.
     is_raised: AtomicBool,
-    /// Whether units may be held, here or at a peer, so that the task has to review them at intervals.
+    /// Whether this node or a peer may hold units, so that the task has to check periodically which units to report.
     needs_review: AtomicBool,
     raised: Notify,
 }
@@ -40,7 +41,8 @@ impl ReportSignal {
         self.raised.notified().await;
     }
 
-    /// Starts the reviews unless they run. With `is_urgent`, also asks for a report.
+    /// Signals that units are held, which starts their periodic check unless it runs. With `is_urgent`, also requests a
+    /// report at once.
     #[inline]
     pub(crate) fn on_units(&self, is_urgent: bool) {
         let starts_reviews = !self.needs_review();

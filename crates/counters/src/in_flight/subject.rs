@@ -7,8 +7,8 @@ use tokio::sync::oneshot;
 
 use crate::in_flight::share::{Lottery, SlotReport, allowance};
 
-/// Refusals raise the number of wanted slots for one to two times this many ms. That is longer than a round trip, so
-/// a node keeps its part while all its requests end at once.
+/// Length in ms of the periods in which refusals are counted. A refusal raises the number of wanted slots for one to
+/// two periods. That is longer than a round trip, so a node keeps its part even if all its requests end at once.
 const REFUSAL_PERIOD_MS: u64 = 500;
 
 #[derive(Default)]
@@ -48,7 +48,8 @@ impl SubjectSlots {
         self.allowance.saturating_sub(self.held)
     }
 
-    /// Whether the limit has room for one more request beside the running and the waiting ones of this process.
+    /// Whether the limit would have room for one more request if only this process's running and waiting requests
+    /// counted.
     pub(crate) fn has_room_without_others(&self) -> bool {
         self.held.saturating_sub(self.inherited) as usize + self.waiting.len() < self.limit as usize
     }
@@ -64,7 +65,7 @@ impl SubjectSlots {
         while self.free() > 0
             && let Some((_, turn)) = self.waiting.pop_first()
         {
-            // If the request no longer listens, its `HeldSlot` is about to be dropped, which frees the slot.
+            // If the receiver is gone, the request's `HeldSlot` is about to be dropped, which frees the slot again.
             self.held += 1;
             let _ = turn.send(());
         }
@@ -95,7 +96,8 @@ impl SubjectSlots {
         SlotReport { held: self.held, wanted: for_refused.max(self.held + self.waiting.len() as u32) }
     }
 
-    /// Whether the report or this node's part can change without a request or a report of a peer.
+    /// Whether this node's report or its part of the slots can change merely because time passes: refusals expire, and
+    /// leftover slots move between nodes.
     pub(crate) fn changes_with_time(&self) -> bool {
         self.refusals != [Refusals::default(); 2] || (self.is_shared && !self.waiting.is_empty())
     }

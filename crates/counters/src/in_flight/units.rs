@@ -1,8 +1,8 @@
 //! The units that the requests of peers hold in the windows of rate limits, quotas and budgets.
 //!
 //! When a peer settles a request, its held units shrink and its count grows. The two changes arrive here in different
-//! messages, in either order. So each report also has the peer's count at that moment, and this node adds to its counter
-//! only what the counter lacks: the reported count and the held units, less the peer's count that the counter has merged.
+//! messages, in either order. So each report also has the peer's count at that moment. This node adds to its counter
+//! only what the counter lacks: the reported count plus the held units, minus the peer's count that is already merged.
 //!
 //! | event on this node | `counted` | `held` | `merged` | added to the counter |
 //! |---|---|---|---|---|
@@ -24,8 +24,9 @@ const SHARDS: usize = 32;
 const FILTER_LEN: usize = 1_024;
 /// Maximum number of stored reports. Further ones are ignored.
 const AMOUNTS_MAX: usize = 1 << 17;
-/// Number of reviews after which a reported count is taken as merged, because it may have arrived before the first report
-/// or by way of a checkpoint. They take about a second, which is less than a request waits for held units.
+/// Number of calls of `PeerUnits::review` after which a peer's reported count is assumed to be in the counter. The
+/// count may have arrived unnoticed, before the first report or through a checkpoint. The calls take about a second,
+/// which is less than a request waits for held units.
 const MERGE_REVIEWS: u8 = 4;
 
 /// One window of one counter.
@@ -37,19 +38,20 @@ pub struct UnitWindow {
     pub number: u32,
 }
 
-/// What a node reports about one window. It has read both numbers at the same moment.
+/// What a node reports about one window of one counter. The node reads both numbers at the same moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnitReport {
-    /// The units of its requests that are admitted and not yet settled.
+    /// The units that the node's running requests hold.
     pub held: u64,
-    /// Its own count.
+    /// The node's own count in the window.
     pub counted: u64,
 }
 
 /// The latest reports of all peers, by subject.
 pub(crate) struct PeerUnits {
     shards: [Mutex<AmountsBySubject>; SHARDS],
-    /// A counting filter of the subjects in `shards`. With it, requests of other subjects take no lock.
+    /// A counting Bloom filter, with one hash, of the subjects in `shards`. It lets requests of other subjects skip the
+    /// lock.
     filter: [AtomicU32; FILTER_LEN],
     len: AtomicUsize,
 }
@@ -63,9 +65,9 @@ struct PeerAmount {
     peer: u64,
     window: UnitWindow,
     report: UnitReport,
-    /// The peer's count that the counter on this node contains.
+    /// The part of the peer's count that is already merged into the counter on this node.
     merged: u64,
-    /// Number of reviews since the reported count last changed.
+    /// Number of calls of `PeerUnits::review` since the reported count last changed.
     reviews: u8,
 }
 
@@ -84,7 +86,8 @@ impl PeerUnits {
         self.len.load(Relaxed) == 0
     }
 
-    /// Returns the units of peers that the counter lacks, in the window before `window` and in `window`.
+    /// Returns the units that peers hold or have counted, and that this node's counter does not contain yet: in the
+    /// window before `window`, and in `window`.
     pub(crate) fn unmerged(&self, window: UnitWindow) -> [u64; 2] {
         let shard = self.shard(window.subject);
         let Some(amounts) = shard.get(&window.subject) else { return [0; 2] };
@@ -101,7 +104,7 @@ impl PeerUnits {
             match amounts.iter_mut().find(|amount| amount.is_of(peer, window)) {
                 Some(amount) => amount.update(report),
                 None if self.len.load(Relaxed) >= AMOUNTS_MAX => return false,
-                // The peer expedites the counts from before its first report.
+                // Treat the count in a first report as merged, because the peer sends that count at once.
                 None => amounts.push(PeerAmount { peer, window, report, merged: report.counted, reviews: 0 }),
             }
             report.held > 0
@@ -126,7 +129,7 @@ impl PeerUnits {
         self.change(window.subject, |amounts| amounts.retain(|amount| !amount.is_of(peer, window)));
     }
 
-    /// Stops waiting for the counts that were reported `MERGE_REVIEWS` calls ago.
+    /// Periodic check: treats a reported count as merged once it has been unchanged for `MERGE_REVIEWS` calls.
     pub(crate) fn review(&self) {
         if self.is_empty() {
             return;
@@ -151,7 +154,8 @@ impl PeerUnits {
         result
     }
 
-    /// Removes the amounts that are settled and merged, and updates the filter. Returns whether any are left.
+    /// Removes the reports that add nothing to the counter any more, and updates the filter. Returns whether any are
+    /// left.
     fn after_change(&self, subject: u64, amounts: &mut Amounts, len_before: usize) -> bool {
         amounts.retain(|amount| amount.report.held > 0 || amount.unmerged() > 0);
 
@@ -188,7 +192,7 @@ impl PeerAmount {
     }
 
     fn update(&mut self, report: UnitReport) {
-        // A lower count is that of a new process of the peer.
+        // A count only grows within a process, so a lower count means that the peer has restarted.
         if report.counted < self.report.counted {
             self.merged = report.counted;
         }

@@ -1,4 +1,5 @@
-//! What many lines of usage have in common: a route, and the limits of a plan in their periods.
+//! The *context* that many usage lines share: a route, and the *terms* of a plan, which are its limits in their
+//! periods.
 //!
 //! The types are protocol buffers in files and between nodes, and JSON in PostgreSQL, whose views read their members.
 
@@ -21,7 +22,7 @@ pub struct UsageContext {
     /// The usage begins this many quarters of an hour after its hour. Not 0 only where a period begins within the hour.
     #[prost(uint32, tag = "3")]
     pub quarter: u32,
-    /// The limits from which the units were taken. A line without usage records these terms.
+    /// The quota limits from which the units were taken. In a line without usage: the terms that the line records.
     #[prost(message, repeated, tag = "4")]
     pub limits: Vec<LimitTerms>,
     /// Whether the line records that the names of its customer are erased.
@@ -29,11 +30,11 @@ pub struct UsageContext {
     pub is_erasure: bool,
 }
 
-/// One period of the limits with one name.
+/// One billing period of a quota limit, which is identified by its name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LimitPeriod {
-    /// In Unix seconds.
+    /// Start of the period in Unix seconds.
     #[prost(uint64, tag = "1")]
     pub start_s: u64,
     #[prost(uint64, tag = "2")]
@@ -63,17 +64,17 @@ pub struct LimitTerms {
     pub plan: Option<String>,
     #[prost(uint64, tag = "3")]
     pub included: u64,
-    /// Only in a line without usage.
+    /// The units that credits add in the period. Set only in a line without usage.
     #[prost(uint64, tag = "4")]
     pub credited: u64,
-    /// Whether the configuration does not list the customer under this limit. A request then has the terms from its
+    /// Whether the configuration does not assign this limit to the customer. A request then got the limit from its
     /// token, and a line without usage records only `credited`.
     #[prost(bool, tag = "5")]
     pub is_unlisted: bool,
 }
 
 impl UsageContext {
-    /// `limits`: those of a day and longer from which the requests take their units.
+    /// Creates a context. `limits` are the quota limits of a day and longer from which the requests take their units.
     pub fn new(route_id: Option<Uuid>, route_name: Option<String>, mut limits: Vec<LimitTerms>) -> Self {
         limits.sort_unstable();
         limits.dedup_by(|a, b| a.period == b.period);
@@ -113,7 +114,7 @@ impl LimitTerms {
         Self { period, plan: plan.map(|name| name.replace('\0', "\u{fffd}")), included, ..Self::default() }
     }
 
-    /// Marks the terms of a request whose customer is no consumer, or whose plan comes from its token.
+    /// Sets `is_unlisted`, for a request whose customer is not a consumer, or whose plan comes from its token.
     #[must_use]
     pub fn unlisted(self) -> Self {
         Self { is_unlisted: true, ..self }

@@ -1,4 +1,4 @@
-//! The times of day at which usage is kept apart, so that a report can begin or end there.
+//! *Cuts*: the times of day at which usage is split, so that a report or a billing period can begin or end there.
 
 use std::ops::{BitOr, BitOrAssign};
 
@@ -37,7 +37,7 @@ impl DayCuts {
     }
 }
 
-/// From Unix times in seconds.
+/// Collects the times of day of Unix times in seconds, each rounded down to a quarter of an hour.
 impl FromIterator<u64> for DayCuts {
     fn from_iter<I: IntoIterator<Item = u64>>(times: I) -> Self {
         Self(times.into_iter().fold(0, |bits, unix_s| bits | 1 << quarter_of_day(unix_s)) & !1)

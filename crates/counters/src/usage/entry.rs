@@ -5,12 +5,12 @@ use uuid::Uuid;
 
 pub const HOUR_S: u64 = 3_600;
 pub const DAY_S: u64 = 24 * HOUR_S;
-/// Parts of the currency's unit in which cost is counted, so that sums are exact.
+/// Cost is counted as an integer in billionths of the currency's unit, so that sums are exact.
 pub const COST_SCALE: f64 = 1e9;
 /// Greatest total: that of PostgreSQL's `bigint`.
 pub const TOTAL_MAX: u64 = i64::MAX as u64;
 
-/// Whose requests count together. An id is nil if they have no such entity.
+/// The entities by which usage is grouped. An id is nil if the request has no such entity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UsageKey {
     pub consumer: Uuid,

@@ -1,4 +1,4 @@
-//! A line: the usage of one key in one context on one day.
+//! Usage lines. A *line* is the usage of one consumer, credential and service in one `UsageContext` on one day.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::usage::entry::{HOUR_S, UsageCounts, UsageKey, UsageNames, add_to};
 /// Lines are sorted and merged by their key, their context, and whether they are notes.
 pub type LineKey = (UsageKey, Option<Arc<UsageContext>>, bool);
 
-/// A line without `hours` is a *note*: it records the terms of its context, or an erasure.
+/// The usage of one key in one context on one day. A line without `hours` is a *note*: it records the quota limits in
+/// its context, or that the customer's names were erased.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UsageLine {
@@ -19,7 +20,8 @@ pub struct UsageLine {
     /// `None` if a release without contexts has recorded or copied the line.
     pub context: Option<Arc<UsageContext>>,
     pub names: UsageNames,
-    /// Unix time in ms that orders the terms of a customer; 0 if the context has none.
+    /// Unix time in ms at which the quota limits in `context` applied; it orders a customer's plan changes. 0 if the
+    /// context has no limits.
     pub as_of_ms: u64,
     /// By hour of the day in UTC, ascending.
     pub hours: Vec<(u8, UsageTotals)>,
@@ -104,7 +106,8 @@ impl UsageLine {
         self.as_of_ms = self.as_of_ms.max(later.as_of_ms);
     }
 
-    /// Moves the totals to the first whole hour after the cut before them.
+    /// Coarsens the line: moves each hour's totals to the first whole hour at or after the preceding time in `cuts`.
+    /// Does nothing to a line whose usage begins within an hour.
     pub fn fold(&mut self, cuts: DayCuts) {
         if self.quarter() > 0 {
             return;

@@ -1,8 +1,13 @@
-//! The usage of this process that `metering` has not collected yet. Requests add to it.
+//! Records the usage of requests for invoices, until `tidegate_limits::usage` collects it.
 //!
 //! A request belongs to the hour in which it was admitted, as under a limit, although its response may decide what it
-//! costs. So an hour *closes* when its requests have their responses. What comes later counts in the first open hour.
-//! An hour in which the period of a quota begins is split there, and closes in two steps.
+//! costs. The request is *settled* when its cost is recorded. An hour *closes*, and gets no more usage, when its
+//! requests are settled or `PATIENCE_S` has passed. Later usage counts in the first open hour. If the period of a quota
+//! begins within an hour, the hour is split at that time (a *cut*), and closes in two steps.
+//!
+//! Usage is kept apart by consumer, credential and service (`UsageKey`), and by *context*: the route and the *terms*,
+//! which are the quota limits that applied. A *slot* accumulates the usage of one key and context in a quarter of an
+//! hour.
 
 #[doc(hidden)]
 pub mod compat;
@@ -27,15 +32,18 @@ use crate::usage::line::{UsageLine, UsageTotals};
 
 /// Number of tables. Each thread uses one, so that workers do not wait for each other.
 const SHARDS: usize = 16;
-/// Maximum number of slots in a table. Further requests count without consumer and credential.
+/// Maximum number of entries in one table. Further requests are counted per service only, without consumer and
+/// credential.
 const SLOTS_MAX: usize = 250_000;
-/// Time in seconds after its end at which an hour closes at the earliest, because a request reads the clock before it counts.
+/// Minimum time in seconds between the end of an hour and its closing. A request reads the clock before it is counted,
+/// so it may still arrive for an hour that has just ended.
 const GRACE_S: u64 = 1;
-/// Time in seconds after its end for which an hour waits for responses: twice the default timeout of a service.
+/// Maximum time in seconds for which an ended hour stays open for its unsettled requests: twice the default timeout of
+/// a service.
 pub const PATIENCE_S: u64 = 120;
 
-/// Time in seconds after the end of its quarter of an hour within which a request with terms must be settled. It leaves
-/// half of `PATIENCE_S` as a margin.
+/// Time in seconds, after the end of the quarter hour of its admission, within which a request under a quota must be
+/// settled to count in its original billing period. It leaves half of `PATIENCE_S` as a margin.
 const PUNCTUAL_S: u64 = 60;
 
 /// Counts usage on the request path.
@@ -45,7 +53,7 @@ pub struct UsageMeter([Mutex<Shard>; SHARDS]);
 #[derive(Default)]
 struct Shard {
     slots: HashMap<(Situation, UsageKey), Arc<Mutex<Slot>>, RandomState>,
-    /// Those since the last collection.
+    /// The service names and contexts in use since the last `collect`, so that slots share them.
     descriptions: HashMap<Situation, Arc<Description>, RandomState>,
 }
 
@@ -73,7 +81,8 @@ pub struct MeteredStart<'a> {
     pub key: UsageKey,
     pub username: Option<&'a str>,
     pub custom_id: Option<&'a str>,
-    /// A hash of all that determines the service and the context.
+    /// A hash of everything that determines the service name and the `UsageContext`. Requests with the same hash share
+    /// both.
     pub variant: u64,
     /// What the request costs unless its response says otherwise.
     pub units: u64,
@@ -81,30 +90,30 @@ pub struct MeteredStart<'a> {
     pub now_ms: u64,
 }
 
-/// A request that is not counted yet. Its hour waits up to `PATIENCE_S` until it is *settled*.
-/// Dropping the value counts the request as admitted.
+/// A request whose usage is not recorded yet. Its hour stays open until the request is settled, for up to `PATIENCE_S`
+/// after the hour's end. Dropping the value counts the request as admitted.
 pub struct MeteredRequest {
     slot: Arc<Mutex<Slot>>,
-    /// `None` once it is settled.
+    /// The units that the request costs by default; `None` once the request is settled.
     units: Option<u64>,
 }
 
-/// A request that never counts.
+/// A dummy request that keeps its hour open, and adds no usage when it is dropped.
 struct HeldHour(MeteredRequest);
 
-/// What the meter had.
+/// The usage that `UsageMeter::collect` has taken from the meter.
 pub struct CollectedUsage {
-    /// By day since 1970.
+    /// The usage lines, by the number of their day since 1970.
     pub days: BTreeMap<u32, Vec<UsageLine>>,
     /// Unix time in seconds before which all hours are closed.
     pub closed_s: u64,
-    /// The times of day at which periods begin.
+    /// The times of day at which billing periods begin or end.
     pub cuts: DayCuts,
 }
 
 impl UsageMeter {
-    /// Begins to count a request. `describe` returns the name of the service and the context. It runs about once for
-    /// each variant and collection.
+    /// Begins to count a request. `describe` returns the name of the service and the context. Its result is cached by
+    /// `start.variant` until the next `collect`.
     pub fn start(
         &self,
         mut start: MeteredStart<'_>,
@@ -133,7 +142,8 @@ impl UsageMeter {
         MeteredRequest { slot: Arc::clone(slot), units: Some(start.units) }
     }
 
-    /// Begins an unsettled request again with further terms, of which `variant` is a hash.
+    /// Adds quota limits to the context of an unsettled request, and restarts the request at `now_ms`. `variant` is a
+    /// hash of what `terms` returns.
     pub fn add_terms(
         &self,
         request: &mut MeteredRequest,
@@ -144,13 +154,15 @@ impl UsageMeter {
         self.restart(request, variant, now_ms, |limits| limits.extend(terms()));
     }
 
-    /// Whether a request must `renew` its periods, because those of its admission may be final. Times are cluster time.
+    /// Whether a request has run so long that the billing periods of its admission may already be final. It must then
+    /// be moved to the present periods with `renew`. Times are cluster time.
     #[inline]
     pub fn is_late(admitted_ms: u64, now_ms: u64) -> bool {
         now_ms > ((admitted_ms / 1_000 / QUARTER_S + 1) * QUARTER_S + PUNCTUAL_S) * 1_000
     }
 
-    /// Begins an unsettled request again. `periods` has those of its admission, each with the present one.
+    /// Moves an unsettled request to the present billing periods, and restarts it at `now_ms`. Each pair in `periods`
+    /// is a period at admission, and the present period that replaces it.
     pub fn renew(&self, request: &mut MeteredRequest, periods: &[(LimitPeriod, LimitPeriod)], now_ms: u64) {
         let bounds = Vec::from_iter(periods.iter().map(|(_, present)| (present.start_s, present.end_s)));
         self.restart(request, FixedState::default().hash_one(bounds), now_ms, |limits| {
@@ -195,7 +207,7 @@ impl UsageMeter {
         });
     }
 
-    /// Takes all counts by day, with their quarters of an hour, for the `add_line` of another process.
+    /// Takes all usage by day, split into quarters of an hour, so that another process can add it with `add_line`.
     pub fn take_all(&self, now_s: u64) -> BTreeMap<u32, Vec<UsageLine>> {
         let quarters = (0..DAY_S).step_by(QUARTER_S as usize);
         self.collect(0, quarters.collect(), now_s).days
@@ -220,13 +232,13 @@ impl UsageMeter {
         }
     }
 
-    /// Keeps the present hour open as a request without a response does, until the result is dropped.
+    /// Keeps the present hour from closing, as an unsettled request does, until the result is dropped.
     pub fn hold_hour(&self, now_ms: u64) -> impl Send + use<> {
         HeldHour(self.start(MeteredStart { now_ms, ..MeteredStart::default() }, Default::default))
     }
 
-    /// Takes all counts, and closes the hours that are due. `closed_s` is the result of the last call, and `cuts` has the
-    /// bounds of the known periods.
+    /// Takes all recorded usage, and closes the hours that are due. `closed_s` is `CollectedUsage::closed_s` of the
+    /// last call. `cuts` has the times of day at which the known billing periods begin and end.
     pub fn collect(&self, closed_s: u64, mut cuts: DayCuts, now_s: u64) -> CollectedUsage {
         for shard in &self.0 {
             for (_, description) in shard.locked().descriptions.drain() {
@@ -239,7 +251,8 @@ impl UsageMeter {
         let mut open_s = spans.floor(now_s.saturating_sub(GRACE_S));
         for shard in &self.0 {
             shard.locked().slots.retain(|&((quarter_s, _), key), slot| {
-                // Read first, because a request adds to the slot before it releases it.
+                // Check for users before reading the totals. A request adds to the slot before it drops its reference,
+                // so the totals of an unused slot are complete.
                 let is_in_use = Arc::strong_count(slot) > 1;
                 let mut slot = slot.locked();
                 if slot.open > 0 && now_s < spans.next(quarter_s) + PATIENCE_S {
@@ -283,7 +296,7 @@ impl Slot {
         self.open += 1;
     }
 
-    /// Takes the totals, as usage that begins at a Unix time in seconds.
+    /// Takes the totals out of the slot, and returns them as a line whose usage begins at the Unix time `start_s`.
     fn take(&mut self, key: UsageKey, start_s: u64) -> UsageLine {
         let (service, mut context) = Description::clone(&self.description);
         let quarter = (start_s % HOUR_S / QUARTER_S) as u32;
@@ -300,7 +313,7 @@ impl Slot {
 }
 
 impl MeteredRequest {
-    /// Counts the request as let through. `units` replaces those that it began with.
+    /// Counts the request as admitted. `units`, if given, replaces the cost that was passed to `UsageMeter::start`.
     pub fn admit(&mut self, units: Option<u64>) {
         let units = units.or(self.units).unwrap_or(0);
         self.settle(&UsageCounts { requests: 1, units, ..UsageCounts::default() }.into());
@@ -310,12 +323,12 @@ impl MeteredRequest {
         self.settle(&UsageCounts { refused: 1, ..UsageCounts::default() }.into());
     }
 
-    /// Leaves the request out.
+    /// Settles the request without recording any usage.
     pub fn ignore(&mut self) {
         self.settle(&UsageTotals::default());
     }
 
-    /// Counts the request with these totals. Only the first call that settles it counts.
+    /// Records these totals for the request. Does nothing if the request is already settled.
     #[inline]
     pub fn settle(&mut self, totals: &UsageTotals) {
         if self.units.take().is_some() {

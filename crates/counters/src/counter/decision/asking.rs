@@ -1,4 +1,5 @@
-//! The side of a draining process: it keeps the questions of its requests open until the owner of the node answers.
+//! The draining process's side of a zero-downtime restart: it forwards each decision to its successor as a *question*,
+//! and keeps the question until the answer arrives.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,10 +14,12 @@ use crate::counter::decision::message::{Answer, DrainState, HeldPart, OwnerAnswe
 use crate::counter::reserved::hold::Hold;
 use crate::in_flight::HeldSlot;
 
-/// Time that a request waits for its answer, beyond the wait that it allows the owner. A new process has as long to start.
+/// Time for which a request waits for the successor's answer, in addition to its own wait for permits or a slot. It
+/// equals the time that a new process has to start.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The questions without an answer. Each belongs to a request that was running at the restart, which bounds their number.
+/// The decisions that were forwarded to the successor and have no answer yet. Each belongs to a request that was
+/// running at the restart, which bounds their number.
 #[derive(Default)]
 pub(crate) struct OpenQuestions(Mutex<QuestionList>);
 
@@ -27,14 +30,14 @@ struct QuestionList {
     by_number: BTreeMap<u64, (Question, oneshot::Sender<Grant>)>,
 }
 
-/// An answer, with what it lets the request hold. Dropping the value gives that back.
+/// The successor's answer, with the units and the slot that the request now holds. Dropping the value releases them.
 pub(super) struct Grant {
     pub answer: Answer,
     pub hold: Hold,
     pub slot: Option<HeldSlot>,
 }
 
-/// A request that waits for the owner of the node to decide it.
+/// A request in a draining process that waits for the successor process to decide it.
 pub struct SuccessorWait<T> {
     counters: Arc<Counters>,
     grant: oneshot::Receiver<Grant>,
@@ -43,28 +46,31 @@ pub struct SuccessorWait<T> {
 }
 
 impl Counters {
-    /// Whether another process owns the node, and decides the requests of this one.
+    /// Whether a newer process has taken over the node in a zero-downtime restart, and decides the requests of this
+    /// one.
     #[inline]
     pub fn has_successor(&self) -> bool {
         self.in_progress.draining.has_begun()
     }
 
-    /// Leaves all further decisions to the next owner of the node. To be called before the permits are saved.
+    /// Forwards all further decisions to the successor process. Call it before the permits are saved for the successor.
     #[doc(hidden)]
     pub fn leave_decisions_to_successor(&self) {
         self.in_progress.draining.begin();
     }
 
-    /// Waits until the successor should get the `drain_state` at once: a request has asked, or has freed a slot.
+    /// Waits until `drain_state` should be sent to the successor at once: a request needs a decision, or has freed a
+    /// slot.
     #[doc(hidden)]
     pub async fn drain_state_changed(&self) {
         self.in_progress.draining.changed().await;
     }
 
-    /// Returns what the requests of this process hold and ask for.
+    /// Returns what the requests of this process hold, and the decisions that they await from the successor.
     #[doc(hidden)]
     pub fn drain_state(&self) -> DrainState {
-        // Before the amounts, so that a question which is answered in between is in both, and never in neither.
+        // Read the questions before the held amounts. A question that is answered in between then appears in both, and
+        // never in neither.
         let list = self.questions.0.locked();
         let questions = list.by_number.iter().map(|(number, (question, _))| (*number, question.clone())).collect();
         drop(list);
@@ -76,7 +82,8 @@ impl Counters {
         !self.questions.0.locked().by_number.is_empty()
     }
 
-    /// Passes the answers to their requests. Returns whether one is new; the others are ignored.
+    /// Passes the successor's answers to the waiting requests. Returns whether any answer was new; repeated ones are
+    /// ignored.
     #[doc(hidden)]
     pub fn receive_answers(self: &Arc<Self>, answers: OwnerAnswers, unix_ms: u64) -> bool {
         let mut list = self.questions.0.locked();
@@ -86,13 +93,13 @@ impl Counters {
             for counts in &answer.counts {
                 self.follow_counts(counts, self.cluster_ms(unix_ms));
             }
-            // If the request has ended, the grant is dropped here.
+            // If the request has ended, the send fails and drops the `Grant`, which releases what it holds.
             let _ = request.send(self.adopt(&question, answer));
         }
         list.by_number.len() < open_before
     }
 
-    /// Opens a question. `conclude` turns its answer into the result of the call.
+    /// Queues a question for the successor. `conclude` turns the answer into the result for the caller.
     pub(super) fn ask<T>(
         self: &Arc<Self>,
         question: Question,
@@ -111,7 +118,7 @@ impl Counters {
         SuccessorWait { counters: Arc::clone(self), grant, time_limit, conclude: Box::new(conclude) }
     }
 
-    /// Makes what the owner has granted a hold of this process.
+    /// Registers the units and the slot that the successor has granted as held in this process.
     fn adopt(self: &Arc<Self>, question: &Question, answer: Answer) -> Grant {
         let mut hold = Hold::new(self);
         for &HeldPart { claim, term, spare } in &answer.held {
@@ -124,7 +131,8 @@ impl Counters {
         Grant { answer, hold, slot }
     }
 
-    /// Raises a counter to the counts of the owner. The difference counts as that of peers, so it is not passed on.
+    /// Raises a counter to the counts that the successor has sent. The increase is stored as the count of peers, so
+    /// this process does not report it as its own.
     fn follow_counts(&self, counts: &SharedCounts, now_ms: u64) {
         let SharedCounts { subject, window, limit, previous, current } = *counts;
         let Some(handle) = self.open(Self::key(subject, window.period), window.period, limit, now_ms) else { return };
@@ -138,13 +146,14 @@ impl Counters {
 }
 
 impl<T> SuccessorWait<T> {
-    /// Waits for the decision. Without an answer in time, that is a provisional refusal.
+    /// Waits for the successor's decision. If none arrives in time, the result is a provisional refusal.
     pub async fn finish(mut self) -> T {
         let grant = tokio::time::timeout(self.time_limit, &mut self.grant).await;
         self.conclude_with(grant.ok().and_then(Result::ok))
     }
 
-    /// Like `finish`, for a caller that has `waited` by its own clock, and tries again after an error.
+    /// Non-blocking form of `finish`, for a caller with its own clock. Returns `Err(self)` if the request must keep
+    /// waiting.
     pub fn try_finish(mut self, waited: Duration) -> Result<T, Self> {
         let grant = self.grant.try_recv().ok();
         if grant.is_none() && waited < self.time_limit {

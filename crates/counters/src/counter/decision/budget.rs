@@ -8,18 +8,20 @@ use crate::counter::budget::{BudgetBalance, BudgetClaim, BudgetShortage, Reserva
 use crate::counter::decision::asking::{Grant, SuccessorWait};
 use crate::counter::decision::message::Question;
 
-/// The decision of the successor.
+/// The decision about a reservation, made by the successor process after a zero-downtime restart.
 #[derive(Debug)]
 pub struct BudgetAnswer {
-    /// A shortage has no wait, because the successor has waited.
+    /// The reservation, or the shortage. `BudgetShortage::wait` is always `None`, because the successor has already
+    /// waited.
     pub reserved: Result<Reservation, BudgetShortage>,
     /// The state of each budget before the decision.
     pub balances: Vec<BudgetBalance>,
 }
 
 impl Counters {
-    /// Reserves all claims, or none. A request that is given up after a shortage must be passed to `refuse`.
-    /// `permit_wait` is the time for which the successor waits for permits.
+    /// Reserves the amounts of all claims, or of none. If the caller gives up after a shortage, it must call `refuse`.
+    ///
+    /// In a draining process, returns `Err` with a wait for the successor, which waits up to `permit_wait` for permits.
     pub fn decide_budgets(
         self: &Arc<Self>,
         claims: &[BudgetClaim],
@@ -28,7 +30,7 @@ impl Counters {
     ) -> Result<Result<Reservation, BudgetShortage>, SuccessorWait<BudgetAnswer>> {
         if !self.has_successor() {
             let reserved = self.reserve(claims, unix_ms);
-            // The permits may have been saved for the successor while the request was being decided.
+            // A restart may have moved the permits to the successor during the call. If so, ask the successor instead.
             if reserved.is_ok() || !self.has_successor() {
                 return Ok(reserved);
             }
@@ -36,7 +38,7 @@ impl Counters {
 
         let budgets = claims.len();
         let question = Question::Budgets { claims: claims.to_vec(), wait_ms: permit_wait.as_millis() as u64 };
-        // Without an answer, the budgets look as if other requests had reserved them.
+        // If the successor does not answer, report each budget as fully reserved by other requests.
         let unanswered = claims.iter().map(|claim| claim.budget.limit.max_requests());
         let unanswered = Vec::from_iter(unanswered.map(|left| BudgetBalance { left, free: 0, reserved: left }));
         Err(self.ask(question, move |Grant { answer, hold, .. }| {

@@ -1,5 +1,5 @@
-//! What a draining process and the owner of the node write to each other. The two can be of different releases, so members
-//! can only be added.
+//! The messages between a draining process and its successor. A *question* is a forwarded call that needs a decision.
+//! The two processes can be of different releases, so members can only be added.
 
 use std::collections::BTreeMap;
 
@@ -16,21 +16,22 @@ use crate::counter::reserved::hold::HoldClaim;
 use crate::counter::strict::CounterFamily;
 use crate::in_flight::SlotLimit;
 
-/// What the requests of a draining process hold and ask for at one moment.
+/// What the requests of a draining process hold at one moment, and the decisions that they await from the successor.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct DrainState {
     #[serde(flatten)]
     pub(super) amounts: RunningAmounts,
-    /// Oldest first, each with a number that the process uses only once.
+    /// The calls that await an answer, oldest first. Each has a number that the process uses only once.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) questions: Vec<(u64, Question)>,
 }
 
-/// The answers to the open questions of one process, by the number of the question.
+/// The successor's answers to one draining process, by the number of the question.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct OwnerAnswers(pub(super) BTreeMap<u64, Answer>);
 
-/// The arguments of one call. `wait_ms` is the longest wait for permits, or for a slot.
+/// A call that a draining process forwards to its successor, with the arguments. `wait_ms` is the longest wait for
+/// permits, or for a slot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum Question {
@@ -64,7 +65,7 @@ pub(super) enum Question {
         consistency: Consistency,
         limits: Vec<AnyLimit>,
     },
-    /// A question of a later release. It is refused.
+    /// A kind of question that only a later release defines. The request is refused.
     #[serde(other)]
     Unknown,
 }
@@ -74,14 +75,14 @@ pub(super) enum Question {
 #[serde(default)]
 pub(super) struct Answer {
     pub is_admitted: bool,
-    /// Whether the counts leave no room for a refused request.
+    /// Whether a refusal is final, because the counts leave no room for the request.
     pub is_used_up: bool,
-    /// As in `Verdict`.
+    /// The usage of each limit, as in `Verdict::usage`.
     pub usage: Vec<u64>,
     pub at_ms: u64,
     pub uses: Vec<QuotaUse>,
     pub balances: Vec<BudgetBalance>,
-    /// As in `BudgetShortage`.
+    /// Position of the first claim that its budget does not cover, as in `BudgetShortage::position`.
     pub position: usize,
     /// The slots that the node may still fill.
     pub free_slots: u32,
@@ -96,7 +97,7 @@ pub(super) struct Answer {
 pub(super) struct HeldPart {
     pub claim: HoldClaim,
     pub term: HoldTerm,
-    /// As in `HeldAmount`.
+    /// The room left in the window, as in `HeldAmount::spare`.
     pub spare: u64,
 }
 
@@ -127,7 +128,7 @@ impl Question {
         }
     }
 
-    /// Returns the limits of `Consistency::Cluster` that decide the question, each with its subject.
+    /// Returns the limits of the forwarded call that have `Consistency::Cluster`, each with its subject.
     pub(super) fn shared_limits(&self) -> Vec<(u64, AnyLimit)> {
         let all = match self {
             Self::Rate { hit, limits, .. } => {

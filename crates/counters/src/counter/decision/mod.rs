@@ -1,4 +1,4 @@
-//! The calls by which plugins have requests decided. There is one for each kind of limit.
+//! The methods that plugins call to admit or refuse a request. There is one for each kind of limit.
 //!
 //! | call | decides by | module with the rule |
 //! |---|---|---|
@@ -10,12 +10,14 @@
 //!
 //! # After a zero-downtime restart
 //!
-//! Only the process that owns the node has its counts and permits. So a process that `has_successor` decides nothing: each
-//! call becomes a *question* to the owner (`asking`), which makes the same call and returns an *answer* (`predecessors`).
+//! The newest process, the *owner* of the node, has the node's counts and permits. An older, *draining* process
+//! (`has_successor`) decides nothing. It sends each call as a *question* to the owner (`asking`), which makes the same
+//! call and returns an *answer* (`predecessors`).
 //!
 //! What an admitted request holds stays with the request, in the draining process. That process publishes its open
-//! questions and its holds as one `DrainState`, and the owner mirrors the holds. An answer counts as a hold until its
-//! question has left that state. So the owner keeps nothing that a further restart could lose.
+//! questions and its holds as one `DrainState`, and the owner *mirrors* the holds: it reserves the same amounts in its
+//! own counters. An answer counts as a hold until its question has left the `DrainState`. So the owner keeps nothing
+//! that a further restart could lose.
 
 mod asking;
 mod budget;

@@ -1,4 +1,5 @@
-//! The side of the process that owns the node: it mirrors what draining processes hold, and answers their questions.
+//! The successor's side of a zero-downtime restart: it reserves what the requests of draining processes hold, and
+//! decides the calls (*questions*) that these processes forward.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -45,7 +46,7 @@ enum QuestionWait {
     Budgets {
         _wait: ReservationWait,
     },
-    /// This process has got a successor too, which will answer.
+    /// This process is now draining too, so its own successor will answer.
     NextOwner,
 }
 
@@ -62,8 +63,8 @@ impl Predecessors {
         Self { counters, by_name: BTreeMap::new() }
     }
 
-    /// Replaces the states of all draining processes, and holds their amounts. `earlier_answers` returns what previous
-    /// owners of the node have answered to a process; those questions are not decided again.
+    /// Replaces the states of all draining processes, and reserves what their requests hold. `earlier_answers` returns
+    /// the answers that a process got from earlier successors; those questions are not decided again.
     pub fn follow(&mut self, states: Vec<(String, DrainState)>, earlier_answers: impl Fn(&str) -> OwnerAnswers) {
         let mut before = take(&mut self.by_name);
         for (name, state) in states {
@@ -79,7 +80,7 @@ impl Predecessors {
         self.mirror();
     }
 
-    /// Tries each question that has no answer yet.
+    /// Tries to decide each call that a draining process has forwarded and that has no answer yet.
     pub fn decide(&mut self, unix_ms: u64) {
         if self.counters.has_successor() {
             return;
@@ -108,7 +109,8 @@ impl Predecessors {
             return;
         }
 
-        // The mirror first, so that no other request finds the units or the slots free in between.
+        // Reserve the amounts for the draining processes before this process's holds end, so that no other request
+        // finds the units or the slots free in between.
         self.mirror();
         for hold in taken.into_iter().filter_map(|decided| decided.hold) {
             hold.pass_on();
@@ -180,7 +182,8 @@ impl Hold {
 }
 
 impl Counters {
-    /// Makes the call that a question stands for, or continues its `wait`. `began_ms` is the time of the first try.
+    /// Makes the call that a draining process has forwarded, or continues its `wait`. `began_ms` is the time of the
+    /// first try.
     fn try_question(
         self: &Arc<Self>,
         question: &Question,
@@ -192,7 +195,8 @@ impl Counters {
         match wait {
             Some(QuestionWait::Rate(wait)) => return Decided::of_rate(wait.retry(unix_ms)),
             Some(QuestionWait::Slot(wait)) => return Decided::of_slot(wait.retry(waited)),
-            // The other calls begin anew, and must not find their own request among the waiting ones.
+            // Quota and budget calls start again. Drop their wait first, or the request would compete with itself for
+            // room.
             other => drop(other),
         }
 

@@ -1,4 +1,5 @@
-//! Decides a request under the limits of one instance of `quota`, some of which an earlier instance may count.
+//! Decides a request under the limits of one instance of the plugin `quota`. An earlier instance on the same request
+//! may already hold its units in some of these limits, which are then called *shared*.
 
 use std::sync::Arc;
 
@@ -7,11 +8,12 @@ use crate::counter::decision::asking::{Grant, SuccessorWait};
 use crate::counter::decision::message::Question;
 use crate::counter::quota::{QuotaHold, QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse};
 
-/// One bit for the position of each limit in which an earlier instance already holds the units of the request.
+/// A bit set of positions in `QuotaRequest::limits`: the limits in which an earlier instance of the plugin already
+/// holds the request's units.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SharedLimits(pub(super) u16);
 
-/// The decision of the successor.
+/// The decision about a quota request, made by the successor process after a zero-downtime restart.
 #[derive(Debug)]
 pub struct QuotaAnswer {
     outcome: QuotaOutcome,
@@ -19,8 +21,11 @@ pub struct QuotaAnswer {
 }
 
 impl Counters {
-    /// Decides one try of a request. `uses` has one element for each limit, and receives their states after the decision.
-    /// The `shared` limits are only checked, and so are all limits if the request costs nothing.
+    /// Makes one attempt to admit a request. `uses` has one element per limit, and receives the usage after the
+    /// decision.
+    ///
+    /// The limits in `shared` are checked but not charged, and so are all limits if the request costs nothing. In a
+    /// draining process, returns `Err` with a wait for the successor's decision.
     #[inline]
     pub fn decide_quota(
         self: &Arc<Self>,
@@ -38,7 +43,7 @@ impl Counters {
             self.take_partly(request, shared, uses, unix_ms)
         };
 
-        // The permits may have been saved for the successor while the request was being decided.
+        // A restart may have moved the permits to the successor during the call. If so, ask the successor instead.
         if matches!(outcome, QuotaOutcome::Refused { .. }) && self.has_successor() {
             return Err(self.ask_quota(request, shared, unix_ms));
         }
@@ -57,7 +62,8 @@ impl Counters {
         for (at, (limit, state)) in limits.iter().zip(&mut *uses).enumerate() {
             *state = self.quota_use(payer, limit, unix_ms);
             if shared.contains(at) && limit.mode != QuotaMode::Soft {
-                // The counter includes the units of this request, so the limit is raised by as many.
+                // An earlier plugin instance already holds this request's units in the counter. Raise the limit by
+                // these units, so that they do not count against the request itself.
                 let without_own = QuotaLimit { limit: limit.limit + units, mode: QuotaMode::Hard, ..*limit };
                 let room = self.quota_use(payer, &without_own, unix_ms).remaining;
                 state.refuses = room < units;
@@ -109,7 +115,7 @@ impl QuotaAnswer {
     /// Returns the outcome, and fills `uses` as `Counters::decide_quota` does.
     pub fn into_outcome(self, uses: &mut [QuotaUse]) -> QuotaOutcome {
         for (at, state) in uses.iter_mut().enumerate() {
-            // Without an answer, all limits count as refusing.
+            // If the successor did not answer, report every limit as refusing.
             *state = self.uses.get(at).copied().unwrap_or(QuotaUse { refuses: true, ..QuotaUse::default() });
         }
         self.outcome
@@ -117,7 +123,7 @@ impl QuotaAnswer {
 }
 
 impl SharedLimits {
-    /// Returns the set for one value per limit. There are at most 16 limits.
+    /// Builds the set from one flag per limit, in the order of the limits. There are at most 16 limits.
     pub fn of(are_shared: impl DoubleEndedIterator<Item = bool>) -> Self {
         Self(are_shared.rfold(0, |bits, is_shared| bits << 1 | u16::from(is_shared)))
     }

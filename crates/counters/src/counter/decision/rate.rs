@@ -14,10 +14,11 @@ use crate::counter::limit::{AnyLimit, LimitHit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::strict::{CounterFamily, PermitDeadline, PermitWait, StrictSubject};
 
-/// The decision about a request, or its wait.
+/// The final decision about a request, or in `Err` the state of a request that has to wait.
 pub type RateAttempt = Result<Ruling, Box<RateWait>>;
 
-/// A request that is neither counted nor refused yet. Dropping the value withdraws it.
+/// A request that waits for the counts of peers, for permits, or for the successor process. It is neither counted nor
+/// refused yet. Dropping the value ends the wait.
 #[derive(Debug)]
 pub struct RateWait {
     request: RateRequest,
@@ -61,8 +62,8 @@ impl Counters {
             return self.try_hit(hit, limits, unix_ms).map_err(|wait| request().wait_for(Awaited::Reports(wait)));
         }
 
-        // Permits do not cover the units that requests took before the limit became strict. Only a held request can
-        // still be refused for those.
+        // Running requests may hold units from before the limit became strict, for which no permits were spent.
+        // `hold_rights` checks these units only for a held request, so treat this request as held.
         let is_held = hit.is_held || self.has_holds_without_rights(hit.subject, limits, unix_ms);
         let hit = &LimitHit { is_held, ..*hit };
         let request = || RateRequest::new(self, hit, limits, strict, unix_ms);
@@ -101,7 +102,7 @@ impl RateWait {
         let waited = Duration::from_millis(unix_ms.abs_diff(request.arrival_ms));
         match awaited {
             Awaited::Successor(wait) => wait.try_finish(waited).map_err(|it| request.wait_for(Awaited::Successor(it))),
-            // The reports and the permits that the request awaits now go to the successor.
+            // A restart has begun. The reports and permits that the request awaits now go to the successor, so ask it.
             _ if request.counters.has_successor() => Err(request.ask()),
             Awaited::Reports(wait) => wait.retry(unix_ms).map_err(|wait| request.wait_for(Awaited::Reports(wait))),
             Awaited::Permits(wait, mut deadline) => match request.counters.strict.retry(*wait, &mut deadline, waited) {
@@ -146,7 +147,7 @@ impl RateRequest {
     }
 
     fn conclude_strict(self, verdict: Verdict) -> RateAttempt {
-        // The permits may have been saved for the successor while the request was being decided.
+        // A restart may have moved the permits to the successor during the call. If so, ask the successor instead.
         if !verdict.admitted && self.counters.has_successor() {
             return Err(self.ask());
         }

@@ -13,7 +13,7 @@ use crate::in_flight::{HeldSlot, QueuedSlot, SlotLimit, SlotOutcome};
 /// The slot of an admitted request, and the number of slots that the node may still fill. `None` for a refused request.
 type SlotRuling = Option<(HeldSlot, u32)>;
 
-/// The decision about a request, or its wait.
+/// The final decision about a request, or in `Err` the state of a request that has to wait.
 pub type SlotAttempt = Result<SlotRuling, Box<SlotWait>>;
 
 /// A request that has no slot yet. Dropping the value withdraws it.
@@ -36,8 +36,9 @@ enum AwaitedSlot {
 }
 
 impl Counters {
-    /// Gives a request a slot, or refuses it, or lets it wait: in the queue of the limit for up to `queue_timeout`, or for
-    /// the next report of the processes whose slots are in its way.
+    /// Gives a request a concurrency slot, refuses it, or lets it wait. It waits in the limit's queue for up to
+    /// `queue_timeout`. If only the slots of other processes block it, it waits for their next report even without a
+    /// queue.
     pub fn decide_slot(self: &Arc<Self>, subject: u64, limit: SlotLimit, queue_timeout: Duration) -> SlotAttempt {
         let request = || SlotRequest { counters: Arc::clone(self), subject, limit, queue_timeout };
         if self.has_successor() {
@@ -70,7 +71,7 @@ impl SlotWait {
         wait.finish().await
     }
 
-    /// Like `finish`, for a caller that has `waited` by its own clock, and tries again after an error.
+    /// Non-blocking form of `finish`, for a caller with its own clock. Returns `Err` if the request must keep waiting.
     pub fn retry(self, waited: Duration) -> SlotAttempt {
         let Self { request, awaited } = self;
         match awaited {
@@ -96,7 +97,7 @@ impl SlotRequest {
         self.wait_for(AwaitedSlot::Successor(wait))
     }
 
-    /// Moves the request to the queue of the successor, for the rest of its time.
+    /// Forwards the request to the successor process, where it may queue for the rest of its `queue_timeout`.
     fn question(&self, waited: Duration) -> SuccessorWait<SlotRuling> {
         let wait_ms = self.queue_timeout.saturating_sub(waited).as_millis() as u64;
         let question = Question::Slot { subject: self.subject, limit: self.limit, wait_ms };

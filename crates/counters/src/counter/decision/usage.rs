@@ -26,7 +26,7 @@ impl Counters {
             return Ok(self.usage(subject, consistency, limits, unix_ms));
         }
 
-        // Without an answer, all limits count as reached.
+        // If the successor process does not answer, report every limit as reached.
         let unanswered = Usage::from_iter(limits.iter().map(Limit::max_requests));
         let question = Question::Usage { subject, consistency, limits: limits.iter().map(Limit::any).collect() };
         Err(Box::new(self.ask(question, move |Grant { answer, .. }| {
