@@ -1,8 +1,8 @@
 //! The period of any limit: a calendar period, a length in seconds with fixed or sliding windows, or a billing period.
 //!
 //! A period has a code of 27 bits, which is stored and sent to peers. Bits 0 to 2 are the number of a calendar period.
-//! If bits 3 to 25 are not 0, they are the length in seconds or minutes, or the `Shift` of a longer calendar period. Bit 26
-//! is set for sliding windows.
+//! If bits 3 to 25 are not 0, they are the length in seconds or minutes, or the `Shift` of a longer calendar period.
+//! Bit 26 is set for sliding windows.
 
 use std::fmt;
 
@@ -13,18 +13,18 @@ use crate::counter::shift::Shift;
 
 /// Largest number of seconds, or of minutes, that a code can contain.
 const UNITS_MAX: u32 = (1 << 23) - 1;
-/// Largest limit in a frame; the bits above belong to the code.
+/// Largest limit that a frame between nodes can carry. The higher bits of that field hold part of the period's code.
 const WIRE_LIMIT_MAX: u64 = (1 << 40) - 1;
 const SLIDING_BIT: u32 = 1 << 26;
 /// Windows shorter than this many seconds are reported to peers as often as those of one second.
 const SHORT_S: u64 = 10;
 
-/// A [`Period`] of the calendar, a length whose windows begin at its multiples since 1970, or a billing period: a week, or
-/// a calendar period in a time zone or from another day than the first.
+/// A calendar [`Period`], a length whose windows begin at its multiples since 1970, or a billing period. A billing
+/// period is a week, or a calendar period that is shifted into a time zone or begins on another day than the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "PeriodCode", try_from = "PeriodCode")]
 pub struct AnyPeriod {
-    /// The calendar period; for other periods, see `class`.
+    /// The calendar period. For other periods, a calendar period of similar length; see the method `class`.
     class: Period,
     /// 0 for a calendar period; the packed `Shift` of a billing period; else the length in seconds.
     extent: u32,
@@ -76,8 +76,8 @@ impl AnyPeriod {
         AnyPeriod::of_length(length_s, true)
     }
 
-    /// Returns months or years that begin on this day, or on the last one of a shorter month. Years begin in this month.
-    /// Both count from 1. Other periods stay as they are.
+    /// Returns this monthly or yearly period with windows that begin on `day`, or on the last day of a shorter month.
+    /// Yearly windows begin in `month`. Both arguments count from 1. Other periods are returned unchanged.
     #[must_use]
     pub fn beginning_on(self, month: u8, day: u8) -> AnyPeriod {
         let days = day.clamp(1, 31) - 1;
@@ -90,8 +90,8 @@ impl AnyPeriod {
         shifted.unwrap_or(self)
     }
 
-    /// Returns the period in UTC and from the first day. It stands for all of its billing periods where a limit is meant,
-    /// and not the window of one subject.
+    /// Returns the period without its time zone and start day. Subjects of one limit can have different billing
+    /// periods, so the unshifted period is used to identify the limit itself.
     #[must_use]
     pub fn unshifted(self) -> AnyPeriod {
         match self.shift() {
@@ -117,18 +117,19 @@ impl AnyPeriod {
         }
     }
 
-    /// Whether the previous window counts too, with the part of it that lies within one length before now.
+    /// Whether windows are sliding: the previous window counts too, weighted by its overlap with the last `length_s`
+    /// seconds.
     #[inline]
     pub fn is_sliding(self) -> bool {
         self.shape == Shape::Sliding
     }
 
-    /// Whether the counts of this period are stored, so that they outlast the process: an hour or longer.
+    /// Whether the period is an hour or longer. Only the counts of these periods are stored, and survive a crash.
     pub fn is_lasting(self) -> bool {
         self.length_s() >= Period::Hour.length_s()
     }
 
-    /// Whether a window may be over before a round has brought its counts to the peers: below ten seconds.
+    /// Whether the period is shorter than 10 seconds, so that a window may end before the periodic report to peers.
     #[inline]
     #[doc(hidden)]
     pub fn is_brief(self) -> bool {
@@ -141,7 +142,8 @@ impl AnyPeriod {
         self.class as usize
     }
 
-    /// Time in seconds for which a counter is kept after its window ended. A sliding window counts in the next one.
+    /// Time in seconds for which a counter is kept after its window ended. A sliding period adds one length, because
+    /// the ended window still counts during the next one.
     pub fn grace_s(self) -> u64 {
         self.length_s().clamp(10, 60) + if self.is_sliding() { self.length_s() } else { 0 }
     }
@@ -171,8 +173,8 @@ impl AnyPeriod {
         (period.code() == code).then_some(period)
     }
 
-    /// Returns the fields `period` and `limit` of a group in a `Counts` frame. The bits of the code that do not fit
-    /// into the first are in the second, above the 40 bits of the limit.
+    /// Encodes the period and a limit as the fields `period` and `limit` of a `Counts` frame. `period` gets the low 3
+    /// bits of the code. `limit` gets the other bits of the code, above the 40 bits of the limit.
     pub fn to_wire(self, limit: u64) -> (u8, u64) {
         let code = self.code();
         (code as u8 & 7, u64::from(code >> 3) << 40 | limit.min(WIRE_LIMIT_MAX))
@@ -184,7 +186,7 @@ impl AnyPeriod {
         Some((AnyPeriod::from_code(code)?, limit & WIRE_LIMIT_MAX))
     }
 
-    /// Returns a calendar period with a shift; `None` if they do not fit together.
+    /// Returns the billing period for a calendar unit and a shift; `None` if the shift is invalid for that unit.
     pub(super) fn shifted(class: Period, shift: Shift) -> Option<AnyPeriod> {
         match shift.pack() {
             0 => Some(class.into()),

@@ -1,9 +1,10 @@
 //! Rate limits for a caller that can wait, or whose request a later plugin may still refuse.
 //!
-//! **Waiting.** If only the forecast or a cap refuses a request, the counts may well have room for it. The counter
-//! records it like a refused one, so the node tells its peers, receives their counts, and takes its part of the rest
-//! (`sync::caps`). Meanwhile the request waits (`reserved::wait`), as it does if other requests hold the rest. If its
-//! window ends first, it is still decided in that window (`reserved::overdue`).
+//! **Waiting.** The forecast, or a cap on this node's count, may block a request although the known counts are below
+//! the limit. The counter then records a refusal, which makes the node exchange counts with its peers and take its part
+//! of the remaining room (`sync::caps`). Meanwhile the request waits (`reserved::wait`). It also waits if other
+//! requests hold the remaining room. If its window ends first, the request is *overdue*, and is still decided in that
+//! window (`reserved::overdue`).
 //!
 //! **Holding.** A request that may still be refused holds its unit, or its permit of a strict limit (`reserved::hold`).
 
@@ -25,35 +26,37 @@ use crate::counter::reserved::hold::{Hold, HoldClaim};
 use crate::counter::reserved::overdue::overdue_owner;
 use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot};
 
-/// The decision about a request, or its wait.
+/// The final decision about a request, or in `Err` the state of a request that has to wait and retry.
 pub type HitAttempt = Result<Ruling, Box<ReportWait>>;
 
 /// The final decision about a request.
 #[derive(Debug)]
 pub struct Ruling {
     pub verdict: Verdict,
-    /// Whether the request is refused although the counts have room for it. It has no penalty, and may pass in a moment.
+    /// Whether the request was refused although the counts are below the limit. No penalty is charged then, and a retry
+    /// may pass in a moment.
     pub is_provisional: bool,
-    /// Set if the request is admitted and `LimitHit::is_held`.
+    /// The units that the request holds. `Some` if the request is admitted and `LimitHit::is_held` was set.
     pub hold: Option<Box<CountHold>>,
 }
 
-/// A request that is neither counted nor refused yet. Dropping the value withdraws it.
+/// A request that waits for the counts of peers, or for held units to be released. Dropping the value ends the wait.
 #[derive(Debug)]
 pub struct ReportWait {
     /// Time in ms after which `retry` is due.
     pub pause_ms: u64,
     arrival_ms: u64,
-    /// The kind of the next try.
+    /// Which checks apply to the next try.
     kind: HitKind,
     hit: LimitHit,
     limits: SmallVec<[AnyLimit; 2]>,
-    /// The position of the limit whose reports the request awaits, and its window, if the request can become overdue.
+    /// The position and the window of the limit for which the request awaits the counts of peers. `None` unless the
+    /// request is to be decided in that window even after the window has ended (`reserved::overdue`).
     awaited: Option<(usize, AnyWindow)>,
     slot: WaitingSlot,
 }
 
-/// An admitted request that is not counted yet. Dropping the value gives its part of the limits back.
+/// The units that an admitted request holds until `settle` counts them. Dropping the value releases them uncounted.
 #[derive(Debug)]
 pub struct CountHold {
     pub(super) hold: Hold,
@@ -61,20 +64,21 @@ pub struct CountHold {
 }
 
 impl Counters {
-    /// Decides a request like `hit_any`, unless the counts have room for it and only an estimate or held units refuse it.
-    /// Not for strict limits.
+    /// Decides a request like `hit_any`, but returns a wait if the counts are below the limit and only the forecast, a
+    /// cap or held units block the request. Not for strict limits.
     pub fn try_hit(self: &Arc<Self>, hit: &LimitHit, limits: &[AnyLimit], unix_ms: u64) -> HitAttempt {
         self.attempt((hit, HitKind::First), limits, (unix_ms, unix_ms))
     }
 
-    /// Whether requests hold units of these strict limits that they took while the limits were not strict. Permits do
-    /// not cover such units, so a request has to be `is_held`, which lets `hold_rights` refuse it.
+    /// Whether running requests still hold units that they took before these limits became strict. No permits were
+    /// spent for those units, so the caller must set `LimitHit::is_held`, and `hold_rights` then checks them.
     pub fn has_holds_without_rights(&self, subject: u64, limits: &[AnyLimit], unix_ms: u64) -> bool {
         let shard = self.reservations.of(subject);
         limits.iter().any(|limit| self.held_without_permits(&shard.held, subject, limit.period, unix_ms) > 0)
     }
 
-    /// Returns the ruling for a verdict of `StrictCounters::try_hit`.
+    /// Turns a verdict of `StrictCounters::try_hit` into a ruling. An admitted request with `hit.is_held` gets a hold
+    /// on its permits, or is refused if units that were held before the limit became strict use up the limit.
     pub fn hold_rights(self: &Arc<Self>, hit: &LimitHit, limits: &[AnyLimit], mut verdict: Verdict) -> Ruling {
         if verdict.admitted && !hit.is_held {
             return verdict.into();
@@ -111,13 +115,13 @@ impl Counters {
         self.strict.spent_here(key, window, shard.held.of(subject, window.period).in_window(window))
     }
 
-    /// Charges the penalty for a refusal that had none, in the limits that the verdict shows as used up.
+    /// Counts a request that was refused without the penalty, in each limit that `verdict` shows as used up.
     pub fn penalize(&self, hit: &LimitHit, limits: &[AnyLimit], verdict: &Verdict, unix_ms: u64) {
         let exceeded = limits.iter().zip(&verdict.usage).filter(|(limit, usage)| **usage >= limit.max_requests());
         exceeded.for_each(|(limit, _)| self.estimated.penalize(hit, limit, 1, unix_ms));
     }
 
-    /// `arrival_ms`: the time of the first try.
+    /// Makes one try to decide a request. `arrival_ms` is the time of its first try.
     #[inline]
     fn attempt(
         self: &Arc<Self>,
@@ -167,7 +171,7 @@ impl Counters {
         self.hit_adjusted((hit, kind, &shard.held), limits, unix_ms, refusing)
     }
 
-    /// `EstimatedCounters::hit`, with the limits of `adjust` and the units that peers hold.
+    /// Calls `EstimatedCounters::hit` with the limits as `adjust` changes them, and with the held units of all nodes.
     #[inline]
     fn hit_adjusted<P: Copy + Into<AnyPeriod>>(
         &self,
@@ -199,7 +203,7 @@ impl Counters {
         Ruling { verdict, is_provisional: false, hold }
     }
 
-    /// Holds a request that all limits have admitted.
+    /// Holds the units of an admitted request in each of its limits, without counting them yet.
     fn hold_request(
         self: &Arc<Self>,
         held: &mut HeldAmounts,
@@ -213,7 +217,8 @@ impl Counters {
             let window = Window::at(limit.period, verdict.at_ms / 1_000);
             let term = match consistency {
                 Consistency::Strict => {
-                    // The limit may cease to be strict before the request is settled.
+                    // The limit may cease to be strict while the request runs. Hits on the estimated counter must then
+                    // take the lock, so that they see this hold.
                     self.estimated.close_gate(subject, limit.period);
                     HoldTerm::Rights(window)
                 }
@@ -241,7 +246,8 @@ impl Counters {
 
         match slot {
             Ok(slot) => {
-                // No counter has recorded a request as demand that only held units have refused.
+                // The counters record a refusal as demand only once, so later tries are marked as retries. A refusal
+                // that held units caused was not recorded.
                 let is_recorded = refusing.iter().any(|it| it.outcome.refusal != Some(RefusalReason::Held));
                 let kind = if is_recorded { HitKind::Retry(self.cluster_ms(arrival_ms)) } else { kind };
                 let pause_ms = slot.pause_ms;
@@ -263,7 +269,8 @@ impl Counters {
         }
     }
 
-    /// Returns the first limit whose forecast or cap refuses a request that can become overdue, and its window.
+    /// Returns the position and the window of the first limit that refuses by its forecast or cap, and whose period
+    /// lets a waiting request be decided after the window's end (`reserved::overdue`).
     fn awaited_window(&self, refusing: &RefusingLimits, at_ms: u64) -> Option<(usize, AnyWindow)> {
         let parameters = &self.estimated.parameters;
         // A process that has just started may never receive the counts of this window.
@@ -289,7 +296,8 @@ impl ReportWait {
         counters.attempt((&hit, kind), &limits, (arrival_ms, unix_ms))
     }
 
-    /// Returns the window in which an overdue request is decided. Its verdict has the usage of the current window.
+    /// Returns the window that the request waits in, if that window has ended. The request is still decided in the
+    /// ended window, but its verdict reports the usage of the current one.
     #[doc(hidden)]
     pub fn ended_window(&self, unix_ms: u64) -> Option<AnyWindow> {
         let (_, window) = self.awaited?;
@@ -325,7 +333,8 @@ impl ReportWait {
         Ok(Ruling { verdict, is_provisional: true, hold: None })
     }
 
-    /// Lets the other limits of an overdue request decide, without a further wait.
+    /// Finishes a request that the limit at `position` has admitted in its ended window. The other limits decide now,
+    /// by their counts and without a further wait.
     fn admit_overdue(mut self, counters: &Arc<Counters>, position: usize, unix_ms: u64) -> HitAttempt {
         let granted = self.limits.remove(position);
         let expired_ms = unix_ms.saturating_sub(WAIT_MAX_MS);
@@ -342,7 +351,7 @@ impl ReportWait {
 }
 
 impl CountHold {
-    /// Counts the request.
+    /// Counts the held units, and ends the hold.
     pub fn settle(mut self, unix_ms: u64) {
         self.hold.settle(|_| self.units, unix_ms);
     }

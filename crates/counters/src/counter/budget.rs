@@ -1,7 +1,8 @@
 //! Limits on an amount that is known only when a request ends, such as the tokens of a language model.
 //!
-//! A request reserves what it may use, and settles once what it has used (`reserved::hold`). A reservation exists only in
-//! the memory of its process, so none outlives its request.
+//! A request reserves the most that it may use. When it ends, it is *settled*: what it has used is counted, and the
+//! rest is released (`reserved::hold`). A reservation exists only in the memory of its process, so none outlives its
+//! request.
 //!
 //! - A strict budget takes permits for the reservation, and gets the unused ones back (`strict::reservation`).
 //! - Other budgets count a request when it is settled, because a count never shrinks. Until then its reservation is
@@ -20,7 +21,7 @@ use crate::counter::period::Consistency;
 use crate::counter::reserved::hold::{Hold, HoldClaim};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
-/// The counter of one subject under one limit.
+/// One limit on an amount, such as tokens per day, for one subject.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Budget {
     /// From `Counters::subject`.
@@ -39,10 +40,11 @@ pub struct BudgetClaim {
     pub needed: u64,
 }
 
-/// The state of a budget in its current window, as far as this node has the counts.
+/// The state of a budget in its current window, according to the counts that this node has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BudgetBalance {
-    /// The limit less the settled amounts, and less the permits that are known to be missing.
+    /// The limit minus the settled amounts. For a strict budget, permits that this node cannot obtain are subtracted
+    /// too.
     pub left: u64,
     /// The part of `left` that a request to this node can reserve now.
     pub free: u64,
@@ -68,7 +70,7 @@ pub struct Reservation {
 }
 
 impl Counters {
-    /// Reserves all claims, or none. A request that is given up after a shortage must be passed to `refuse`.
+    /// Reserves the amounts of all claims, or of none. If the caller gives up after a shortage, it must call `refuse`.
     pub fn reserve(self: &Arc<Self>, claims: &[BudgetClaim], unix_ms: u64) -> Result<Reservation, BudgetShortage> {
         let mut reservation = Reservation::of(Hold::new(self));
         for (position, claim) in claims.iter().enumerate() {
@@ -79,7 +81,7 @@ impl Counters {
         Ok(reservation)
     }
 
-    /// Records that a request was refused for this claim. That is demand for the permits of a strict budget.
+    /// Records that a request was refused for this claim. For a strict budget, the amount counts as demand for permits.
     pub fn refuse(&self, BudgetClaim { budget, amount, .. }: &BudgetClaim, unix_ms: u64) {
         match budget.consistency {
             Consistency::Strict => self.strict.refuse(budget.strict_subject(), budget.limit, *amount, unix_ms),
@@ -91,8 +93,8 @@ impl Counters {
         self.balance_with(&self.reservations.of(budget.subject).held, budget, unix_ms)
     }
 
-    /// Returns the time in ms until `amount` is left of a budget that has less now, if nothing more is counted.
-    /// It is 0 if a strict budget has room, and only its permits are out of reach.
+    /// Returns the time in ms until an exhausted budget has `amount` left again, if nothing more is counted. Returns 0
+    /// if a strict budget has `amount` left in the cluster, and this node only lacks the permits.
     pub fn refill_ms(&self, budget: &Budget, amount: u64, unix_ms: u64) -> u64 {
         let is_strict = budget.consistency == Consistency::Strict;
         if is_strict && self.strict.unspent(budget.subject, budget.limit, 0, unix_ms) >= amount {
@@ -113,7 +115,8 @@ impl Counters {
         self.reservations.open.load(Ordering::Relaxed)
     }
 
-    /// Adds a claim to a hold. The result is as that of `Hold::take_permits`.
+    /// Reserves one claim and adds it to `hold`. Returns whether the counter needs a display name. On a shortage, the
+    /// error contains a wait if permits may arrive soon.
     fn hold_budget(&self, hold: &mut Hold, claim: &BudgetClaim, unix_ms: u64) -> Result<bool, Option<ReservationWait>> {
         let Budget { subject, family, consistency, limit } = claim.budget;
         let units = HoldClaim { owner: subject, subject, consistency, limit, units: claim.amount };

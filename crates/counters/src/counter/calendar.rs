@@ -65,7 +65,8 @@ impl<P: Copy + Into<AnyPeriod>> Window<P> {
 }
 
 impl AnyWindow {
-    /// Returns the Unix time in seconds from which no decision needs the counts of the window.
+    /// Returns the Unix time in seconds from which the counts of the window may be dropped: its end plus the grace
+    /// period.
     #[doc(hidden)]
     pub fn expires_s(self) -> u64 {
         self.end_s().saturating_add(self.period.grace_s())
@@ -73,9 +74,11 @@ impl AnyWindow {
 }
 
 impl AnyPeriod {
-    /// Returns the period whose window at `unix_s` begins and ends at the same times as that of this one, but in a time
-    /// zone. `offset_s` returns local time minus UTC at a local time, which is given in seconds since 1970; for hours, it
-    /// must be constant and below an hour. Minutes, seconds and lengths are the same in all zones.
+    /// Returns this period shifted into a time zone. The result is exact only for the window that contains `unix_s`,
+    /// because the zone's offset may change later.
+    ///
+    /// `offset_s` receives a local time in seconds since 1970, and returns local time minus UTC. For hourly periods it
+    /// must be constant and below an hour. Seconds, minutes and periods given as a length are returned unchanged.
     #[must_use]
     pub fn in_zone(self, unix_s: u64, offset_s: impl Fn(u64) -> i64) -> AnyPeriod {
         let Some((unit, shift)) = self.shift().or(self.calendar().map(|unit| (unit, Shift::default()))) else {
@@ -119,7 +122,8 @@ fn start_of(period: AnyPeriod, number: u64) -> u64 {
     }
 }
 
-/// A shifted window has the number of the calendar's window in which it begins by local time.
+/// Returns the number of the shifted window that contains `unix_s`. It is the number of the calendar window in which
+/// the shifted window begins, by local time.
 #[inline(never)]
 fn shifted_number(unit: Period, shift: Shift, unix_s: u64) -> u64 {
     let latest_s = unix_s.saturating_add_signed(shift.offset_s(0).max(shift.offset_s(1)));

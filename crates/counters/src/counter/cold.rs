@@ -1,8 +1,9 @@
-//! What the counter sync needs for cold counters, which have no state but their entry in the table.
+//! The methods through which the counter sync, the task that exchanges counts with peers, reads and watches counters.
 //!
-//! A hit on a cold counter only adds it to a feed, which the counter sync reads once a round. A hit on a *watched*
-//! counter wakes the counter sync. The counter sync watches the counters that need a forecast, and a hit that exceeds
-//! the allowance of its counter makes it watched (`admission::alert`).
+//! A *cold* counter is far below its limit, and has no state but its entry in the table. A hit only adds it to a
+//! *feed*, a set of changed entries that the counter sync reads once per periodic round. A hit on a *watched* counter
+//! wakes the counter sync at once. The counter sync watches the counters that need a forecast. A counter also becomes
+//! watched when it exceeds its *allowance*, the number of hits that may stay unreported (`admission::alert`).
 
 use std::sync::{RwLockReadGuard, RwLockWriteGuard};
 
@@ -15,7 +16,8 @@ use crate::counter::table::received::ReceivedTotals;
 use crate::counter::view::{AdmissionHints, ColdReading, CounterHandle, PeerCounts, ScanCursor};
 
 impl Counters {
-    /// Sets the room of a limit divided by the allowance. 0: only refusals alert. Until the first call, every hit does.
+    /// Sets how many hits may stay unreported: the remaining room of a limit divided by `divisor`. With 0, only
+    /// refusals wake the counter sync. Before the first call, every hit wakes it.
     #[doc(hidden)]
     pub fn set_allowance_divisor(&self, divisor: u64) {
         self.estimated.parameters.set_allowance_divisor(divisor);
@@ -27,7 +29,7 @@ impl Counters {
         self.estimated.parameters.set_round_trip_ms(round_trip_ms);
     }
 
-    /// Like `publish`.
+    /// Like `publish`, and also stores the `AdmissionHints`.
     #[doc(hidden)]
     pub fn publish_with_hints<P: Copy + Into<AnyPeriod>>(
         &self,
@@ -65,7 +67,8 @@ impl Counters {
         self.find(handle.key) == Some(handle)
     }
 
-    /// Like `read_any`.
+    /// Like `read_any`, and adds the count of peers, the own count at the last read, and whether the counter is
+    /// watched.
     #[doc(hidden)]
     pub fn read_cold(&self, handle: CounterHandle, now_ms: u64) -> Option<ColdReading> {
         self.estimated.table.with_period(handle, |counter, period| counter.read_cold(period, now_ms))
@@ -77,8 +80,8 @@ impl Counters {
         self.estimated.table.feeds.has_unsent()
     }
 
-    /// Visits the shared counters, except those of brief windows, that were hit since a call last visited them, and
-    /// renews their allowance. `visit` returns whether it has room for more; a few may follow anyway.
+    /// Visits the shared counters that were hit since their last visit, except those with periods below 10 s, and marks
+    /// their own counts as read. `visit` returns `false` to stop; up to 63 further counters may still be visited.
     #[doc(hidden)]
     pub fn take_unsent(&self, now_ms: u64, visit: impl FnMut(&ColdReading) -> bool) {
         self.estimated.table.take_unsent(now_ms, visit);
@@ -98,19 +101,22 @@ impl Counters {
         self.estimated.table.recall.received()
     }
 
-    /// The first hits of all counters wait while the result exists.
+    /// Locks the totals received from peers for writing. While the guard exists, the first hit of a counter in a window
+    /// may block, because it reads these totals.
     #[doc(hidden)]
     pub fn change_received(&self) -> RwLockWriteGuard<'_, ReceivedTotals> {
         self.estimated.table.recall.change_received()
     }
 
-    /// Returns the counts of a counter by the checkpoint and by the received totals.
+    /// Returns the counts of a counter that are kept outside the table: in the checkpoint, and in the totals from
+    /// peers.
     #[doc(hidden)]
     pub fn stored(&self, key: u64, window: AnyWindow) -> Option<StoredCount> {
         self.estimated.table.stored(key, window)
     }
 
-    /// Raises the counter of a key, if the table has one, to the `stored` counts of other processes.
+    /// Raises the count of other processes in a counter to the value that `stored` returns. Does nothing if the table
+    /// lacks the counter.
     #[doc(hidden)]
     pub fn refresh(&self, key: u64, window: AnyWindow, now_ms: u64) {
         if let Some(handle) = self.find(key)

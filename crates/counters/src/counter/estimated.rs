@@ -1,10 +1,10 @@
 //! Decides requests by counts and forecasts: limits with `Consistency::Local` and `Consistency::Cluster`.
 //!
 //! With one limit, its counter decides and counts in one step. With several, all counters are read first, so that a
-//! request which one limit refuses is not counted in the others; then each counter counts the request. Such requests
-//! take turns under the lock of the reservations. If a peer, or a request with only one of the limits, exhausts a limit
-//! between the two steps, this request is refused, but may remain counted in limits that are earlier in the list. Those
-//! counters are not decremented again, because peers may have received the higher count already.
+//! request which one limit refuses is not counted in the others; then each counter counts the request. The subject's
+//! lock in `Reservations` serializes these requests. If a peer, or a request with only one of the limits, exhausts a
+//! limit between the two steps, this request is refused, but may remain counted in limits that are earlier in the list.
+//! Those counters are not decremented again, because peers may have received the higher count already.
 
 use smallvec::SmallVec;
 
@@ -42,7 +42,7 @@ const DIRTY_QUEUE_LEN_MAX: usize = 1 << 16;
 /// the count-min sketch decides.
 const ENTRY_TRIES_MAX: usize = 4;
 
-/// The limits that refuse a request. Their numbers include the credits.
+/// The limits that refuse a request, each already raised by the subject's credits.
 pub(crate) type RefusingLimits = SmallVec<[RefusingLimit; 2]>;
 
 pub(crate) struct RefusingLimit {
@@ -52,7 +52,7 @@ pub(crate) struct RefusingLimit {
     pub outcome: HitOutcome,
 }
 
-/// A counter that admits one more request, in the state of `Counter::simple_usage`.
+/// A counter that can admit one more request on the fast path. `word` is its packed own count at the time of the check.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadyCounter<'a> {
     entry: u32,
@@ -86,8 +86,8 @@ impl EstimatedCounters {
         }
     }
 
-    /// Does what `hit` does for a request that has one limit and is not held, without the lock of the reservations.
-    /// `None`: nothing was changed, and `hit` has to decide.
+    /// The lock-free path of `hit`, for a request that has one limit and holds no units. Returns `None`, and changes
+    /// nothing, if `hit` has to decide under the lock.
     #[inline]
     pub(crate) fn hit_unlocked(
         &self,
@@ -178,8 +178,8 @@ impl EstimatedCounters {
         verdict
     }
 
-    /// Makes a refusal final, while this number of other requests wait. Returns whether it is provisional: the counts
-    /// leave room for all of them and for this one.
+    /// Finalizes a refusal: charges the penalty and updates the statistics. `waiting` is the number of requests that
+    /// wait. Returns whether the refusal is provisional, that is, the counts leave room for those and for this one.
     pub(crate) fn refuse(
         &self,
         request: &LimitHit,
@@ -195,8 +195,9 @@ impl EstimatedCounters {
             if let Some(usage) = verdict.usage.get_mut(*position) {
                 *usage += limit.max_requests().saturating_sub(outcome.usage);
             }
-            // A penalty takes room from the waiting requests. But without one for the last tenth, a flood in many
-            // regions would never get any, because the counts of one node lack the reports in flight.
+            // A penalty takes room from waiting requests, so it is charged only in the last tenth of the limit. Waiting
+            // for the limit itself would spare a flood in many regions, because a node's counts lack the reports in
+            // flight.
             if request.charge.has_penalty && !is_provisional && outcome.room <= limit.max_requests() / 10 {
                 self.penalize(request, limit, request.charge.amount, unix_ms);
             } else if !outcome.is_shown_full
@@ -215,7 +216,7 @@ impl EstimatedCounters {
         is_provisional
     }
 
-    /// Counts in a counter that has no limit.
+    /// Adds `amount` to an auxiliary counter: one that only keeps a number and limits nothing.
     pub(crate) fn add_auxiliary(
         &self,
         subject: u64,
@@ -285,7 +286,7 @@ impl EstimatedCounters {
         needs_name
     }
 
-    /// Decides a hit whose amount is 0, and records its refusal.
+    /// Checks a hit whose amount is 0: counts nothing, but records a refusal in the counter.
     #[inline]
     pub(crate) fn check(&self, hit: &CounterHit<'_>) -> HitOutcome {
         self.ready(hit).map_or_else(|| hit_counter(self, hit), |ready| HitOutcome::new(ready.usage, None))
@@ -308,15 +309,15 @@ impl EstimatedCounters {
         is_counted
     }
 
-    /// Like `count_ready` for a shared counter, from the key and the `word` that a request has kept.
+    /// Like `count_ready`, for a shared counter given by its key and by the `ReadyCounter::word` read at admission.
     #[inline]
     pub(crate) fn count_marked(&self, (key, word): (u64, u64), period: AnyPeriod) -> bool {
         let Some((entry, counter)) = self.table.find(key) else { return false };
         self.count_ready(ReadyCounter { entry, counter, word, period, consistency: Consistency::Cluster, usage: 0 })
     }
 
-    /// Tells the persister and the counter sync about a change of a counter. `alerts`: whether the counter sync has to
-    /// read it at once.
+    /// Marks a counter as changed, so that it is stored and sent to peers. With `alerts`, wakes the counter sync at
+    /// once.
     #[inline]
     pub(crate) fn announce(
         &self,
@@ -340,8 +341,8 @@ impl EstimatedCounters {
         hit_counter(self, hit)
     }
 
-    /// Counts a spent amount in the window that admitted it. A window that has ended matters only while it is the previous
-    /// one of a sliding period. The caller has the lock of the reservations.
+    /// Counts the amount of `hit` in `window`, which admitted the request. If `window` has ended, the amount counts
+    /// only while it is the previous window of a sliding period. The caller holds the counter's lock in `Reservations`.
     pub(crate) fn count_in(&self, window: AnyWindow, hit: &CounterHit<'_>) {
         // This also moves the counter to the present window.
         let outcome = self.check(&CounterHit { amount: 0, ..*hit });
@@ -358,7 +359,8 @@ impl EstimatedCounters {
         }
     }
 
-    /// Makes the requests of a counter take the lock of the reservations, which the caller has.
+    /// Disables the lock-free path of a counter, so that its hits see held units. The caller holds its `Reservations`
+    /// lock.
     pub(crate) fn close_gate(&self, subject: u64, period: AnyPeriod) {
         if let Some((_, counter)) = self.table.find(key_of(subject, period)) {
             counter.close_gate();
@@ -369,7 +371,7 @@ impl EstimatedCounters {
     #[inline]
     fn request_hit(&self, request: &LimitHit, kind: HitKind, limit: &AnyLimit, now_ms: u64) -> CounterHit<'_> {
         let Charge { amount, is_shadow, .. } = request.charge;
-        // A limit in shadow mode delays nothing. With a real one, the request would wait for the counts.
+        // A limit in shadow mode must not delay a request, so the known counts decide without the forecast.
         let kind = if is_shadow { HitKind::ByCounts } else { kind };
         CounterHit { amount, kind, ..self.one_hit(request.subject, request.consistency, limit, now_ms) }
     }
@@ -468,7 +470,7 @@ fn hit_counter(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome
     hit_sketch(counters, hit)
 }
 
-/// Counts in an existing entry, and announces the change. `None`: as in `Counter::hit`.
+/// Applies a hit to an existing entry, and marks the entry as changed. Returns `None` if `Counter::hit` does.
 fn hit_entry(counters: &EstimatedCounters, entry: u32, counter: &Counter, hit: &CounterHit<'_>) -> Option<HitOutcome> {
     let outcome = counter.hit(hit)?;
     counters.announce((entry, counter), hit.window.period, hit.consistency, outcome.alerts);

@@ -23,7 +23,8 @@ pub(crate) fn subject_of(key: u64, period: impl Into<AnyPeriod>) -> u64 {
     key ^ mask(period.into())
 }
 
-/// Returns the subject whose counters have the penalties of this one. The constant is part of stored counts.
+/// Returns the subject under which the penalties of `subject` are counted separately. The constant must not change,
+/// because stored counts depend on it.
 pub(crate) fn penalties_of(subject: u64) -> u64 {
     subject ^ 0x7c3a_91d5_0b6e_48f3
 }

@@ -7,14 +7,15 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::packed::COUNT_MAX;
 use crate::counter::period::{Consistency, Period};
 
-/// The limit of counters that decide nothing, such as those of penalties. Lists of counters leave them out.
+/// The limit that marks an auxiliary counter: one that only keeps a number, such as the penalties of a subject. Lists
+/// of counters leave these out.
 pub const AUXILIARY_LIMIT: u64 = COUNT_MAX - 1;
 
 /// Maximum number of requests per period.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Limit<P = Period> {
     pub period: P,
-    /// As configured. Kong accepts fractions.
+    /// The limit as configured. It is a float because Kong accepts fractions.
     pub limit: f64,
 }
 
@@ -27,20 +28,22 @@ pub struct Charge {
     /// Number that is counted in each limit. With 0, the request is only decided.
     pub amount: u64,
     /// Whether refused requests are counted too, in the limits that they exceed. A client that obeys `Retry-After` is
-    /// spared (`Counters::turn_wait_ms`).
+    /// exempt (`Counters::turn_wait_ms`).
     pub has_penalty: bool,
-    /// Whether the caller lets a refused request pass, so that the statistics count it as admitted.
+    /// Whether the limit is in shadow mode: the caller lets a refused request pass, so the statistics count it as
+    /// admitted.
     pub is_shadow: bool,
 }
 
-/// Whose request is decided, and how it counts.
+/// One request under a rate limit: its subject, and how it is counted.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LimitHit {
     /// From `Counters::subject`.
     pub subject: u64,
     pub consistency: Consistency,
     pub charge: Charge,
-    /// Whether an admitted request gets a `CountHold` instead of being counted, because it may still be refused.
+    /// Whether an admitted request only holds its units (`CountHold`) and is counted later, because a later plugin may
+    /// still refuse it.
     pub is_held: bool,
 }
 
@@ -50,7 +53,8 @@ pub struct Verdict {
     pub admitted: bool,
     /// For each limit, in the order of the limits: how many requests the current window contained when this request
     /// arrived, by the counts that are available on this node. The number does not decrease within a fixed window;
-    /// after a refusal it is at least the limit. A strict limit that only lacks a permit reports that for one request.
+    /// after a refusal it is at least the limit. A strict limit that is not used up, but has no permit on this node, is
+    /// reported as reached for this request only.
     pub usage: SmallVec<[u64; 6]>,
     /// Cluster time of the decision in Unix ms; at least the start of the window in which the request counts.
     pub at_ms: u64,
@@ -59,7 +63,7 @@ pub struct Verdict {
 }
 
 impl LimitHit {
-    /// Whether the request has anything to hold if it is admitted.
+    /// Whether the request, if admitted, holds units instead of being counted at once.
     #[inline]
     pub(crate) fn holds_units(&self) -> bool {
         self.is_held && self.charge.amount > 0
@@ -67,21 +71,21 @@ impl LimitHit {
 }
 
 impl Verdict {
-    /// Returns the verdict on a request that its only limit admits.
+    /// Returns the verdict for an admitted request that has a single limit.
     #[inline]
     pub(crate) fn admitted(usage: u64, at_ms: u64) -> Self {
         Self { admitted: true, usage: SmallVec::from_buf_and_len([usage, 0, 0, 0, 0, 0], 1), at_ms, needs_name: false }
     }
 }
 
-/// Limits that are raised or lowered for one subject, each by an amount.
+/// The limits of a request, each raised or lowered for its subject, for example by credits.
 pub(crate) struct AdjustedLimits {
     pub limits: SmallVec<[AnyLimit; 2]>,
     amounts: SmallVec<[i64; 6]>,
 }
 
 impl AdjustedLimits {
-    /// `amount` returns the amount for a period. `None` if all are 0.
+    /// Adds `amount(period)` to each limit. Returns `None` if all amounts are 0.
     pub(crate) fn new<P: Copy + Into<AnyPeriod>>(
         limits: &[Limit<P>],
         amount: impl Fn(AnyPeriod) -> i64,
@@ -95,7 +99,7 @@ impl AdjustedLimits {
         Some(Self { limits: limits.iter().zip(&amounts).map(adjusted).collect(), amounts })
     }
 
-    /// Turns the usage of these limits into that of the configured ones.
+    /// Subtracts the adjustments from `usage`, so that it can be compared with the configured limits.
     pub(crate) fn restore(&self, usage: &mut [u64]) {
         usage.iter_mut().zip(&self.amounts).for_each(|(usage, amount)| *usage = usage.saturating_add_signed(-amount));
     }

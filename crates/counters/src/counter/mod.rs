@@ -1,15 +1,16 @@
 //! Counts requests per subject and time window, and decides whether a request is within its limits.
 //!
-//! [`decision`] has the calls that plugins make. Time is an argument of each. A count is
-//! stored in one word together with the window it belongs to, so it can never be read as the count of another window.
+//! A *subject* is the hash of what is limited, such as a consumer. A *counter* belongs to one subject and period, and a
+//! *hit* is one request at one counter. Plugins call the methods in [`decision`]. The crate's front page has all terms.
 //!
-//! A node's own count of a window only grows, by admitted requests and by the penalty. One task writes what other nodes
-//! reported (`publish`): their counts, and a forecast of the requests they have admitted since. A hit is decided from
-//! these numbers alone; on one existing counter it takes no lock and allocates nothing, unless other requests hold units
-//! of it (`reserved`). Limits that must never be exceeded in the whole cluster are decided by `strict` instead.
+//! The *own count* of a window is what this process has counted; it only grows. The *counter sync*, a background task,
+//! *publishes* the counts of peers into the counter, with a *forecast* of their unreported requests. These numbers
+//! alone decide a hit. A hit on one existing counter takes no lock and allocates nothing, unless running requests
+//! *hold* (have reserved) units of that counter. Limits that the cluster must never exceed are decided by [`strict`]
+//! instead.
 //!
-//! There is one counter per subject and period, reused from window to window: the forecast of a window needs the
-//! count of the previous one, and no window should begin with an allocation.
+//! A counter is reused from window to window: the forecast needs the previous count, and no window should begin with an
+//! allocation. Each count shares one word with its window, so it is never read as the count of another window.
 //!
 //! A [`Period`] is a unit of the calendar. An [`AnyPeriod`] may also be a length in seconds, with fixed or sliding
 //! windows, or a billing period. The types that contain a period are generic over both.
@@ -110,8 +111,8 @@ use crate::usage::UsageMeter;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CounterOptions {
-    /// Maximum number of counters, one per subject and period. Limits with `Consistency::Strict` have up to a quarter
-    /// as many in addition, and `131_072` at least if this number is as large.
+    /// Maximum number of counters that are not strict, one per subject and period. Strict counters come on top: a
+    /// quarter of this number, but at least 131,072 if `capacity` is at least 131,072.
     pub capacity: usize,
     /// Key of the subject hash: the same on all nodes of a cluster, and secret, so that no client can choose
     /// identifiers whose hashes collide.
@@ -176,12 +177,13 @@ impl Counters {
     }
 
     /// Admits a request if it is within every limit, and then counts it in all of them; otherwise counts it in none.
-    /// `limits` contains each period at most once. Limits that are not strict have an exception: if a peer, or a request
-    /// with only that limit, exhausts one of them during the call, this request is refused, but may remain counted in limits
-    /// that are earlier in the list. Strict limits need fixed windows, and treat every charge as `Charge::ONE`.
+    /// `limits` contains each period at most once. There is one exception, for limits that are not strict: if a peer,
+    /// or a request with only that limit, exhausts a limit during the call, this request is refused, but may remain
+    /// counted in earlier limits of the list. Strict limits need fixed windows, and treat every charge as
+    /// `Charge::ONE`.
     ///
-    /// The request counts in the window that contains `unix_ms`, corrected to cluster time. If other requests have
-    /// already moved the counter to the following window, the request counts there. A caller that can wait uses `decide_rate`.
+    /// The request counts in the window that contains `unix_ms`, corrected to cluster time, or in the following window
+    /// if other requests have already moved the counter there. A caller that can wait uses `decide_rate`.
     #[inline]
     pub fn hit_any<P: Copy + Into<AnyPeriod>>(
         &self,
@@ -203,8 +205,8 @@ impl Counters {
         verdict
     }
 
-    /// Returns the limits, raised by the credits of a subject and lowered by the requests that were admitted while they
-    /// were strict; `None` if that changes nothing.
+    /// Returns the limits plus the subject's credits, minus the requests that the current windows admitted while the
+    /// limits were strict. `None` if no limit changes.
     #[inline]
     fn adjust<P: Copy + Into<AnyPeriod>>(
         &self,
@@ -245,9 +247,8 @@ impl Counters {
         usage
     }
 
-    /// Counts the amount of `charge` at once, even if a limit is exceeded then; in limits that are already reached only
-    /// with the penalty. Not for limits with `Consistency::Strict`. Returns whether the caller should provide a display
-    /// name through `set_name`.
+    /// Adds `charge.amount` to the counters, even if that exceeds a limit. A limit that is already reached is charged
+    /// only with `charge.has_penalty`. Not for strict limits. Returns whether the caller should call `set_name`.
     pub fn charge<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: u64,
@@ -304,9 +305,8 @@ impl Counters {
         self.estimated.table.names.find(key)
     }
 
-    /// Appends the counters of `Consistency::Cluster` that were hit since the last call, at most `max`; the next call
-    /// appends the others. Read their numbers after this call: a later hit queues the counter again. With a `CounterSync`, hits
-    /// on cold counters are left out.
+    /// Appends up to `max` shared counters that were hit since the last call; once a `CounterSync` runs, only those
+    /// that it watches (see `cold`). Read their counts after this call: a later hit queues the counter again.
     pub fn drain(&self, into: &mut Vec<CounterHandle>, max: usize) -> DrainStatus {
         let take = |entry| into.extend(self.estimated.table.take(entry));
         DrainStatus { overflowed: self.estimated.dirty.drain(max, take) }
@@ -331,7 +331,7 @@ impl Counters {
     }
 
     /// Stores the counts that peers reported for a counter. Returns `false`, and changes nothing, if the counter no
-    /// longer exists, its period is another, the window has not begun, or a later window was published already.
+    /// longer exists or has a different period, if the window has not begun, or if a later window was published.
     pub fn publish<P: Copy + Into<AnyPeriod>>(
         &self,
         handle: CounterHandle,
@@ -353,8 +353,8 @@ impl Counters {
         }
     }
 
-    /// Returns the next counters of a round over all of them, at most `entries_max`. An empty result ends the round;
-    /// the next call begins a new one.
+    /// Returns up to `entries_max` further counters of a pass over the whole table, and clears their dirty flags. An
+    /// empty result ends the pass; the next call begins a new one.
     pub fn scan(&self, cursor: &mut ScanCursor, entries_max: usize) -> impl Iterator<Item = CounterHandle> + use<> {
         self.estimated.table.scan(cursor, entries_max).into_iter()
     }
@@ -371,7 +371,7 @@ impl Counters {
         self.estimated.parameters.set_offset_ms(offset_ms);
     }
 
-    /// Records the present cluster time. Requests whose time is seconds away from it then count near it.
+    /// Records the present cluster time. Request times that differ from it by more than 5 s are corrected towards it.
     #[doc(hidden)]
     pub fn set_time(&self, cluster_ms: u64) {
         self.estimated.parameters.set_time(cluster_ms);
@@ -427,18 +427,19 @@ impl Counters {
         &self.credits
     }
 
-    /// Returns the messages about thresholds of quotas that wait for their delivery.
+    /// Returns the queue of undelivered webhooks that report a crossed quota threshold.
     pub fn outbox(&self) -> &Outbox {
         &self.outbox
     }
 
-    /// Returns the limit, with its credits, of the last request in a counter. It shows a plan that only a token has named.
+    /// Returns the limit, plus credits, of a counter's last request. It reveals a plan that only a client's token
+    /// names.
     pub fn last_limit(&self, key: u64, consistency: Consistency, now_ms: u64) -> Option<u64> {
         let key = if consistency == Consistency::Strict { StrictCounters::twin_of(key) } else { key };
         Some(self.read_any(self.find(key)?, now_ms)?.limit)
     }
 
-    /// Returns the billing dates that consumers had before their present ones.
+    /// Returns the earlier billing dates of consumers whose billing date has changed.
     pub fn anchors(&self) -> &EarlierAnchors {
         &self.anchors
     }
@@ -489,7 +490,7 @@ impl std::fmt::Debug for Counters {
     }
 }
 
-/// A strict limit refuses the subjects that find no room, so even a small machine has room for 100,000 consumers.
+/// Returns the capacity for strict counters. They are never evicted, so even a small machine gets room for 100,000.
 fn strict_capacity(capacity: usize) -> usize {
     const USUAL_MIN: usize = 1 << 17;
     if capacity < USUAL_MIN { capacity / 4 } else { USUAL_MIN.max(capacity / 4) }

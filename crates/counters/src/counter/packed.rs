@@ -13,9 +13,11 @@ use crate::counter::view::{AdmissionHints, AdmissionMode};
 /// Largest count and largest limit, 40 bits: a billion requests per second for 18 minutes.
 pub(crate) const COUNT_MAX: u64 = (1 << 40) - 1;
 const TAG_MASK: u32 = (1 << 20) - 1;
-/// Number of windows by which a tag can be ahead. All others are behind, by days if the process was suspended.
+/// Maximum number of windows by which a tag is taken to be in the future. Any other tag is taken to be in the past,
+/// where it can be by days if the process was suspended.
 const AHEAD_MAX: u32 = 1 << 10;
-/// The extra bit of an own count that is set while its `Gate` is open. The lower three are the generation.
+/// The bit in `TaggedCount::extra` of an own count that is set while hits may skip the lock (see `Gate`). The lower
+/// three bits are the generation, which changes when the entry is reused.
 const OPEN_GATE: u8 = 8;
 /// The extra bits of a packed mode: the kind of the `AdmissionMode`, and the `AdmissionHints`.
 const MODE_KIND: u8 = 3;
@@ -67,8 +69,8 @@ impl WindowTag {
     }
 }
 
-/// A count and its window, with four extra bits: the gate and the generation of an own count, the version of a published
-/// one, or the kind of an `AdmissionMode`.
+/// A count, the tag of its window, and four extra bits. In the word `own` these bits are the gate and the generation,
+/// in `peers` the version of the sequence lock, and in `mode` the kind of `AdmissionMode` and the hints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TaggedCount {
     pub tag: WindowTag,
@@ -85,7 +87,7 @@ impl TaggedCount {
         u64::from(self.tag.0) << 44 | u64::from(self.extra & 15) << 40 | self.count.min(COUNT_MAX)
     }
 
-    /// Whether the gate of an own count is open.
+    /// Whether the gate of an own count is open: no request holds units, so hits need no lock.
     #[inline(always)]
     pub(crate) fn is_open(self) -> bool {
         self.extra & OPEN_GATE != 0
@@ -95,7 +97,7 @@ impl TaggedCount {
         TaggedCount { extra: if is_open { self.extra | OPEN_GATE } else { self.extra & !OPEN_GATE }, ..self }
     }
 
-    /// Returns the extra bits of an own count with the next generation and a closed gate.
+    /// Returns the extra bits for an entry that is freed or reassigned: the next generation, with the gate closed.
     pub(crate) fn next_generation(self) -> u8 {
         (self.extra + 1) % OPEN_GATE
     }
@@ -110,19 +112,19 @@ impl TaggedCount {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CounterMetadata {
     pub limit: u64,
-    /// Without meaning if the period is not one of the calendar; the table keeps such periods.
+    /// The calendar period. Meaningless for other periods, which the table stores in `Allocator::period_codes`.
     pub period: Period,
     pub consistency: Consistency,
-    /// Whether the counter was hit since it was last taken from a feed, or from the queue of changed counters.
+    /// Whether the counter has changed since the counter sync or the persister last read it.
     pub dirty: bool,
-    /// Whether a hit that makes the counter dirty puts it into that queue, which wakes the counter sync.
+    /// Whether a hit that sets `dirty` also pushes the counter to the `DirtyQueue`, which wakes the counter sync.
     pub is_watched: bool,
     /// Whether the counter has a display name already, or the name table is full.
     pub named: bool,
     /// Whether the forecast has refused a request in the window `refused_tag`; if so, the window stays closed on this
     /// node.
     pub closed_by_forecast: bool,
-    /// Whether a refusal in the window `refused_tag` was final, so that responses report nothing remaining from then on.
+    /// Whether a refusal in the window `refused_tag` was final. Responses then report nothing remaining.
     pub is_shown_full: bool,
     /// The low 15 bits of the tag of the latest window in which a request was refused.
     pub refused_tag: u16,
@@ -201,8 +203,9 @@ impl CounterHistory {
     }
 }
 
-/// A rate in requests per ms and a 32-bit value: the time at which a forecast is 0, the maximum own count in the next
-/// window, or the count of peers in the previous window.
+/// A rate in requests per ms, packed with a 32-bit `value`. In `Counter::forecast`, `value` is the time at which the
+/// forecast is 0. In `Counter::next_window`, it is the maximum own count in the next window, or for a sliding period
+/// the count of peers in the previous window.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct PackedRate {
     pub per_ms: f32,
@@ -228,8 +231,8 @@ impl PackedRate {
     }
 }
 
-/// Packs an admission mode; its kind is in the extra bits, its maximum in the count. `Forecast` has no maximum, and has
-/// the own count that the counter sync has `noted` instead.
+/// Packs an admission mode: its kind goes into the extra bits, and its cap into the count. `Forecast` has no cap, so
+/// the count is `noted` instead: the own count that the counter sync read last.
 pub(crate) fn pack_mode(tag: WindowTag, mode: AdmissionMode, noted: u64) -> u64 {
     let (extra, count) = match mode {
         AdmissionMode::Forecast => (0, noted),
@@ -264,7 +267,8 @@ pub(crate) fn mode_in(word: u64, tag: WindowTag) -> AdmissionMode {
     }
 }
 
-/// Returns the own count in the window `tag` that the counter sync has noted in a packed mode; 0 if there is none.
+/// Returns the own count that the counter sync read last in the window `tag`, from a packed mode; 0 if the mode has a
+/// cap or belongs to another window.
 #[inline(always)]
 pub(crate) fn noted_in(word: u64, tag: WindowTag) -> u64 {
     let mode = TaggedCount::unpack(word);

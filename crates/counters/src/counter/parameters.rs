@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Time in ms before and after the last `set_time` within which the time of a request is plausible.
+/// Maximum distance in ms between the time of a request and the last `set_time`. Times further away are corrected.
 const PLAUSIBLE_MS: u64 = 5_000;
 
 /// The values set by `Counters::set_offset_ms` and `Counters::set_peers`. Cluster time is in Unix ms.
@@ -28,7 +28,8 @@ pub(crate) struct ClusterParameters {
     guard_until_ms: AtomicU64,
     /// Cluster time at which this process started.
     boot_ms: AtomicU64,
-    /// See `AlertCheck::divisor`.
+    /// The remaining room of a limit, divided by this number, is how many hits may stay unreported
+    /// (`AlertCheck::divisor`).
     allowance_divisor: AtomicU64,
     /// Time in which a report reaches every peer, and its answer returns.
     round_trip_ms: AtomicU64,
@@ -60,13 +61,14 @@ impl ClusterParameters {
         self.earliest_ms.store(cluster_ms.saturating_sub(PLAUSIBLE_MS), Relaxed);
     }
 
-    /// Makes every time plausible, until the next `set_time`.
+    /// Accepts every request time without correction, until the next `set_time`.
     pub(crate) fn trust_clock(&self) {
         self.latest_ms.store(u64::MAX, Relaxed);
         self.earliest_ms.store(0, Relaxed);
     }
 
-    /// Returns the cluster time for a Unix time of this node, or a plausible one in its place.
+    /// Converts a Unix time of this node to cluster time. A result more than `PLAUSIBLE_MS` away from the last
+    /// `set_time` is replaced by a time within that range.
     pub(crate) fn cluster_ms(&self, unix_ms: u64) -> u64 {
         let cluster_ms = self.past_cluster_ms(unix_ms);
         let earliest_ms = self.earliest_ms.load(Relaxed);

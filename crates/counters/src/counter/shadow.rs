@@ -1,4 +1,5 @@
-//! The subjects that limits in shadow mode would have refused on this node.
+//! The subjects that limits in shadow mode would have refused on this node. A limit in *shadow mode* lets all requests
+//! pass.
 //!
 //! The table is set-associative: a subject belongs to one set of a few entries, each set with a lock of its own. A new
 //! subject replaces the entry with the fewest refusals in its set, so a flood of new subjects displaces mostly itself.
@@ -16,7 +17,7 @@ const ENTRIES_PER_SET: usize = 8;
 /// Time in ms for which a subject is kept after its last refusal: a day.
 const KEPT_MS: u64 = 86_400_000;
 
-/// Up to 4,096 subjects; the memory is allocated when first needed.
+/// The would-be refusals of limits in shadow mode, for up to 4,096 subjects. Memory is allocated on first use.
 #[derive(Debug, Default)]
 pub struct ShadowRefusals {
     sets: OnceLock<Box<[Mutex<Vec<ShadowedSubject>>]>>,

@@ -1,25 +1,28 @@
-//! How the windows of a billing period differ from those of the calendar in UTC, in the 23 bits of a period's code.
+//! The *shift* of a billing period: how its windows differ from calendar windows in UTC. It takes 23 bits of the
+//! period's code.
 //!
-//! A code names no time zone, because nodes would then have to agree on the rules of all zones. It has two offsets from
-//! UTC: one for the starts of the windows with even numbers, and one for the odd ones. So any single window of any zone is
-//! a window of some code, also one in which summer time begins. The next window may have another code.
+//! A shift names no time zone, because nodes would then have to agree on the rules of all zones. It has two offsets
+//! from UTC: one for the starts of the windows with even numbers, and one for the odd ones. So a shift can describe any
+//! single window in any zone, also one in which summer time begins. The next window may need another shift.
 
 use crate::counter::period::Period;
 
 /// Unit of offsets in seconds. All present time zones differ from UTC by a multiple of it.
 pub const SHIFT_UNIT_S: u64 = 900;
-/// Largest offset in these units, and the largest difference between two: no day is shorter than 12 hours.
+/// Largest offset from UTC, and largest difference between the two offsets, in `SHIFT_UNIT_S`. The latter keeps every
+/// day at least 12 hours long.
 const OFFSET_MAX: i64 = 63;
 const CHANGE_MAX: i64 = 48;
 /// The value of `Shift::days` that makes days into weeks from Monday.
 const WEEK_DAYS: u8 = 7;
 
-/// The default is no shift.
+/// The time zone and start day of a billing period. The default is UTC and the first day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shift {
     /// Local time minus UTC at the start of even and of odd windows, in `SHIFT_UNIT_S`.
     pub offsets: [i8; 2],
-    /// Days from the first of the month to the start of a window, which is the last day at the latest.
+    /// Days from the first of the month to the start of a window. In a shorter month, the window starts on the last
+    /// day.
     pub days: u8,
     /// Months from January to the start of a year.
     pub months: u8,

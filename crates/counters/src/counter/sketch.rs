@@ -26,7 +26,7 @@ const OTHER_PERIODS_MAX: usize = 16;
 /// The cells of one period, row by row: 2 MB.
 #[derive(Debug)]
 struct Cells {
-    /// The period, and for a sliding one whether the windows are the odd ones.
+    /// The period that uses these cells. The flag is true for the odd-numbered windows of a sliding period.
     owner: (AnyPeriod, bool),
     cells: Box<[AtomicU64]>,
 }
@@ -34,7 +34,7 @@ struct Cells {
 /// The cells of all periods, allocated when first needed.
 #[derive(Debug, Default)]
 pub(crate) struct CountMinSketch {
-    /// Those of the six calendar periods, then those of other periods in the order of their first use.
+    /// The cells of the six calendar periods, then those of other periods in the order of their first use.
     periods: [OnceLock<Cells>; 6 + OTHER_PERIODS_MAX],
 }
 

@@ -39,7 +39,7 @@ impl WindowCounts {
         if !self.window.period.is_sliding() {
             return self.left_ms();
         }
-        // The time before the end of a window from which `count` requests of the window before weigh at most `room`.
+        // Returns how many ms before the end of a window the previous window's `count` has faded to at most `room`.
         let early_ms =
             |room: u64, count: u64| (u128::from(self.length_ms()) * u128::from(room) / u128::from(count.max(1))) as u64;
         match limit.saturating_sub(1).checked_sub(self.current) {

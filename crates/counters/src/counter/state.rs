@@ -1,4 +1,4 @@
-//! The words of a counter as loaded by one hit, and the numbers that follow from them for the decision.
+//! A snapshot of a counter's atomic words, and the decision about a hit that follows from it.
 
 use crate::counter::admission::alert::AlertCheck;
 use crate::counter::admission::check::AdmissionCheck;
@@ -25,7 +25,8 @@ use crate::counter::period::Period;
 use crate::counter::sliding::WindowCounts;
 use crate::counter::view::AdmissionMode;
 
-/// The words of a counter and the window in which the request counts. `Counter` in `atomic` describes the words.
+/// The words of a counter as one hit loaded them, and the window in which the request counts. See `Counter` for the
+/// words.
 pub(crate) struct CounterState {
     pub own: TaggedCount,
     pub metadata: CounterMetadata,
@@ -58,8 +59,8 @@ impl CounterState {
         WindowCounts { window: self.window, current, previous, at_ms }
     }
 
-    /// Returns the count of this node and its peers in the previous window. Each count is still in its word if nothing
-    /// was counted or published since that window.
+    /// Returns the count of this node and its peers in the previous window. The words `own` and `peers` still have
+    /// these counts until they move to the new window; then the counts are in `history` and `next_window`.
     fn previous_count(&self) -> u64 {
         let tag = self.tag.previous();
         let history = CounterHistory::unpack(self.history);
@@ -83,7 +84,7 @@ impl CounterState {
         !self.window.period.is_sliding() && self.metadata.refused_in(self.tag) && hit.limit <= self.metadata.limit
     }
 
-    /// Returns the decision about a hit, without the flags that follow from counting it.
+    /// Returns the decision about a hit. The caller sets `needs_name` and `alerts` after it has counted the hit.
     pub(crate) fn outcome(&self, hit: &CounterHit<'_>) -> HitOutcome {
         let counts = self.counts(hit.now_ms);
         let room = hit.limit.saturating_sub(counts.usage());
@@ -103,7 +104,7 @@ impl CounterState {
         HitOutcome { room, is_shown_full, in_next_window: self.window != hit.window, ..HitOutcome::new(usage, refusal) }
     }
 
-    /// Whether the counter sync has to read a shared counter at once, after a hit with this outcome has `added` to it.
+    /// Whether a hit that added `added` to the count must wake the counter sync. Only hits on shared counters do.
     pub(crate) fn alerts(&self, hit: &CounterHit<'_>, outcome: &HitOutcome, added: u64) -> bool {
         let check = AlertCheck {
             limit: hit.limit,
@@ -117,7 +118,8 @@ impl CounterState {
         hit.consistency == Consistency::Cluster && (outcome.refusal.is_some() || check.is_due())
     }
 
-    /// `carried` is the part of the limit that the previous window still uses.
+    /// Collects the inputs of the admission rule. `carried` is the part of the limit that the previous sliding window
+    /// still uses, and `held` is what running requests hold on this node.
     fn admission_check(&self, hit: &CounterHit<'_>, carried: u64, held: u64) -> AdmissionCheck {
         let peer_count = self.peer_count();
         let parameters = hit.parameters;

@@ -18,13 +18,14 @@ use crate::counter::view::CounterHandle;
 use crate::counter::view::CounterName;
 
 impl Counters {
-    /// Returns the capacity for which there is memory now. The checkpoint and the totals of peers are bounded by it.
+    /// Returns the number of counters that the memory budget currently allows. It also bounds the checkpoint and the
+    /// totals received from peers.
     pub fn room(&self) -> usize {
         self.estimated.table.room()
     }
 
-    /// Sets `room`, and the number of counters up to which the table takes further memory. Beyond that number, each new
-    /// counter replaces an idle one.
+    /// Sets the value of `room`, and `growth_max`: the number of counters up to which the table allocates more memory.
+    /// Beyond `growth_max`, each new counter evicts an idle one.
     pub fn set_room(&self, room: usize, growth_max: usize) {
         self.estimated.table.set_room(room, growth_max);
     }
@@ -47,14 +48,14 @@ impl Counters {
         }
     }
 
-    /// Visits the counters with a lasting period that were hit since the last call with these `marks`. If the last
-    /// call had other marks, visits all. `visit` runs under a lock of the table.
+    /// Visits the counters with a period of an hour or longer that were hit since the last call. Visits all of them if
+    /// the last call passed different `marks`, or if there was none. `visit` runs under a lock of the table.
     pub fn lasting_changes(&self, marks: &mut ChangeMarks, now_ms: u64, mut visit: impl FnMut(&AnyReading)) {
         self.estimated.table.lasting_changes(marks, now_ms, &mut visit);
         self.estimated.table.recall.visit_evicted(visit);
     }
 
-    /// Visits all counters whose period is not lasting. `visit` runs under a lock of the table.
+    /// Visits all counters with a period below an hour. `visit` runs under a lock of the table.
     #[doc(hidden)]
     pub fn visit_short(&self, now_ms: u64, mut visit: impl FnMut(&AnyReading)) {
         let mut cursor = Default::default();
@@ -72,7 +73,8 @@ impl Counters {
         self.estimated.parameters.trust_clock();
     }
 
-    /// Lets counters that are not in the table read their counts from a checkpoint. It has all changes so far.
+    /// Sets the function through which counters missing from the table are loaded from the checkpoint. That checkpoint
+    /// must contain all changes that were handed to the persister so far.
     #[doc(hidden)]
     pub fn use_stored(&self, lookup: StoredLookup, now_ms: u64) {
         self.estimated.table.recall.use_stored(lookup, now_ms);
@@ -83,8 +85,8 @@ impl Counters {
         self.estimated.table.recall.ranking.store(Some(Arc::new(ranking)));
     }
 
-    /// Returns the `max` fullest counters of the checkpoint, each with the count of other processes. The table lacks
-    /// those that have had no request since the start.
+    /// Returns the `max` fullest counters of the checkpoint, each with the count of other processes. The table is no
+    /// substitute, because it lacks the counters that have had no request since this process started.
     pub fn fullest_stored(&self, max: usize, now_ms: u64) -> Vec<(AnyReading, u64)> {
         let Some(ranking) = self.estimated.table.recall.ranking.load_full() else { return Vec::new() };
         let reading = |(key, window, stored): (u64, AnyWindow, StoredCount)| {
@@ -104,14 +106,14 @@ impl Counters {
         self.estimated.table.losses.load(Relaxed) + self.estimated.stats.sum(|shard| &shard.sketched)
     }
 
-    /// Adds to `losses`.
+    /// Increments `losses`.
     #[doc(hidden)]
     pub fn record_loss(&self) {
         self.estimated.table.losses.fetch_add(1, Relaxed);
     }
 
-    /// Makes a local counter a shared one, until a local limit hits it. An evicted one is read back first. Returns
-    /// whether it was local.
+    /// Turns a local counter into a shared one, until a request under a local limit hits it again. An evicted counter
+    /// is reloaded first. Returns whether the counter was local.
     #[doc(hidden)]
     pub fn share_stored(&self, key: u64, period: AnyPeriod, now_ms: u64) -> bool {
         let table = &self.estimated.table;
@@ -125,18 +127,20 @@ impl Counters {
         was_local
     }
 
-    /// Raises the counts of other processes in the previous and the current `window`. Returns whether one was lower.
+    /// Raises the counts of other processes to `counts`: those of the window before `window`, and of `window`. Returns
+    /// whether a count was raised.
     pub(crate) fn raise_others(&self, handle: CounterHandle, window: AnyWindow, counts: [u64; 2], now_ms: u64) -> bool {
         let raise = |counter: &Counter, period| period == window.period && counter.raise_others(window, counts, now_ms);
         self.estimated.table.with_period(handle, raise).unwrap_or(false)
     }
 
-    /// Adds the counts of earlier processes in the previous and the current `window` to a counter of this node alone.
+    /// Adds what earlier processes counted to a local counter. `counts` are for the window before `window`, and
+    /// `window`.
     pub fn restore_local(&self, key: u64, window: AnyWindow, limit: u64, counts: [u64; 2], now_ms: u64) {
         self.restore(key, window, Consistency::Local, limit, counts, now_ms);
     }
 
-    /// Adds counts in the previous and the current `window` to those of this process.
+    /// Adds counts to the own count of this process, in the window before `window` and in `window`.
     #[doc(hidden)]
     pub fn restore(
         &self,
@@ -150,7 +154,7 @@ impl Counters {
         let subject = Self::subject_of(key, window.period);
         let limits = [Limit { period: window.period, limit: limit as f64 }];
         let add = |count, at_ms| self.estimated.add_at(subject, consistency, &limits, Charge::spent(count), at_ms);
-        // A counter cannot go back to an earlier window.
+        // A counter cannot go back to an earlier window, so the previous count is restored only into a new counter.
         if previous > 0 && self.find(key).is_none() {
             add(previous, now_ms.saturating_sub(window.period.length_s() * 1_000));
         }
@@ -159,12 +163,13 @@ impl Counters {
         }
     }
 
-    /// Returns the subjects of users, whose counters have only an id as their display name.
+    /// Returns the names of recently seen, externally authenticated users. Their counters show only an id.
     pub fn users(&self) -> &RecentUsers {
         &self.users
     }
 
-    /// Removes all other display names, and the refusals of shadow limits that have one. No count changes.
+    /// Removes the display names that `is_kept` rejects, and the shadow-mode refusals with these names. No count
+    /// changes.
     pub fn retain_names(&self, is_kept: &dyn Fn(&CounterName) -> bool) {
         self.estimated.table.names.retain(is_kept);
         self.strict.retain_names(is_kept);

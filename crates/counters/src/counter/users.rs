@@ -1,6 +1,8 @@
-//! The subjects of the users that other systems have authenticated lately, by the ids that limits count them by.
+//! Maps the ids of recently seen, externally authenticated users to their names. Limits count these users by id.
 //!
-//! There are two generations. When the current one is full, it replaces the previous one. So a user keeps its subject
+//! In this module, a *subject* is the user's name at the identity provider, not the hash that identifies a counter.
+//!
+//! The map has two generations. When the current one is full, it replaces the previous one. So a user stays in the map
 //! while it sends requests, however many others come and go.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -11,12 +13,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
-/// Maximum number of users in one generation. Both take about 4 MB with subjects of the usual length.
+/// Maximum number of users in one generation. Two full generations take about 4 MB with names of the usual length.
 const GENERATION_MAX: usize = 16_384;
 
 #[derive(Default)]
 pub struct RecentUsers {
-    /// Fingerprints of users in the current generation, which spare their requests the lock. Allocated for the first user.
+    /// Fingerprints of the ids in the current generation. A request whose fingerprint is here skips the lock. Allocated
+    /// for the first user.
     fingerprints: OnceLock<Box<[AtomicU64]>>,
     generations: Mutex<Generations>,
 }
@@ -51,7 +54,7 @@ impl RecentUsers {
         slot.store(fingerprint, Relaxed);
     }
 
-    /// Returns the subjects of those of the `ids` that are recorded, and of all users with this `subject`.
+    /// Returns the recorded users that have one of these `ids` or this `subject`, as a map from id to subject.
     pub fn find(&self, ids: &[Uuid], subject: Option<&str>) -> BTreeMap<Uuid, String> {
         let generations = self.generations.locked();
         let mut found = BTreeMap::new();
@@ -64,7 +67,7 @@ impl RecentUsers {
         found
     }
 
-    /// Removes the subjects of all erased customers, and records them no more.
+    /// Sets the ids of erased customers. Their subjects are removed, and are not recorded again.
     pub fn set_erased(&self, erased: BTreeSet<Uuid>) {
         let mut generations = self.generations.locked();
         generations.previous.retain(|id, _| !erased.contains(id));

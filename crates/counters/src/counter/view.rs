@@ -59,7 +59,7 @@ pub struct CounterReading<P = Period> {
 /// The numbers of a counter of any period.
 pub type AnyReading = CounterReading<AnyPeriod>;
 
-/// The numbers of a counter, with what the counter sync needs if it has no state of its own for it.
+/// A counter's reading, plus the values that the counter sync needs for a cold counter, for which it keeps no state.
 #[derive(Clone, Copy, Debug)]
 pub struct ColdReading {
     pub counts: AnyReading,
@@ -101,22 +101,22 @@ pub enum AdmissionMode {
     Quota(u64),
 }
 
-/// What the counter sync has concluded about a client, in addition to its `PeerCounts`.
+/// Flags that the counter sync derives from the traffic of a client, and publishes with its `PeerCounts`.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AdmissionHints {
     /// Whether the limit has room for the waiting requests of all nodes. A request is then admitted as soon as it has
     /// waited for one round trip. Applies only to the published window.
     pub claims_fit: bool,
-    /// Whether a peer is the client's home, so that this node admits only `guest_cap` requests before it asks. Applies
-    /// to later windows too.
+    /// Whether the client sends its bursts to one peer, its *home*. This node then admits only `guest_cap` requests in
+    /// a window before it waits for the counts of peers. Applies to later windows too.
     pub is_guest: bool,
 }
 
 /// Position in the table at which the next call of `scan` or `expire` continues. Use a separate one for each.
 #[derive(Clone, Copy, Debug)]
 pub struct ScanCursor {
-    /// `None`: the round is complete.
+    /// The next entry to visit; `None` after the end of the table.
     pub(crate) entry: Option<u32>,
 }
 
@@ -126,7 +126,7 @@ impl Default for ScanCursor {
     }
 }
 
-/// The number of the last call of `Counters::lasting_changes` by one reader.
+/// A reader's position for `Counters::lasting_changes`: the sequence number of its last call.
 #[derive(Debug, Default)]
 pub struct ChangeMarks(pub(crate) u64);
 

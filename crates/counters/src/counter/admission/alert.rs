@@ -1,17 +1,17 @@
-//! Decides whether a hit has to wake the counter sync, or can wait for its next round.
+//! Decides whether a hit must *alert*, that is, wake the counter sync, or can wait for the next periodic report.
 //!
-//! Each node may admit an *allowance* of hits that the counter sync has not read: so few that those of all nodes
-//! together leave half of the limit's room. The hit that exceeds it alerts the counter sync. The allowance shrinks with
-//! the room, so near the limit every hit does.
+//! The *allowance* is the number of hits that a node may admit before the counter sync reads them. It is so small that
+//! the allowances of all nodes together use at most half of the room left in the limit. The hit that exceeds the
+//! allowance alerts. The allowance shrinks with the room, so near the limit every hit alerts.
 
 use crate::counter::view::AdmissionMode;
 
-/// One in this many hits of a limit may be unread, however large the room is. A crash loses them.
+/// At most `limit / LIMIT_DIVISOR` hits stay unreported, however much room is left. This bounds what a crash loses.
 const LIMIT_DIVISOR: u64 = 50;
-/// Number of unread hits that `LIMIT_DIVISOR` permits under any limit.
+/// Lower bound of `unread_max`, so that a small limit does not wake the counter sync at every hit.
 const UNREAD_MIN: u64 = 10;
 
-/// The numbers of a counter after a hit.
+/// The numbers of a counter after a hit, which decide whether the hit wakes the counter sync.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AlertCheck {
     pub limit: u64,
@@ -21,9 +21,10 @@ pub(crate) struct AlertCheck {
     /// The own count that the counter sync has read last; only in `AdmissionMode::Forecast`.
     pub noted: u64,
     pub mode: AdmissionMode,
-    /// Whether the window is so short that a crash takes longer.
+    /// Whether the period is below 10 s. `unread_max` does not apply then: the window ends before a crashed node is
+    /// back.
     pub is_brief: bool,
-    /// The room, divided by the allowance. 0: no hit alerts.
+    /// `room / divisor` hits may stay unreported. With 0, `is_due` is always false.
     pub divisor: u64,
 }
 
@@ -45,7 +46,7 @@ impl AlertCheck {
     }
 }
 
-/// Returns the number of hits that a node reports at once, because a crash would lose them.
+/// Returns the number of unreported hits at which a node reports a counter at once, to bound what a crash loses.
 #[inline(always)]
 pub fn unread_max(limit: u64) -> u64 {
     (limit / LIMIT_DIVISOR).max(UNREAD_MIN)

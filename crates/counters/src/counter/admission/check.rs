@@ -4,8 +4,8 @@
 //! peers have admitted since. When the estimate reaches the limit, the window stays closed on this node even if the
 //! estimate drops again; otherwise the estimate would swing around the limit and all nodes would reopen at the same
 //! time. [`AdmissionMode::Quota`] makes up for requests that were refused too early: it gives each node a share of the
-//! remaining requests. And if the limit has room for the waiting requests of all nodes, each of them is *cleared* after
-//! one round trip.
+//! remaining requests. If the limit has room for the waiting requests of all nodes, each waiting request is *cleared*:
+//! after one round trip it is admitted regardless of the forecast.
 
 use crate::counter::view::AdmissionMode;
 
@@ -40,11 +40,12 @@ pub(crate) struct AdmissionCheck {
     pub closed_by_forecast: bool,
     /// Whether peers have reported no requests in this window and none are forecast.
     pub peers_idle: bool,
-    /// Whether the request has waited for a round trip, and all peers keep room for it.
+    /// Whether the request has waited for a round trip, and the limit has room for the waiting requests of all nodes.
+    /// The forecast and the caps of `mode` are then ignored.
     pub is_cleared: bool,
     /// Maximum own count while no peer has reported anything about this window.
     pub unreported_cap: Option<u64>,
-    /// Maximum own count in the first moments of the process.
+    /// Maximum own count just after the process has started, while counts of peers may be missing.
     pub cold_start_cap: Option<u64>,
 }
 
@@ -84,8 +85,9 @@ pub(crate) fn unreported_cap(limit: u64, nodes: u32, next_cap: u64) -> u64 {
     (limit / u64::from(nodes.max(1))).max(limit.min(10)).max(next_cap)
 }
 
-/// Returns how many requests this node may admit for a client whose home is a peer, before the reports of that peer can
-/// arrive. The guests together add a quarter of the limit at most, and a stray request does not wait.
+/// Returns how many requests this node may admit, before peers report, for a client that sends its bursts to another
+/// node. All nodes together add about a quarter of the limit at most. The minimum of 2 lets a stray request pass at
+/// once.
 #[doc(hidden)]
 pub fn guest_cap(limit: u64, nodes: u64) -> u64 {
     (limit / (4 * nodes.max(1))).max(2)
@@ -97,8 +99,8 @@ pub(crate) fn cold_start_cap(limit: u64, nodes: u32) -> u64 {
     (limit / u64::from(nodes.max(3))).max(1)
 }
 
-/// Returns how many requests this node may admit in a window of a few seconds during `CONNECTING_MS`. Peers that it has not
-/// heard of yet may use all of the limit.
+/// Returns how many requests this node may admit in a window below 10 s during the first `CONNECTING_MS` of the
+/// process. The cap is low because peers that are not connected yet may use the whole limit.
 pub(crate) fn connecting_cap(limit: u64) -> u64 {
     (limit / 20).max(10)
 }

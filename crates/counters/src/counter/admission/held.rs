@@ -1,4 +1,4 @@
-//! The units that admitted requests use of a counter although they are not counted yet.
+//! Held units: the parts of a limit that admitted requests have reserved, and that are not counted yet.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -18,7 +18,8 @@ use crate::in_flight::units::PeerUnits;
 /// Maximum length of `HeldAmounts::single`.
 const SINGLE_MAX: usize = 4;
 
-/// The window that admitted a request. Its units take room, and later count, in that window only.
+/// The window in which a request holds units, and whether it took permits for them. The units reduce the room of that
+/// window only, and are later counted in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum HoldTerm {
@@ -36,18 +37,18 @@ pub(crate) struct HeldAmount {
     pub units: u64,
     /// The configured limit at the latest admission.
     pub limit: u64,
-    /// The room that the latest admission left in the window, corrected by each settlement since then.
+    /// The room left in the window after the latest admission, updated whenever a request is settled.
     pub spare: u64,
     pub visibility: Visibility,
 }
 
-/// Whether peers see an amount.
+/// Whether held units are reported to peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Visibility {
-    /// The limit is local or strict.
+    /// Never reported, because the limit is local or strict.
     Private,
-    /// The limit is shared, and has so much room that peers need no report yet.
+    /// Not reported yet: the limit is shared, but has so much room that the units do not matter to peers.
     Withheld,
     Reported,
 }
@@ -55,7 +56,8 @@ pub(crate) enum Visibility {
 /// The held units of several counters. They are not in the table of counters, so they outlast an eviction.
 #[derive(Default)]
 pub(crate) struct HeldAmounts {
-    /// Counters with one hold, while there are few. Most holds end within microseconds, and a list is faster for them.
+    /// The first few counters that have a single hold, by key. Most holds end within microseconds, and a short list is
+    /// faster for them than the map.
     single: Vec<(u64, HeldAmount)>,
     others: HashMap<u64, SmallVec<[HeldAmount; 1]>, FixedState>,
 }
@@ -71,7 +73,7 @@ pub(crate) struct ClusterHolds<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct HeldOfCounter<'a> {
     here: &'a [HeldAmount],
-    /// The units of peers in the previous and in the current window.
+    /// The units that peers hold in the previous and in the current window.
     at_peers: [u64; 2],
 }
 
@@ -90,7 +92,8 @@ impl HeldAmounts {
         HeldOfCounter { here, at_peers: [0; 2] }
     }
 
-    /// Adds the units of one request. Returns the amount of all requests with its term.
+    /// Adds the units of one request. Returns the total that requests hold in the same counter with the same
+    /// `HoldTerm`.
     #[inline]
     pub(crate) fn add(&mut self, subject: u64, period: AnyPeriod, added: HeldAmount) -> &mut HeldAmount {
         let key = key(subject, period);
@@ -113,7 +116,7 @@ impl HeldAmounts {
         amount
     }
 
-    /// Removes the `units` that one request has added, and for which it has `spent`. Returns the overdraft: the part of
+    /// Releases the `units` that one request held, of which it has used `spent`. Returns the overdraft: the part of
     /// `spent` for which the window has no room.
     pub(crate) fn settle(
         &mut self,
@@ -164,7 +167,7 @@ impl HeldAmounts {
 }
 
 impl HeldAmount {
-    /// Returns the overdraft.
+    /// Releases `units`, and takes `spent` from the room. Returns the part of `spent` that exceeds the room.
     fn settle(&mut self, units: u64, spent: u64) -> u64 {
         let available = self.spare.saturating_add(units);
         self.units = self.units.saturating_sub(units);
@@ -174,7 +177,8 @@ impl HeldAmount {
 }
 
 impl<'a> ClusterHolds<'a> {
-    /// Returns the held units that take room in a counter at a cluster time.
+    /// Returns the units that are held in a counter: by this node, and for a shared limit also by peers. `now_ms` is
+    /// cluster time.
     #[inline]
     pub(crate) fn of(
         self,
@@ -199,7 +203,7 @@ impl HeldOfCounter<'_> {
         self.here.is_empty() && self.at_peers == [0; 2]
     }
 
-    /// Returns the units without those of peers.
+    /// Returns only the units that this node holds.
     #[inline]
     pub(crate) fn own(self) -> Self {
         Self { at_peers: [0; 2], ..self }
@@ -221,20 +225,21 @@ impl HeldOfCounter<'_> {
         settled.usage() - counts.usage()
     }
 
-    /// Returns all units that use the current window, which is `window`.
+    /// Returns the units that this node and its peers hold in `window`, which must be the current window.
     #[inline]
     pub(crate) fn in_window(self, window: AnyWindow) -> u64 {
         let here = self.without_rights(window).saturating_add(self.with_term(HoldTerm::Rights(window)));
         here.saturating_add(self.at_peers[1])
     }
 
-    /// Returns the units of this node that use a window and have taken no permits, because the limit was not strict.
+    /// Returns the units that this node holds in `window` without permits, because the limit was not strict at
+    /// admission.
     #[inline]
     pub(crate) fn without_rights(self, window: AnyWindow) -> u64 {
         self.with_term(HoldTerm::Window(window))
     }
 
-    /// Returns `HeldAmount::spare` of the units with this term.
+    /// Returns the room that was left in the window of `term` (`HeldAmount::spare`); 0 if nothing is held there.
     pub(crate) fn spare(self, term: HoldTerm) -> u64 {
         self.here.iter().find(|amount| amount.term == term).map_or(0, |amount| amount.spare)
     }
@@ -249,7 +254,8 @@ pub(crate) fn unit_window(subject: u64, window: AnyWindow) -> UnitWindow {
     UnitWindow { subject, period: window.period.code(), number: window.number }
 }
 
-/// Without the shift of a billing period, which may differ from one window to the next.
+/// Returns the key under which a counter's held units are stored. It ignores the shift of a billing period, because the
+/// shift may differ from one window to the next.
 fn key(subject: u64, period: AnyPeriod) -> u64 {
     key_of(subject, period.unshifted())
 }

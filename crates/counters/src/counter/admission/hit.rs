@@ -26,29 +26,31 @@ pub(crate) struct CounterHit<'a> {
     pub parameters: &'a ClusterParameters,
 }
 
-/// What a hit does with the gate of its counter. An open gate means that no units are held, so that a request can be decided
-/// without the lock of the reservations. The gate changes only under that lock, and is closed in a new counter.
+/// What a hit does with its counter's *gate*, a bit that is open only while no request holds units of the counter.
+///
+/// With an open gate, a request can be decided without the counter's lock in `Reservations`. The gate changes only
+/// under that lock, and is closed in a new counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Gate {
-    /// The caller lacks the lock. A counter whose gate is closed leaves the hit undecided.
+    /// The caller does not hold the lock, so the gate must be open. Otherwise the hit is left undecided.
     Needs,
-    /// The caller has found no held units.
+    /// Opens the gate: the caller holds the lock, and has found no held units.
     Opens,
-    /// The caller may hold units if the hit is admitted.
+    /// Closes the gate: the request may hold units if it is admitted.
     Closes,
     Ignores,
 }
 
-/// What decides about a hit.
+/// Which checks decide whether a hit is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HitKind {
-    /// The counts, the forecast and the caps.
+    /// The first try of a request: the counts, the forecast and the caps all apply.
     First,
-    /// The same, for a request that has waited since this cluster time. It was recorded as demand then.
+    /// Like `First`, for a request that has waited since this cluster time. Its refusal is not counted a second time.
     Retry(u64),
-    /// The counts alone.
+    /// Only the known counts and the held units apply; the forecast and the caps do not.
     ByCounts,
-    /// Nothing: the amount counts even if the limit is reached.
+    /// The amount was already used, so it is counted even if the limit is reached.
     Spent,
 }
 
@@ -61,7 +63,7 @@ pub(crate) struct HitOutcome {
     pub refusal: Option<RefusalReason>,
     /// After a refusal: the limit minus the known counts, without the forecast.
     pub room: u64,
-    /// After a refusal: whether a client has received one in this window before.
+    /// After a refusal: whether an earlier refusal in this window was final, so that `usage` already shows the limit.
     pub is_shown_full: bool,
     /// Whether the counter should get a display name.
     pub needs_name: bool,
@@ -72,7 +74,8 @@ pub(crate) struct HitOutcome {
 }
 
 impl CounterHit<'_> {
-    /// Whether the counter records this refusal, so that the node reports it and asks for a part of the rest.
+    /// Whether the counter records this refusal. Recorded refusals are reported to peers as demand for the remaining
+    /// room.
     pub(crate) fn records(&self, refusal: RefusalReason) -> bool {
         match refusal {
             RefusalReason::LimitReached => self.kind != HitKind::Spent,
@@ -95,7 +98,7 @@ impl Gate {
 }
 
 impl HitOutcome {
-    /// An outcome without room and without any of the flags.
+    /// Returns an outcome with `room` 0 and all flags false.
     pub(crate) fn new(usage: u64, refusal: Option<RefusalReason>) -> HitOutcome {
         let needs_name = false;
         let alerts = false;

@@ -1,7 +1,8 @@
 //! Virtual queues that spread the retries of a client over the room that its sliding window gains.
 //!
-//! Each refused request gets the next free *turn*, and `Retry-After` names that turn. A thread that waits as told has one
-//! turn at most, so the queue of such a client stays short. A client that does not wait fills the queue.
+//! Each refused request gets the next free *turn*, a retry time that is sent as `Retry-After`. A client thread that
+//! obeys the header has at most one turn, so the queue of an obedient client stays short. A client that does not wait
+//! fills the queue, and its further refusals get the penalty.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -11,13 +12,16 @@ use tidegate_base::lock::Lock;
 
 use crate::counter::limit::AnyLimit;
 
-/// Maximum number of turns in the queue of one counter, and so of the threads that a node spares.
+/// Maximum number of turns in the queue of one counter. So up to this many threads of a client avoid the penalty on a
+/// node.
 const TURNS_MAX: u64 = 64;
-/// Least number of turns per window. A full queue so lasts two windows at most, as the penalty does.
+/// Minimum number of turns per window, even for a smaller limit. A full queue then spans at most two windows, which is
+/// also how long a penalty counts.
 const TURNS_PER_WINDOW_MIN: u64 = TURNS_MAX / 2;
-/// Maximum number of queues on a node, 32 bytes each. The refusals of further counters all have the penalty.
+/// Maximum number of queues on a node, 32 bytes each. A counter that gets no queue penalizes every refusal.
 const QUEUES_MAX: usize = 65_536;
-/// Time in ms between two searches for ended queues, and by which the room of a limit may come earlier than expected.
+/// Minimum time in ms between two sweeps for expired queues. A queue is also reset if its limit has room more than this
+/// much earlier than expected.
 const TOLERANCE_MS: u64 = 1_000;
 
 /// The queues of the counters that refuse requests on this node.
@@ -30,7 +34,7 @@ struct QueueTable {
     searched_ms: u64,
 }
 
-/// All times are cluster time.
+/// The retry times handed out for one counter. All times are cluster time.
 #[derive(Clone, Copy, Default)]
 struct RetryQueue {
     /// Time at which the limit has room for one request, as of the last refusal.
@@ -41,8 +45,8 @@ struct RetryQueue {
 }
 
 impl RetryQueues {
-    /// Gives a refused request the next turn. Returns `false` if the queue is full. `room_ms` is the time at which the limit
-    /// has room for one request.
+    /// Assigns the next retry time to a refused request. Returns `false` if the queue is full. `room_ms` is the time at
+    /// which the limit has room for one request.
     pub(crate) fn join(&self, key: u64, limit: &AnyLimit, room_ms: u64, now_ms: u64) -> bool {
         let mut table = self.0.locked();
         let Some(queue) = table.queue(key, now_ms) else { return false };
@@ -50,7 +54,8 @@ impl RetryQueues {
         !queue.is_full
     }
 
-    /// Returns the turn of the last refused request, if it has got one.
+    /// Returns the retry time of the counter's last refused request, in cluster time; `None` if the queue is full or
+    /// missing.
     pub(crate) fn last_turn_ms(&self, key: u64) -> Option<u64> {
         let queue = *self.0.locked().by_key.get(&key)?;
         (!queue.is_full).then(|| queue.last_turn_us.div_ceil(1_000))
@@ -58,9 +63,11 @@ impl RetryQueues {
 }
 
 impl RetryQueue {
-    /// Adds a turn, unless the queue is full. A full queue stays so until the client has waited for the limit's room.
+    /// Appends a retry time, unless the queue is full. A full queue stays full until the client has paused long enough
+    /// for the limit to have room again.
     fn join(&mut self, limit: &AnyLimit, room_ms: u64, now_ms: u64) {
-        // Room comes earlier after a reset, a credit or a raise of the limit.
+        // Start again if room comes earlier than expected (after a reset, a credit or a raised limit), or if the client
+        // of a full queue has waited.
         if room_ms + TOLERANCE_MS < self.room_ms || self.is_full && now_ms >= self.room_ms {
             *self = Self::default();
         }

@@ -1,4 +1,5 @@
-//! What the running requests of whole processes occupy. `reserved::inherited` passes it from one process to the next.
+//! The slots, units and permits that the running requests of a process hold. In a zero-downtime restart, the draining
+//! process reports them to its successor (`reserved::inherited`).
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use crate::counter::admission::held::Visibility;
 use crate::counter::calendar::AnyWindow;
 use crate::in_flight::UnitWindow;
 
-/// What the running requests of one process occupy. It passes between releases.
+/// The slots, units and permits that the running requests of one process hold. The successor that reads this may be of
+/// another release, so the serialized form must stay compatible.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunningAmounts {
@@ -27,7 +29,7 @@ pub(crate) struct RunningSlots {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RunningUnits {
-    /// Selects the same lock as the owner of the counter.
+    /// A value that selects the counter's shard in `Reservations`; not necessarily the subject or the payer itself.
     pub owner: u64,
     pub subject: u64,
     /// From `AnyPeriod::code`.
@@ -47,7 +49,7 @@ pub(crate) struct RunningPermits {
     pub units: u64,
 }
 
-/// The sums over all earlier processes.
+/// What the requests of all draining processes of this node hold, summed up.
 #[derive(Default)]
 pub(crate) struct InheritedAmounts {
     /// By subject.

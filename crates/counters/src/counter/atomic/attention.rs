@@ -1,4 +1,5 @@
-//! The flags by which hits tell the tasks that read a counter about their changes.
+//! The two flags through which hits notify the background tasks. *Dirty*: the counter has changed since it was last
+//! read. *Watched*: a change wakes the counter sync at once.
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
@@ -10,14 +11,14 @@ use crate::counter::view::{AdmissionMode, AnyReading, ColdReading};
 /// What a hit has to do after it has changed the flags of its counter.
 #[derive(Clone, Copy)]
 pub(crate) struct Attention {
-    /// Whether to add the counter to its feeds.
+    /// Whether to add the counter to the sets of changed entries (`ChangeFeeds`).
     pub is_newly_dirty: bool,
-    /// Whether to put it into the queue that wakes the counter sync.
+    /// Whether to push the counter to the `DirtyQueue`, which wakes the counter sync.
     pub wakes: bool,
 }
 
 impl Counter {
-    /// Marks the counter as changed, and as watched if the hit `alerts`. `None` if it had these flags.
+    /// Sets the dirty flag, and with `alerts` also the watched flag. Returns `None` if these flags were set already.
     #[inline]
     pub(crate) fn set_dirty(&self, alerts: bool) -> Option<Attention> {
         let flags = if alerts { DIRTY_BIT | WATCHED_BIT } else { DIRTY_BIT };
@@ -36,7 +37,8 @@ impl Counter {
         }
     }
 
-    /// Returns whether the caller has to wake the counter sync for the counter: it is dirty already, so no hit would.
+    /// Sets the watched flag. Returns `true` if the counter was dirty and not watched. The caller must then wake the
+    /// counter sync itself, because hits on a dirty counter do not.
     pub(crate) fn watch(&self) -> bool {
         self.metadata.fetch_or(WATCHED_BIT, SeqCst) & (DIRTY_BIT | WATCHED_BIT) == DIRTY_BIT
     }
@@ -45,7 +47,8 @@ impl Counter {
         self.metadata.fetch_and(!WATCHED_BIT, SeqCst);
     }
 
-    /// Renews the allowance of a counter without a cap. The caller holds the shard's lock.
+    /// Records the own count that the counter sync has just read, so that unreported hits are counted from there. Does
+    /// nothing if the counter has a cap, which uses the same word. The caller holds the shard's lock.
     pub(crate) fn set_noted(&self, reading: &AnyReading) {
         let tag = WindowTag::of(reading.window.number);
         let mode = self.mode.load(Relaxed);
@@ -54,7 +57,7 @@ impl Counter {
         }
     }
 
-    /// Like `read`.
+    /// Like `read`, and adds the count of peers, the own count at the last read, and the watched flag.
     pub(crate) fn read_cold(&self, period: AnyPeriod, now_ms: u64) -> ColdReading {
         let counts = self.read(period, now_ms);
         let tag = WindowTag::of(counts.window.number);

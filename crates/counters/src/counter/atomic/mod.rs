@@ -1,9 +1,9 @@
 //! A counter of one subject and period: eight 64-bit words in one cache line, updated without a lock.
 //!
 //! A hit loads the words, decides, and increments the own count with one compare-and-swap. The word of the own count
-//! also contains its window, its `Gate`, and a generation, which changes when the entry is given to another key. So the
-//! compare-and-swap fails, and the hit starts again, if the count, the window or the key has changed since the words
-//! were loaded, or if another request has begun to hold units.
+//! also contains its window, a *gate* bit that is open only while no request holds units (`Gate`), and a *generation*
+//! that changes when the entry is given to another key. So the compare-and-swap fails, and the hit starts again, if the
+//! count, the window or the key has changed since the words were loaded, or if another request has begun to hold units.
 //!
 //! The own count only grows, so it can be reported to peers at any moment.
 //! A count is never incremented first and decremented after a refusal, because a peer may receive the higher number in
@@ -124,14 +124,14 @@ impl Counter {
         self.own.load(Acquire)
     }
 
-    /// Whether this process has counted a request in a window since the entry was assigned.
+    /// Whether the own count belongs to the window `tag` and is above 0.
     #[inline]
     pub(crate) fn is_hit_in(&self, tag: WindowTag) -> bool {
         TaggedCount::unpack(self.own.load(Relaxed)).in_window(tag).is_some_and(|count| count > 0)
     }
 
-    /// Gives a counter that is not hit its own counts of the previous and the current `window` back. The caller holds the
-    /// shard's lock.
+    /// Restores the stored own counts of `window` and of the window before it, for example after an eviction. An own
+    /// count above 0 is kept. The caller holds the shard's lock.
     pub(crate) fn raise_own(&self, window: AnyWindow, [previous, count]: [u64; 2]) {
         let tag = WindowTag::of(window.number);
         if previous > 0 {
@@ -173,30 +173,31 @@ impl Counter {
         Some(self.load_state(hit)?.counts(hit.now_ms))
     }
 
-    /// Counts the request or records its refusal. `None` if the entry belongs to another key, or if the hit needs an
-    /// open gate and finds it closed.
+    /// Counts the request or records its refusal. Returns `None` if the entry belongs to another key, or if the caller
+    /// lacks the lock (`Gate::Needs`) and requests may hold units of the counter.
     #[inline]
     pub(crate) fn hit(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
         self.hit_fast(hit).map(|usage| HitOutcome::new(usage, None)).or_else(|| self.hit_slow(hit))
     }
 
-    /// Counts one request, unless the word from `simple_usage` has changed.
+    /// Increments the own count if it still equals `word`, which `simple_usage` returned. Returns whether it did.
     #[inline]
     pub(crate) fn count_simple(&self, word: u64) -> bool {
         self.own.compare_exchange(word, word + 1, SeqCst, Relaxed).is_ok()
     }
 
-    /// Counts a request in the case of `simple_usage`, and returns the usage before it. `None`: nothing was changed, and
-    /// `hit_slow` has to decide. A test checks that both decide alike.
+    /// The fast path: counts one request if `simple_usage` allows it, and returns the usage before it. `None`: nothing
+    /// was changed, and `hit_slow` has to decide. A test checks that both paths decide alike.
     #[inline]
     fn hit_fast(&self, hit: &CounterHit<'_>) -> Option<u64> {
         let (word, usage) = self.simple_usage(hit).filter(|_| hit.amount == 1)?;
         self.count_simple(word).then_some(usage)
     }
 
-    /// Returns the word `own` and the usage in the most frequent case: the window has been hit before, no request was
-    /// refused in it, nothing is held, gate and metadata stay the same, counts and forecast admit one more request, and
-    /// that request does not make the counter a watched one.
+    /// Returns the packed own count and the usage if a plain increment can admit the request; otherwise `None`.
+    ///
+    /// That is the most frequent case: the window is fixed, was hit before and has no refusals, no units are held, gate
+    /// and metadata stay the same, counts and forecast leave room, and the hit need not make the counter watched.
     #[inline(always)]
     pub(crate) fn simple_usage(&self, hit: &CounterHit<'_>) -> Option<(u64, u64)> {
         if hit.window.period.is_sliding() || !hit.held.is_empty() {
@@ -238,7 +239,8 @@ impl Counter {
         is_simple.then_some((word, usage))
     }
 
-    /// Decides and counts a hit that `hit_fast` left undecided, and updates metadata and history. `None`: as in `hit`.
+    /// Decides and counts a hit that `hit_fast` left undecided, and updates metadata and history. Returns `None` in the
+    /// same cases as `hit`.
     fn hit_slow(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
         loop {
             let state = self.load_state(hit)?;
@@ -270,8 +272,8 @@ impl Counter {
         }
     }
 
-    /// Records the count of the previous window before the own count moves on to the window `tag`. Otherwise a
-    /// concurrent hit could find neither, and would admit a request too many.
+    /// Copies the count of the previous window to `history` before the own count moves on to the window `tag`.
+    /// Otherwise a concurrent hit could find that count in neither word, and would admit a request too many.
     fn announce_previous(&self, before: TaggedCount, tag: WindowTag) {
         let Some(count) = before.in_window(tag.previous()) else { return };
         let low = before.tag.low_8();
@@ -307,7 +309,8 @@ impl Counter {
             if refusal.is_none() && old.unchanged_by(hit.limit, hit.consistency) {
                 return;
             }
-            // With another consistency, the counter belongs into other feeds.
+            // The consistency determines whether changes are sent to peers. If it has changed, clear the dirty flag, so
+            // that this hit queues the counter again for the right readers.
             let dirty = old.dirty && hit.consistency == old.consistency;
             let mut new = CounterMetadata { limit: hit.limit, consistency: hit.consistency, dirty, ..old };
             if hit.limit > old.limit {
@@ -324,8 +327,9 @@ impl Counter {
             match self.metadata.compare_exchange_weak(word, new.pack(), AcqRel, Relaxed) {
                 Ok(_) => {
                     if hit.limit > old.limit && old.limit != 0 {
-                        // The published cap was computed from the lower limit. The cluster's task will publish another.
-                        // After a step of the clock, the cap may be that of another window.
+                        // Drop the published cap, because it was computed from the lower limit; the counter sync will
+                        // publish a new one. Do so whatever its window is: after a clock jump, that may not be the
+                        // current one.
                         let has_cap = |word| mode_in(word, TaggedCount::unpack(word).tag) != AdmissionMode::Forecast;
                         update(&self.mode, |word| if has_cap(word) { 0 } else { word });
                     }
@@ -375,12 +379,13 @@ impl Counter {
         }
     }
 
-    /// Records that a client has received the latest recorded refusal.
+    /// Records that a client was refused for good in this window, so that later responses report nothing remaining.
     pub(crate) fn set_shown_full(&self) {
         update(&self.metadata, |word| CounterMetadata { is_shown_full: true, ..CounterMetadata::unpack(word) }.pack());
     }
 
-    /// Makes a local counter a shared one, which the caller has to queue again. Returns whether it was local.
+    /// Turns a local counter into a shared one, and returns whether it was local. Clears the dirty flag, so the caller
+    /// must mark the counter as changed again.
     pub(crate) fn share(&self) -> bool {
         let shared = |old: CounterMetadata| CounterMetadata { consistency: Consistency::Cluster, dirty: false, ..old };
         let change = |word| Some(CounterMetadata::unpack(word)).filter(|old| old.consistency == Consistency::Local);

@@ -10,8 +10,8 @@ use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, noted_in, pack_
 use crate::counter::view::{AdmissionHints, AdmissionMode, PeerCounts};
 
 impl Counter {
-    /// Raises the counts of other processes in the previous and the current `window`. Returns whether one was lower; the
-    /// forecast is then 0. The caller holds the shard's lock.
+    /// Raises the counts of other processes: `previous` in the window before `window`, and `admitted` in `window`.
+    /// Returns whether a count was raised; the forecast is then reset to 0. The caller holds the shard's lock.
     pub(crate) fn raise_others(&self, window: AnyWindow, [previous, admitted]: [u64; 2], now_ms: u64) -> bool {
         let peers = TaggedCount::unpack(self.peers.load(Relaxed));
         let known = peers.in_window(WindowTag::of(window.number)).filter(|_| peers.extra != 0);
@@ -32,8 +32,9 @@ impl Counter {
         is_published
     }
 
-    /// Stores the usage that peers reported, and renews the allowance. Returns `false`, and changes nothing, if the period
-    /// is another, the window has not begun, or a later one was published already. The caller holds the shard's lock.
+    /// Stores the counts that peers reported, and marks the own count as read by the counter sync. Returns `false`, and
+    /// changes nothing, if the period differs, the window has not begun, or a later window was published already. The
+    /// caller holds the shard's lock.
     pub(crate) fn publish<P: Copy + Into<AnyPeriod>>(
         &self,
         period: AnyPeriod,

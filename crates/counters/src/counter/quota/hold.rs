@@ -30,8 +30,10 @@ impl QuotaHold {
         parts.clear();
     }
 
-    /// Like `settle_as_admitted`, for a request that the usage report moves to the present time. The limits that the report
-    /// shows, those of an hour and longer, count in their present windows. `current` has the limits with those periods.
+    /// Like `settle_as_admitted`, for a request that ends so late that the usage report books it at the present time.
+    ///
+    /// To match the report, limits of an hour and longer whose window has ended count `spent` in their present window.
+    /// `current` has the payer's limits with their present periods.
     pub fn settle(mut self, current: &[QuotaLimit], spent: u64, unix_ms: u64) {
         let Hold { counters, parts } = &self.hold;
         for (claim, term) in parts {
@@ -48,7 +50,7 @@ impl QuotaHold {
 }
 
 impl Counters {
-    /// Counts units that no request holds in the present window of a limit, even if that exceeds it.
+    /// Counts `units` in the present window of a limit without an earlier hold, even if that exceeds the limit.
     pub fn spend_quota(&self, payer: u64, limit: &QuotaLimit, units: u64, unix_ms: u64) {
         if units == 0 {
             return;
@@ -56,7 +58,8 @@ impl Counters {
         let _shard = self.reservations.of(payer);
         let subject = limit.subject;
         if limit.is_strict() {
-            // Opens the window. Without enough permits, the units become a debt.
+            // Reserving 0 permits opens the window. If the node has too few permits, `release` records the rest as a
+            // debt.
             drop(self.strict.reserve(limit.strict_subject(), limit.any(), 0, unix_ms));
             let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
             self.strict.release(subject, (limit.any(), window), (0, units), unix_ms);

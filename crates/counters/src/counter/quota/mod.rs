@@ -1,7 +1,8 @@
 //! Quotas: a request takes its units from several limits, from all of them or from none.
 //!
-//! The limits have different subjects and modes, so no single counter can decide. The requests of one payer take turns
-//! under the lock of its reservations instead: all limits are checked, and then all are counted.
+//! The limits have different subjects and modes, so no single counter can decide. Instead, all requests of one *payer*,
+//! the customer who is charged, take the same lock in `Reservations`. Under it, all limits are checked, and then all
+//! are counted.
 //!
 //! The module `reserved` lets requests wait for room, and holds their units until these are counted.
 
@@ -23,56 +24,57 @@ use crate::counter::reserved::hold::{Hold, HoldClaim};
 use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
-/// Maximum number of limits for `take_one_unit`.
+/// Maximum number of limits that the fast path `take_one_unit` handles.
 const SIMPLE_LIMITS_MAX: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum QuotaMode {
-    /// Refuses by the counts and forecasts of `Consistency::Cluster`.
+    /// Refuses requests by the counts and forecasts of `Consistency::Cluster`, so the limit may be exceeded slightly.
     Hard,
-    /// Refuses by permits.
+    /// Refuses requests that get no permits, so the limit is never exceeded.
     Strict,
     /// Counts like `Hard`, and refuses nothing.
     Soft,
 }
 
-/// One limit of one payer.
+/// One quota limit of one payer, the customer who is charged.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct QuotaLimit {
-    /// Differs from those of the payer's other limits.
+    /// The subject of this limit's counter. Each limit of a payer has a different one.
     pub subject: u64,
     pub family: CounterFamily,
-    /// Has the present window, and is not sliding.
+    /// The period, shifted so that it contains the payer's current billing window. Never sliding.
     pub period: AnyPeriod,
     pub limit: u64,
     pub mode: QuotaMode,
 }
 
-/// One try of a request.
+/// The arguments for one attempt to admit a request under a quota.
 #[derive(Clone, Copy, Debug)]
 pub struct QuotaRequest<'a> {
     /// From `Counters::subject`.
     pub payer: u64,
     pub limits: &'a [QuotaLimit],
-    /// At least 1.
+    /// The price of the request; at least 1.
     pub units: u64,
     /// Whether an admitted request gets a `QuotaHold` instead of being counted.
     pub is_held: bool,
-    /// Whether the caller lets a refused request pass. It then never waits, and has no strict limits.
+    /// Whether the quota is in shadow mode: the caller lets a refused request pass. The request then never waits, and
+    /// `limits` has no strict limit.
     pub is_shadow: bool,
-    /// Time since the first try; `None` in that one.
+    /// Time since the first attempt; `None` in the first attempt.
     pub waited: Option<Duration>,
     /// Longest wait for permits.
     pub rights_wait: Duration,
 }
 
-/// The state of one limit, as far as this node has the counts.
+/// The usage of one quota limit, according to the counts that this node has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaUse {
     /// The counted units less the credits.
     pub used: u64,
-    /// The units that are neither counted nor held, nor known to lack permits.
+    /// The units that are neither counted nor held. For a strict limit, at most the permits that this node can obtain.
     pub remaining: u64,
     /// Whether the limit has refused the request.
     pub refuses: bool,
@@ -82,7 +84,7 @@ pub struct QuotaUse {
 
 #[derive(Debug)]
 pub enum QuotaOutcome {
-    /// With a hold if `QuotaRequest::is_held`.
+    /// The request is admitted. Contains its held units if `QuotaRequest::is_held` was set.
     Admitted(Option<Box<QuotaHold>>),
     /// `is_provisional`: the counts have room for the request, so it may pass in a moment.
     Refused { is_provisional: bool },
@@ -92,7 +94,7 @@ pub enum QuotaOutcome {
 
 #[derive(Debug)]
 pub struct QuotaWait {
-    /// The next try is due after this time, or when `rights` has changed.
+    /// Time until the next attempt is due. It is due earlier if `rights` signals a change.
     pub pause: Duration,
     pub rights: Option<ReservationWait>,
     _slot: Option<WaitingSlot>,
@@ -102,7 +104,8 @@ pub struct QuotaWait {
 #[derive(Debug)]
 pub struct QuotaHold {
     pub(super) hold: Hold,
-    /// The keys and the words of the counters, as `take_one_unit` has found them.
+    /// For each limit, the counter's key and packed own count at admission. They let settling use a plain increment.
+    /// Only `take_one_unit` sets them.
     marks: [Option<(u64, u64)>; SIMPLE_LIMITS_MAX],
     admitted_ms: u64,
 }
@@ -134,7 +137,7 @@ impl QuotaLimit {
         }
     }
 
-    /// Returns the state with this count, where credits make the limit `raised`.
+    /// Returns the usage of this limit for `counted` and `held` units. `raised` is the limit including credits.
     #[inline]
     fn state(&self, raised: u64, counted: u64, held: u64) -> QuotaUse {
         let used = (counted + self.limit).saturating_sub(raised);
@@ -157,8 +160,8 @@ impl Counters {
         }
     }
 
-    /// Admits the most frequent request, with one search for each counter: one unit, and limits that are not strict, hold
-    /// nothing and have room. `None`: nothing was taken, and `take_units` has to decide.
+    /// The fast path, with one lookup per counter: admits a request that holds one unit, if no limit is strict, has
+    /// held units or lacks room. `None`: nothing was taken, and `take_units` has to decide.
     #[inline]
     fn take_one_unit(
         self: &Arc<Self>,
@@ -171,7 +174,8 @@ impl Counters {
             return None;
         }
         let now_ms = self.cluster_ms(unix_ms);
-        // Before the lock, so that a panic drops it after the lock.
+        // Created before the lock is taken, so that a panic releases the lock first: dropping a hold takes the same
+        // lock.
         let mut taken = QuotaHold::new(Hold::new(self), unix_ms);
         let mut shard = self.reservations.of(payer);
         for ((limit, state), mark) in limits.iter().zip(uses).zip(&mut taken.marks) {
@@ -195,7 +199,8 @@ impl Counters {
     #[inline(never)]
     fn take_units(self: &Arc<Self>, request: &QuotaRequest<'_>, uses: &mut [QuotaUse], unix_ms: u64) -> QuotaOutcome {
         let QuotaRequest { payer, limits, units, is_held, .. } = *request;
-        // Before the lock, so that a panic drops it after the lock.
+        // Created before the lock is taken, so that a panic releases the lock first: dropping a hold takes the same
+        // lock.
         let mut hold = Hold::new(self);
         let mut shard = self.reservations.of(payer);
         let held = &mut shard.held;
@@ -242,8 +247,8 @@ impl Counters {
         QuotaOutcome::Admitted(hold)
     }
 
-    /// Reads the limits that are not strict into `uses`. If any refuse, returns the least room that their counts leave,
-    /// and the subject of that limit.
+    /// Checks the limits that are not strict, and writes their usage to `uses`. If any limit refuses the request,
+    /// returns the room and the subject of the refusing limit that has the least room.
     fn check_counts(
         &self,
         held: &HeldAmounts,
@@ -295,12 +300,12 @@ impl Counters {
         limit.state(self.raised_quota(limit, unix_ms), counts.current, held)
     }
 
-    /// Returns the units that a limit has counted in its present window, and what credits and resets subtract from them.
+    /// Returns the units that a limit has counted in its present window, and the total of its credits and resets.
     pub fn quota_totals(&self, payer: u64, limit: &QuotaLimit, unix_ms: u64) -> (u64, u64) {
         let counts = self.estimated.counts(limit.subject, Consistency::Cluster, limit.period, unix_ms);
         let credit = self.credits.here(limit.subject, counts.window, counts.at_ms).current;
         let strict = self.strict.carryover.strict_count(limit.subject, Consistency::Cluster, limit.period, unix_ms);
-        // A short strict window has only its permits.
+        // A strict window below a minute has no shared count, so its usage comes from the spent permits.
         ((counts.current + strict).max(self.quota_use(payer, limit, unix_ms).used), credit)
     }
 
@@ -315,7 +320,8 @@ impl Counters {
         self.raised(limit.subject, Consistency::Cluster, (limit.period, limit.limit), unix_ms)
     }
 
-    /// Returns a hit that counts whatever the limit is. A counter needs a limit above 0 to exist.
+    /// Returns a hit that is counted even if the limit is reached. Its limit is at least 1, or no counter would be
+    /// created.
     #[inline]
     fn quota_hit(&self, limit: &QuotaLimit, raised: u64, now_ms: u64) -> CounterHit<'_> {
         let hit = self.estimated.hit_at(limit.subject, Consistency::Cluster, (limit.period, raised.max(1)), now_ms);
@@ -345,7 +351,7 @@ impl Counters {
         QuotaOutcome::Refused { is_provisional }
     }
 
-    /// Lets a request wait for the permits of the limit at a position, if they may come in time. Otherwise refuses it.
+    /// Lets a request wait for permits of the limit at position `at`, if they may arrive in time. Otherwise refuses it.
     #[cold]
     fn wait_for_permits(
         &self,

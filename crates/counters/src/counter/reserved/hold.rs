@@ -14,14 +14,15 @@ use crate::counter::limit::{AnyLimit, Limit};
 use crate::counter::period::Consistency;
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
-/// All that a request holds. Dropping the value gives it back, and takes the locks of the owners for that.
+/// The units that one request holds in its counters. Dropping the value releases them, which takes locks of
+/// `Reservations`.
 #[derive(Debug)]
 pub(crate) struct Hold {
     pub counters: Arc<Counters>,
     pub parts: SmallVec<[(HoldClaim, HoldTerm); 2]>,
 }
 
-/// Units of one counter.
+/// The units that a request holds, or wants to hold, in one counter.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct HoldClaim {
     pub owner: u64,
@@ -36,7 +37,8 @@ impl Hold {
         Self { counters: Arc::clone(counters), parts: SmallVec::new() }
     }
 
-    /// Holds units that the caller has found free, and that leave `spare` of the limit. `held` is that of the claim's owner.
+    /// Holds the units of `claim`, which the caller has checked to be free. `spare` is the room that they leave in the
+    /// limit. `held` must be from the locked shard of `claim.owner`.
     #[inline]
     pub(crate) fn add(&mut self, held: &mut HeldAmounts, claim: HoldClaim, term: HoldTerm, spare: u64) {
         let is_shared = claim.consistency == Consistency::Cluster;
@@ -49,8 +51,8 @@ impl Hold {
         self.parts.push((claim, term));
     }
 
-    /// Takes and holds permits of a strict limit. Returns whether the counter needs a name. The error has a wait if the
-    /// permits may come soon.
+    /// Takes and holds permits of a strict limit. Returns whether the counter needs a display name. If permits are
+    /// missing, the error contains a wait when they may arrive soon.
     pub(crate) fn take_permits(
         &mut self,
         held: &mut HeldAmounts,
@@ -72,7 +74,7 @@ impl Hold {
         Ok(needs_name)
     }
 
-    /// Ends the hold. `spent` returns what counts for the claim at a position; it counts even if it exceeds the limit.
+    /// Ends the hold, and counts `spent(position)` for each claim, even if that exceeds the limit.
     pub(crate) fn settle(&mut self, spent: impl Fn(usize) -> u64, unix_ms: u64) {
         for (position, (claim, term)) in self.parts.drain(..).enumerate() {
             let spent = spent(position);
@@ -92,7 +94,7 @@ impl Hold {
         }
     }
 
-    /// Like `settle`, for a caller that has the lock of the only owner.
+    /// Like `settle`, for a caller that already holds the lock. All claims must have the same owner.
     pub(crate) fn settle_locked(mut self, held: &mut HeldAmounts, spent: u64, unix_ms: u64) {
         for (claim, term) in self.parts.drain(..) {
             self.counters.settle_claim(held, &claim, term, spent, unix_ms);
@@ -110,7 +112,8 @@ impl Drop for Hold {
 }
 
 impl Counters {
-    /// Returns a limit that is not strict with its credits, less what it has admitted while it was strict.
+    /// Returns the effective value of a limit that is not strict: `limit` plus credits, minus the requests that the
+    /// current window admitted while the limit was strict.
     #[inline]
     pub(crate) fn raised(
         &self,
@@ -123,7 +126,7 @@ impl Counters {
         adjusted.and_then(|adjusted| adjusted.limits.first().map(Limit::max_requests)).unwrap_or(limit)
     }
 
-    /// Returns the units that requests hold in the current window from a time when the limit was not strict.
+    /// Returns the units held in the current window by requests that were admitted before the limit became strict.
     pub(crate) fn held_without_permits(
         &self,
         held: &HeldAmounts,
@@ -135,7 +138,8 @@ impl Counters {
         if held.is_empty() { 0 } else { held.without_rights(Window::at(period, self.cluster_ms(unix_ms) / 1_000)) }
     }
 
-    /// Returns `StrictCounters::balance`, with the units of `held_without_permits` among the reserved ones.
+    /// Returns `[left, free, reserved]` of a strict limit, like `StrictCounters::balance`. Units that were held before
+    /// the limit became strict count as reserved too.
     pub(crate) fn strict_balance(
         &self,
         held: &HeldAmounts,
@@ -159,9 +163,9 @@ impl Counters {
 
     /// Ends the hold of a claim, and counts `spent` in the window that admitted it.
     ///
-    /// If that window has ended, its counts restrain nothing any more. Prices that are higher than the held units would
-    /// then never be limited where requests last longer than windows. So the part of `spent` that exceeds the limit of the
-    /// ended window counts in the present one. Not in windows of an hour and longer, which agree with the usage report.
+    /// A count in an ended window limits nothing. So if requests last longer than windows, a price above the held units
+    /// would never be limited. Therefore the part of `spent` that exceeds the limit of the ended window is counted in
+    /// the present one. Windows of an hour and longer are exempt, because their counts must match the usage report.
     pub(crate) fn settle_claim(
         &self,
         held: &mut HeldAmounts,

@@ -1,7 +1,8 @@
-//! The amounts in flight of requests that still run in an earlier process of this node, after a zero-downtime restart.
+//! *Inherited* amounts: the slots, units and permits of requests that still run in a draining process of this node,
+//! after a zero-downtime restart.
 //!
-//! The successor holds them like those of its own requests. So they take room in local limits too, and peers receive them
-//! in the successor's reports. It counts the permits that those requests may still return as reserved.
+//! The successor holds them like those of its own requests. So they take room in local limits too, and peers receive
+//! them in the successor's reports. Permits that these requests may still return count as reserved.
 
 use tidegate_base::lock::Lock;
 
@@ -16,7 +17,8 @@ use crate::counter::calendar::Window;
 use crate::in_flight::UnitWindow;
 
 impl Counters {
-    /// Returns the amounts of this process. They lack the inherited ones, which their own processes report.
+    /// Returns what the requests of this process hold. Inherited amounts are left out, because the draining processes
+    /// report those themselves.
     #[doc(hidden)]
     pub fn running_amounts(&self) -> RunningAmounts {
         let inherited = self.reservations.inherited.locked();
@@ -31,7 +33,7 @@ impl Counters {
             let shard = self.reservations.of(owner);
             for (subject, &HeldAmount { term, units, limit, spare, visibility }) in shard.held.iter() {
                 match term {
-                    // Inherited permits are not among the held amounts.
+                    // Nothing to subtract: inherited permits are kept in `StrictShard::lent`, not in `held`.
                     HoldTerm::Rights(window) => own.permits.push(RunningPermits { subject, window, units }),
                     HoldTerm::Window(window) => {
                         let window = unit_window(subject, window);
@@ -46,7 +48,7 @@ impl Counters {
         own
     }
 
-    /// Replaces the inherited amounts by those of these processes.
+    /// Sets what the requests of the draining `processes` hold, replacing the values of the previous call.
     #[doc(hidden)]
     pub fn inherit_amounts(&self, processes: &[RunningAmounts]) {
         let next = InheritedAmounts::sum(processes);

@@ -1,17 +1,18 @@
-//! Requests that still wait when their window ends.
+//! *Overdue* requests: those that still wait for the counts of peers when their window ends.
 //!
-//! Such an *overdue* request belongs to the window in which it arrived. In the next one it would take the room of later
-//! requests, which would then be overdue too, and a client that uses its whole limit in each window would never catch up.
-//! So the overdue requests wait until the last reports about their window have arrived. The counter sync then grants this
-//! node its part of the room that the window has left. An ended window limits nothing, so the grant is not counted.
+//! An overdue request is decided in the window in which it arrived. In the next window it would take the room of later
+//! requests, which would then be overdue too, and a client that uses its whole limit in each window would never catch
+//! up. So overdue requests wait until the last reports about their window have arrived. The counter sync then *grants*
+//! this node its part of the room that the window has left. An ended window limits nothing, so granted requests are not
+//! counted.
 
 use crate::counter::Counters;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::period::Consistency;
 
-/// Longest window in seconds that has overdue requests. At the end of a longer one, the few requests that wait count in
-/// the next window.
+/// Longest window, in seconds, whose waiting requests are still decided in it after its end. At the end of a longer
+/// window, the few requests that wait count in the next one.
 const LENGTH_MAX_S: u64 = 60;
 
 impl AnyPeriod {
@@ -23,8 +24,8 @@ impl AnyPeriod {
 }
 
 impl Counters {
-    /// Decides the overdue requests of a window, unless there are none or they are decided already. `grant` receives their
-    /// number, and returns how many of them are admitted.
+    /// Sets how many of the requests that still wait in the ended `window` are admitted. `grant` receives their number,
+    /// and returns the number to admit. It is not called if no request waits, or if the number is already set.
     #[doc(hidden)]
     pub fn grant_overdue(&self, key: u64, window: AnyWindow, grant: impl FnOnce(u64) -> u64) {
         let owner = overdue_owner(key, window);
@@ -34,7 +35,8 @@ impl Counters {
         }
     }
 
-    /// Returns whether an overdue request is admitted. `None` if that is not decided yet; the counter sync is then woken.
+    /// Takes one of the admissions that `grant_overdue` set for an ended window, and returns whether one was left. If
+    /// they are not set yet, wakes the counter sync and returns `None`.
     pub(crate) fn take_grant(&self, key: u64, window: AnyWindow) -> Option<bool> {
         let owner = overdue_owner(key, window);
         if let Some(granted) = self.reservations.of(owner).granted.get_mut(&owner) {
@@ -50,7 +52,8 @@ impl Counters {
     }
 }
 
-/// Returns the owner under which the overdue requests of a counter wait, apart from those of the current window.
+/// Returns the key in `OwnerShard::waiting` for the requests that wait in an ended window. It keeps them apart from the
+/// requests that wait in the current window.
 pub(crate) fn overdue_owner(key: u64, window: AnyWindow) -> u64 {
     key ^ u64::from(window.number)
 }

@@ -1,11 +1,11 @@
-//! Decides which held units this node reports to its peers, and adds those of peers to its own decisions.
+//! Decides which held units this node reports to its peers, and adds the held units of peers to its own decisions.
 //!
-//! An amount is withheld while it is a small part of the room that is left, so a counter far below its limit causes no
-//! message. Each admission checks that. The room also shrinks by the requests of peers, so a *review* repeats the check
-//! at intervals. Once an amount is reported, it stays so until its last request is settled.
+//! Held units are *withheld*, that is, not reported, while they are a small part of the remaining room. So a counter
+//! far below its limit causes no message. Each admission checks this condition. Requests at peers also shrink the room,
+//! so a periodic *review* repeats the check. Once reported, an amount is reported until its last request is settled.
 //!
-//! The counter sync sees only counts, and may take a counter for far below its limit whose room is all held. So the counts
-//! of a counter with reported units are *expedited*: sent at once, and not with the next round.
+//! The counter sync sees only counts, so a counter whose room is all held may look far below its limit. Therefore the
+//! counts of a counter with reported units are *expedited*: sent at once, and not with the next periodic round.
 
 use std::collections::BTreeSet;
 
@@ -19,13 +19,14 @@ use crate::counter::keys::{key_of, subject_of};
 use crate::counter::period::Consistency;
 use crate::in_flight::{UnitReport, UnitWindow};
 
-/// The amounts that all nodes together withhold are less than the room divided by this number.
+/// The unreported held units of all nodes together stay below the remaining room divided by this number.
 const WITHHELD_DIVISOR: u64 = 4;
-/// Maximum number of expedited counters that wait for the counter sync. The counts of further ones go with a round.
+/// Maximum number of counters queued for sending at once. The counts of further ones go with the next periodic round.
 const EXPEDITED_MAX: usize = 1 << 14;
 
 impl Counters {
-    /// Returns the amounts of this node that peers have to see. With `is_review`, checks the withheld ones first.
+    /// Returns the held units that this node has to report to peers. With `is_review`, first checks whether unreported
+    /// units have come near their limit.
     #[doc(hidden)]
     pub fn units_in_flight(&self, is_review: bool, unix_ms: u64) -> Vec<(UnitWindow, UnitReport)> {
         let signal = &self.in_progress.signal;
@@ -59,14 +60,14 @@ impl Counters {
         reports
     }
 
-    /// Returns this node's own count in a window; `None` if that window no longer takes room.
+    /// Returns this node's own count in a window; `None` if the window no longer counts towards the limit.
     #[doc(hidden)]
     pub fn own_count_in(&self, window: UnitWindow, unix_ms: u64) -> Option<u64> {
         let period = AnyPeriod::from_code(window.period)?;
         self.own_count(window.subject, Window { period, number: window.number }, unix_ms)
     }
 
-    /// Has the counter sync send the own count of a window at once.
+    /// Makes the counter sync send this node's count of a window at once, instead of in the next periodic round.
     #[doc(hidden)]
     pub fn expedite(&self, window: UnitWindow) {
         let Some(period) = AnyPeriod::from_code(window.period) else { return };
@@ -81,25 +82,26 @@ impl Counters {
         }
     }
 
-    /// Returns the keys of the counters that were expedited since the last call.
+    /// Returns the keys of the counters that were passed to `expedite` since the last call.
     #[doc(hidden)]
     pub fn take_expedited(&self) -> BTreeSet<u64> {
         std::mem::take(&mut *self.reservations.expedited.locked())
     }
 
-    /// Records that the counter with this key contains this count of a peer.
+    /// Records that `count` of the peer `node_id` was merged into a counter, so that `PeerUnits` does not add it again.
     #[doc(hidden)]
     pub fn on_count_merged(&self, node_id: &str, key: u64, window: AnyWindow, count: u64) {
         self.in_progress.on_count_merged(node_id, unit_window(subject_of(key, window.period), window), count);
     }
 
-    /// Adds the units of peers to those of an owner whose lock the caller has.
+    /// Combines the held units of this node, from a locked shard, with those that peers have reported.
     #[inline]
     pub(crate) fn with_peers<'a>(&'a self, here: &'a HeldAmounts) -> ClusterHolds<'a> {
         ClusterHolds { here, peers: &self.in_progress.peer_units }
     }
 
-    /// Has a shared amount reported or reviewed, after an admission has added to it.
+    /// Called after a request has added units to `amount` under a shared limit. Near the limit, requests a report to
+    /// peers; otherwise only makes sure that the periodic check of unreported units runs.
     #[inline]
     pub(super) fn on_shared_hold(&self, amount: &mut HeldAmount) {
         if self.is_near_limit(amount.units, amount.spare) {

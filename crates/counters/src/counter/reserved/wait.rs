@@ -1,7 +1,8 @@
-//! Requests that wait although the counts have room for them: for the reports of peers, or for held units.
+//! Requests that wait although the counts are below the limit: for the reports of peers, or for held units to be
+//! released.
 //!
-//! A waiting request is decided again at intervals. No more units wait than the counts have room for; further ones
-//! exceed the limit in any case.
+//! A waiting request is decided again at intervals. The waiting units never exceed the room that the counts leave,
+//! because further requests would exceed the limit in any case.
 
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::counter::Counters;
 
 /// Longest wait of a request in ms: several rounds of reports between the most distant regions.
 pub(crate) const WAIT_MAX_MS: u64 = 2_000;
-/// Maximum number of requests of one owner that wait on a node. All owners together have twice as many slots, and one
+/// Maximum number of waiting requests of one subject on a node. The node has twice as many slots in all, and a subject
 /// gets another only while it has fewer than are free. Further requests are refused provisionally.
 const WAITING_MAX: u64 = 8_192;
 /// Shortest time in ms between two tries of a request.
@@ -19,7 +20,7 @@ const PAUSE_MS: u64 = 25;
 /// Maximum number of tries per ms on a node; the pauses grow with the number of waiting requests.
 const TRIES_PER_MS: u64 = 40;
 
-/// A request is among the waiting ones of its owner while this value exists.
+/// Registers a request as waiting, until the value is dropped.
 #[derive(Debug)]
 pub(crate) struct WaitingSlot {
     pub counters: Arc<Counters>,
@@ -30,14 +31,15 @@ pub(crate) struct WaitingSlot {
 }
 
 impl WaitingSlot {
-    /// Lets a request wait if `room` suffices for it and for those that wait already. Otherwise returns the units of
-    /// those. `left_ms`: what the request has left of `WAIT_MAX_MS`.
+    /// Registers a request as waiting if `room` suffices for its `units` plus those that already wait under `owner`.
+    /// Otherwise returns the units that already wait. `left_ms` is what the request has left of `WAIT_MAX_MS`.
     pub(crate) fn take(counters: &Arc<Counters>, owner: u64, units: u64, room: u64, left_ms: u64) -> Result<Self, u64> {
         let reservations = &counters.reservations;
         let mut shard = reservations.of(owner);
         let of_owner = shard.waiting.get(&owner).copied().unwrap_or(0);
         let on_node = reservations.waiting.load(Relaxed);
-        // An owner has at most as many requests as units, and as the node.
+        // Only units are tracked per owner. Its number of waiting requests is at most its units, and at most the number
+        // of waiting requests on the node.
         let has_slot = of_owner.min(on_node) + on_node < 2 * WAITING_MAX;
         if units > room.saturating_sub(of_owner) || left_ms == 0 || !has_slot {
             return Err(of_owner);
