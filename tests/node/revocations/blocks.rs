@@ -266,6 +266,27 @@ fn rollbacks_and_rollouts_lift_no_block_and_an_erasure_leaves_no_name() {
 }
 
 #[test]
+fn a_restore_brings_a_deleted_consumer_back_with_the_blocks_that_it_had() {
+    let fleet = Fleet::start(1, |_| Vec::new());
+    let node = &fleet.nodes[0];
+    protect(node, &["ann"]);
+    add_consumer(node, "zelda");
+    let entry = node.read("/history")["data"][0]["id"].as_str().unwrap().to_owned();
+    block(node, of_consumer("zelda"));
+    let lifted = block(node, of_consumer("ann"));
+    node.admin_ok("DELETE", &format!("/blocks/{lifted}"), &Value::Null);
+    for name in ["ann", "zelda"] {
+        node.admin_ok("DELETE", &format!("/consumers/{name}"), &Value::Null);
+    }
+
+    node.admin_ok("POST", &format!("/history/{entry}/restore"), &json!({}));
+    for name in ["ann", "zelda"] {
+        node.admin_ok("POST", &format!("/consumers/{name}/key-auth"), &json!({ "key": name }));
+    }
+    assert_eq!([with_key(node, "zelda"), with_key(node, "ann")], [Some(403), Some(200)]);
+}
+
+#[test]
 fn the_guard_of_a_rollout_does_not_count_blocked_requests() {
     let fleet = Fleet::start(1, |_| Vec::new());
     let node = &fleet.nodes[0];

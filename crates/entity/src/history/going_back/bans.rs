@@ -10,8 +10,12 @@ use std::sync::Arc;
 
 use crate::catalog::draft::Draft;
 use crate::declare::rules::value_at;
-use crate::history::going_back::plan::{EntityReturn, PlanKey, ReturnPlan, leave_out, parent, returns_with_route};
-use crate::history::going_back::terms::StayReason;
+use crate::history::format::{HistoryEntry, StoredHistory};
+use crate::history::going_back::earlier::for_each_change;
+use crate::history::going_back::plan::{
+    EntityReturn, PlanKey, ReturnPlan, leave_out, packed, parent, returns_with_route,
+};
+use crate::history::going_back::terms::{HistoryRefusal, StayReason};
 use crate::history::states::is_same;
 use crate::kind::Kind;
 use crate::stored::Entity;
@@ -37,6 +41,49 @@ struct AccessRules {
     finds_names: bool,
     /// The plugins' conditions that depend on the client's identity. The key is the text of the condition.
     conditions: BTreeMap<Arc<str>, Arc<PluginCondition>>,
+}
+
+/// Makes a deleted consumer return with the blocks that it had when it was deleted, even if those are newer than the target
+/// of the restore. `later` are the entries after that target, the newest first.
+pub(super) fn return_with_consumers(
+    plan: &mut ReturnPlan,
+    history: &StoredHistory,
+    later: &[HistoryEntry],
+    draft: &Draft<'_>,
+) -> Result<(), HistoryRefusal> {
+    if !plan.keys().any(|(kind, _)| *kind == Kind::BLOCKS) {
+        return Ok(());
+    }
+
+    for entry in later.iter().rev() {
+        let mut deleted_consumers = BTreeSet::new();
+        let mut deleted_blocks = Vec::new();
+        for_each_change(history, entry, |line| {
+            if [Kind::CONSUMERS.name, Kind::BLOCKS.name].contains(&line.kind)
+                && let (kind, before, None) = line.states()?
+            {
+                if kind == Kind::CONSUMERS {
+                    deleted_consumers.insert((kind, line.id));
+                } else {
+                    deleted_blocks.extend(packed(kind, before));
+                }
+            }
+            Some(())
+        })?;
+
+        for block in deleted_blocks {
+            // A block that was deleted without its consumer was lifted on purpose.
+            let Some(consumer) = parent(&block, Kind::CONSUMERS).filter(|key| deleted_consumers.contains(key)) else {
+                continue;
+            };
+            let returns = draft.get(consumer.0, consumer.1).is_none()
+                && plan.get(&consumer).is_some_and(|it| it.earlier.is_some());
+            if returns && let Some(planned) = plan.get_mut(&(Kind::BLOCKS, block.id())) {
+                planned.earlier = Some(block);
+            }
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn keep_bans(plan: &mut ReturnPlan, draft: &Draft<'_>) {

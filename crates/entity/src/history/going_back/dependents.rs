@@ -75,7 +75,7 @@ impl Dependents {
         }
     }
 
-    /// An entity needs the deleted ones that it has referred to, and those come back only with their plugins.
+    /// An entity needs the deleted ones that it has referred to, and those come back only with their plugins and blocks.
     fn add_deleted_parents(&mut self, plan: &ReturnPlan, key: PlanKey, planned: &EntityReturn) {
         let Some(earlier) = planned.earlier.as_deref() else { return };
         // A route does not need the plugin of a consumer that stays deleted, or that has another one now.
@@ -83,7 +83,7 @@ impl Dependents {
         let is_withheld = planned.stays.is_some_and(|reason| reason != StayReason::Ban);
         for parent in parents(earlier).filter(|parent| plan.get(parent).is_some_and(|it| it.current.is_none())) {
             self.add(parent, key);
-            if key.0 == Kind::PLUGINS && (client.is_none() || is_withheld) {
+            if key.0 == Kind::BLOCKS || key.0 == Kind::PLUGINS && (client.is_none() || is_withheld) {
                 self.add(key, parent);
             }
         }

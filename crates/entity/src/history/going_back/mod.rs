@@ -139,6 +139,9 @@ impl GoingBack<'_> {
         if undone.len() < later.len() {
             earlier::narrow(&mut plan, history, &undone, draft)?;
         }
+        if !self.with_credentials {
+            bans::return_with_consumers(&mut plan, history, &later, draft)?;
+        }
         earlier::compare(&mut plan, draft);
 
         if let Some(scope) = rules.scope {
