@@ -1,5 +1,6 @@
 //! `tidegate cluster`: shows the members and the rate limits of a cluster, and removes a node.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
@@ -155,6 +156,7 @@ fn format_members(cluster: &ClusterReport, width: Option<usize>) -> String {
     let mut summary = format!("{count}, {agreed}, revision {}\n", cluster.revision);
     summary += &degraded(&cluster.limits);
     summary += &other_databases(cluster);
+    summary += &differing_configurations(cluster);
     if let Some(rollout) = &cluster.rollout {
         summary += &format!("note: {}\n", printable(&rollout.message));
     }
@@ -188,6 +190,21 @@ fn other_databases(cluster: &ClusterReport) -> String {
     let others = alive.filter(|node| node.database == Some(Word::Known(DatabaseRelation::Other)));
     let names: Vec<_> = others.map(|node| printable(&node.node_id)).collect();
     if names.is_empty() { String::new() } else { format!("on another database: {}\n", names.join(", ")) }
+}
+
+/// Returns a line with the nodes of each DB-less configuration, or nothing if all have the same.
+fn differing_configurations(cluster: &ClusterReport) -> String {
+    let mut by_hash = BTreeMap::<&str, Vec<&str>>::new();
+    for node in &cluster.nodes {
+        if let Some(hash) = &node.configuration_hash {
+            by_hash.entry(hash).or_default().push(&node.node_id);
+        }
+    }
+    if by_hash.len() <= 1 {
+        return String::new();
+    }
+    let lines = by_hash.iter().map(|(hash, nodes)| printable(&format!("configuration {hash}: {}", nodes.join(", "))));
+    lines.fold(String::new(), |text, line| text + &line + "\n")
 }
 
 /// Returns a note about each limit that counts on each node alone.

@@ -192,6 +192,11 @@ declare! {
         meaning: "The node cannot write the file `sessions`, so a restart may lose sessions and logouts",
         way_out: REPAIR_DISK,
     }
+    SETTINGS_DIFFER = "settings_differ" {
+        meaning: "Alive nodes differ in a setting that decides which route or plugins a request gets, such as \
+                  `router_flavor`. This is normal while you change the setting. The sentence names the nodes and their values",
+        way_out: "Give all nodes the same value, and run `tidegate reload`",
+    }
     STRICT_DISK = "strict_disk" {
         meaning: "The node cannot write `strict.json` or `leases`, so strict limits may refuse requests",
         way_out: REPAIR_DISK,

@@ -273,7 +273,7 @@ impl Node {
         let ledger = &self.ledger;
         let cluster = &self.cluster;
         failing_files::start(&self.settings.node.prefix, ledger.problems(), supervisor);
-        status_gossip::start(ledger, cluster, supervisor);
+        status_gossip::start(&self.settings.node, ledger, cluster, supervisor);
         if matches!(self.settings.database, Database::Embedded) {
             conflicts::start(ledger, supervisor);
         }

@@ -93,6 +93,25 @@ fn all_nodes_name_the_one_with_a_wrong_database_user() {
     expect_health(&fleet);
 }
 
+#[test]
+fn all_nodes_name_differing_router_flavors_and_only_a_death_is_a_warning() {
+    let flavors = ["traditional_compatible", "traditional", "traditional_compatible"];
+    let mut fleet = Fleet::start(3, |node| vec![("router_flavor".to_owned(), flavors[node].to_owned())]);
+    until_all(&fleet, "the difference is no problem", |node| !problems(&fleet, node, "settings_differ").is_empty());
+    let sentence = "router_flavor is 'traditional' on node-1 and 'traditional_compatible' on node-0, node-2";
+    fleet.until("the problem lacks a node", |fleet| fleet.cluster_view(0).to_string().contains(sentence));
+    check(&fleet.nodes[0], "cluster status --check", 2, sentence, "");
+
+    fleet.nodes[1].restart_with("router_flavor", flavors[0]);
+    expect_health(&fleet);
+
+    fleet.nodes[2].kill();
+    fleet.nodes[0].wait_for_log("peer is dead");
+    let log = fleet.nodes[0].log();
+    let deaths = Vec::from_iter(log.lines().filter(|line| line.contains("peer is dead")));
+    assert!(matches!(deaths[..], [line] if line.contains("[warn]") && line.contains("node-2")), "{log}");
+}
+
 /// Returns a document for which each load generates the secret of the JWT credential.
 fn document(key: &str) -> Value {
     let consumer =
@@ -116,6 +135,9 @@ fn nodes_without_a_database_compare_their_documents() {
     assert!((0..3).all(|node| problems(&fleet, node, "configurations_differ").is_empty()));
     let [of_admin, of_status] = hashes(&fleet.nodes[2]);
     assert!(of_admin == of_status && !before.contains(&of_admin));
+    assert_eq!(fleet.cluster_view(0)["nodes"][0]["configuration_hash"], before[0]);
+    let group = format!("configuration {}: node-2", of_admin.as_str().unwrap());
+    check(&fleet.nodes[0], "cluster status", 0, &group, "");
 
     // A node begins to count the time within a second, so the clock moves until each has the problem itself.
     let mut offset = Duration::ZERO;

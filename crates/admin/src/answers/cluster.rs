@@ -88,6 +88,8 @@ pub struct ShownMember {
     /// The revision of the node's configuration.
     #[schemars(with = "RevisionSchema")]
     pub revision: Revision,
+    /// The digest of the document that the node has loaded in DB-less mode; null with a database, and unless the node is alive.
+    pub configuration_hash: Option<String>,
     /// The round-trip time; null before the first measurement, and while frames arrive only through others.
     pub rtt_ms: Option<f64>,
     /// The time since a member last received a frame from the node.

@@ -54,7 +54,11 @@ pub(crate) fn show(handles: &AdminHandles) -> Reply {
     let published = handles.cluster.published(peer_problems::KEY);
     let problems = peer_problems::merge(view, problems(handles, &attendance), &published);
     let databases = handles.cluster.database_relations();
-    let shown = |member: &Member| node(member, &attendance, databases.get(&member.node_id).copied());
+    let groups = node_status::configuration_groups(&handles.ledger, &*handles.cluster, view);
+    let shown = |member: &Member| ShownMember {
+        configuration_hash: groups.as_ref().and_then(|groups| groups.digest_of(&member.node_id)).map(str::to_owned),
+        ..node(member, &attendance, databases.get(&member.node_id).copied())
+    };
     typed::ok(ClusterReport {
         converged: view.converged,
         revision: view.vector.revision(),
@@ -279,6 +283,7 @@ fn node(member: &Member, attendance: &Attendance, database: Option<DatabaseRelat
         version: version.to_owned(),
         build: build.map(str::to_owned),
         revision: member.revision,
+        configuration_hash: None,
         rtt_ms: if is_me { Some(0.0) } else { link_rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) },
         last_heard_ms: member.since_last_heard_ms,
         reachable: member.reachable.into(),

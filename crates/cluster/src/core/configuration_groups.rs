@@ -38,6 +38,11 @@ impl ConfigurationGroups {
         Self(alive.filter_map(|node| published.remove_entry(&node.node_id)).collect())
     }
 
+    /// Returns the digest of an alive node's configuration.
+    pub fn digest_of(&self, node_id: &str) -> Option<&str> {
+        self.0.get(node_id).map(String::as_str)
+    }
+
     /// Makes a view show the groups: it is converged only with one, and the digest of a node is the number of its group.
     pub fn apply_to(&self, view: &mut ClusterView) {
         let groups = self.groups();

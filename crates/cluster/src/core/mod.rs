@@ -27,6 +27,7 @@ pub mod replica_storage;
 pub mod retired_origins;
 pub mod rollout;
 pub mod routes;
+pub mod routing_settings;
 pub mod single_node;
 pub mod view;
 pub mod weights_entity;
