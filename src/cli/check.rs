@@ -74,9 +74,9 @@ pub(crate) fn require_no_warning() -> Result<(), CommandFailure> {
     Ok(())
 }
 
-/// Checks all that a start needs except free ports. A node may be running in the prefix.
+/// Checks all that a start needs except free ports and the database. A node may be running in the prefix.
 pub(crate) fn problems(settings: &Settings) -> Vec<String> {
-    [portable_problems(settings, |_| {}), local_problems(settings)].concat()
+    portable_problems(settings, |_| {}).into_iter().chain(prefix(settings)).collect()
 }
 
 /// Tries the prefix and the database.
@@ -112,7 +112,7 @@ fn prefix(settings: &Settings) -> Option<String> {
 }
 
 /// Connects to PostgreSQL and checks the schema. An outage is only a warning for a node that has a local snapshot.
-async fn try_database(settings: &Settings) -> Result<(), String> {
+pub(crate) async fn try_database(settings: &Settings) -> Result<(), String> {
     let Database::Postgres(options) = &settings.database else { return Ok(()) };
     // `portable_problems` has the mistakes with which no connection can be tried.
     let access = stores::postgres_access(settings, options).ok().filter(|_| postgres(settings).is_empty());

@@ -137,6 +137,15 @@ impl DatabaseAccess {
     }
 }
 
+/// Returns the round trip to the database that a node assumes before it has measured one: the longest of those to its
+/// peers, and of those that the peers have to the database.
+pub(super) fn assumed_distance(cluster: &dyn Cluster) -> Duration {
+    let to_peers = cluster.view().nodes.into_iter().filter_map(|node| node.rtt_ms);
+    let to_peers = to_peers.filter_map(|rtt_ms| Duration::try_from_secs_f64(rtt_ms / 1e3).ok());
+    let of_peers = cluster.published(DISTANCE).into_values().filter_map(|rtt_ms| rtt_ms.parse::<u16>().ok());
+    to_peers.chain(of_peers.map(|rtt_ms| Duration::from_millis(rtt_ms.into()))).max().unwrap_or_default()
+}
+
 impl NearPeers for DatabaseAccess {
     fn best(&self) -> Option<NearPeer> {
         let own = self.own_distance();

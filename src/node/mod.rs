@@ -9,6 +9,7 @@ mod counts;
 mod database_access;
 mod erasures;
 pub(crate) mod handover;
+mod hanging_database;
 mod join;
 pub(crate) mod kong_tables;
 mod limits;

@@ -128,6 +128,15 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Completes when a remote store hangs: operations have waited for about a second, and none has got an answer.
+    fn until_hanging(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
+    /// With `Some`, operations fail at once while the store hangs, also those that already wait. The round trip applies
+    /// until the store has measured one. With `None`, they wait for their time limits again.
+    fn skip_if_hanging(&self, _assumed_round_trip: Option<Duration>) {}
+
     /// Waits for the store to announce a new revision. Announcements are only hints and may be lost, so callers also
     /// have to poll.
     fn next_announcement(&self) -> BoxFuture<'_, Revision> {

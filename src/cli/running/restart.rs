@@ -12,7 +12,7 @@ use crate::cli::failure::CommandFailure;
 use crate::cli::load::load;
 use crate::cli::running::{control, process};
 use crate::cli::terminal::{print, print_error};
-use crate::node::handover::node_ownership::NodeOrigin;
+use crate::node::handover::node_ownership::{NodeOrigin, unless_database_hangs};
 use crate::node::handover::protocol::SuccessorNews;
 use crate::node::process::control::{ControlConnection, ControlRequest, RestartMethod, restart_method};
 use crate::node::process::listeners::LocalListeners;
@@ -48,6 +48,7 @@ pub(crate) fn run(
     match block_on(async { Ok(ask_for_node(&prefix, method).await) })?.map_err(kept)? {
         Consent::Given(predecessor) => succeed(&predecessor, Ok(settings)),
         Consent::Refused(reason) => {
+            block_on(check::try_database(&settings)).map_err(|failure| kept(failure.message))?;
             print_error(&format!("Warning: {reason}, so its ports close until the new process serves\n"));
             process::stop(&prefix, &StopOptions { wait: 0, ..*stop })?;
             let lock = process::occupy_prefix(&settings)?;
@@ -78,7 +79,7 @@ async fn ask_for_node(prefix: &Path, method: RestartMethod) -> Result<Consent, S
     }
 }
 
-/// Finds the reasons for which a start would fail, while the old process still serves.
+/// Finds the reasons besides the database for which a start would fail, while the old process still serves.
 fn check_start(settings: &Settings) -> Result<(), String> {
     let prefix = &settings.node.prefix;
     let held = pid_file::running(prefix).and_then(|pid| LocalListeners::sockets(prefix, pid));
@@ -87,9 +88,20 @@ fn check_start(settings: &Settings) -> Result<(), String> {
     if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
 }
 
+/// Checks the database, unless the predecessor reports that it hangs.
+fn check_database(predecessor: &impl AsFd, settings: &Settings) -> Result<(), String> {
+    let checked = block_on(async {
+        let mut connection = ControlConnection::from_socket(predecessor).map_err(|error| error.to_string())?;
+        let checked = unless_database_hangs(&mut connection, settings, check::try_database(settings)).await;
+        checked.map_err(|error| format!("cannot take the node over: {error}"))?.unwrap_or(Ok(()))
+    });
+    checked.map_err(|failure| failure.message)
+}
+
 /// Takes the node and runs it. The predecessor gets the reason of a failure, if it still waits.
 fn succeed(predecessor: &impl AsFd, settings: Result<Settings, String>) -> Result<(), CommandFailure> {
     let socket = predecessor.as_fd().try_clone_to_owned().map_err(|error| error.to_string())?;
+    let settings = settings.and_then(|settings| check_database(predecessor, &settings).map(|()| settings));
     let reason = match settings.and_then(|settings| process::run_node(NodeOrigin::Predecessor(socket), settings)) {
         Ok(status) => return process::exit_with(status),
         Err(reason) => reason,

@@ -32,7 +32,8 @@ pub(super) async fn read(
     replaces: bool,
 ) -> Result<StoredCounts, StoreError> {
     // The configuration is read over the same connection, and comes first.
-    for _ in (0..CONTACT_CHECKS_MAX).take_while(|_| context.ledger.store().round_trip().is_none()) {
+    let is_first_contact = || context.ledger.store().round_trip().is_none() && context.ledger.reachable();
+    for _ in (0..CONTACT_CHECKS_MAX).take_while(|_| is_first_contact()) {
         sleep(CONTACT_CHECK_INTERVAL).await;
     }
 

@@ -12,6 +12,7 @@ use tidegate_store::ledger::Ledger;
 use tidegate_store::ledger::copy::LedgerCopier;
 
 use crate::node::handover::protocol::{LentState, StoreIdentity};
+use crate::node::hanging_database;
 
 /// Memory in bytes that a successor needs besides its configuration.
 const SUCCESSOR_BYTES: u64 = 32 << 20;
@@ -21,11 +22,25 @@ pub(crate) struct Lender {
     keeps_configuration: bool,
     /// `None` until the successor has asked.
     copier: Option<Arc<Mutex<LedgerCopier>>>,
+    /// Whether the database hangs; `None` until the successor has asked.
+    is_hanging: Option<bool>,
 }
 
 impl Lender {
     pub(crate) fn new(ledger: Arc<Ledger>, keeps_configuration: bool) -> Self {
-        Self { ledger, keeps_configuration, copier: None }
+        Self { ledger, keeps_configuration, copier: None, is_hanging: None }
+    }
+
+    /// Returns the answer to `SuccessorNews::CheckingDatabase`. A successor asks for each of its checks, and waits only once.
+    pub(super) async fn is_hanging(&mut self, store: &StoreIdentity) -> bool {
+        // Another address may be a mistake, so the successor has to try it.
+        if *store != StoreIdentity::of(&**self.ledger.store()) {
+            return false;
+        }
+        if self.is_hanging.is_none() {
+            self.is_hanging = Some(hanging_database::is_hanging(&self.ledger).await);
+        }
+        self.is_hanging == Some(true)
     }
 
     /// Returns the answer to `SuccessorNews::Loading`, and its pipe.

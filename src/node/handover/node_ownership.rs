@@ -4,10 +4,14 @@ use std::fs::File;
 use std::io;
 use std::mem::ManuallyDrop;
 use std::os::fd::OwnedFd;
+use std::pin::pin;
 
+use futures_util::FutureExt;
+use futures_util::future::{Either, select};
 use rustix::process::{Pid, getpid, getppid};
 use tidegate_core::listen::held_sockets::{self, NodeSocket};
-use tidegate_store::{StoreError, postgres};
+use tidegate_store::StoreError;
+use tidegate_store::postgres::{self, PostgresStore};
 use uuid::Uuid;
 
 use crate::node::handover::protocol::{InheritedState, LentState, StoreIdentity, SuccessorNews};
@@ -65,7 +69,7 @@ impl NodeOwnership {
     /// Fails if only the predecessor reaches the database.
     pub(crate) async fn check_database(&mut self, settings: &Settings) -> io::Result<()> {
         let Some(predecessor) = &mut self.predecessor else { return Ok(()) };
-        if let Some(error) = database_error(settings).await {
+        if let Some(Some(error)) = unless_database_hangs(predecessor, settings, database_error(settings)).await? {
             predecessor.send(&SuccessorNews::NoDatabase).await?;
             if predecessor.receive::<bool>().await? {
                 return Err(io::Error::other(format!("only the old settings reach the database: {error}")));
@@ -155,6 +159,29 @@ impl NodeOwnership {
             control::record(&settings.node.prefix, name, restart);
         }
     }
+}
+
+/// Runs a successor's `check` of the database. Returns `None` if the predecessor reports first that this database hangs.
+pub(crate) async fn unless_database_hangs<T>(
+    predecessor: &mut ControlConnection,
+    settings: &Settings,
+    check: impl Future<Output = T>,
+) -> io::Result<Option<T>> {
+    let store = database_identity(settings).filter(|_| control::reports_hanging_database(&settings.node.prefix));
+    let Some(store) = store else { return Ok(Some(check.await)) };
+    predecessor.send(&SuccessorNews::CheckingDatabase { store }).await?;
+
+    match select(check.boxed_local(), pin!(predecessor.receive::<bool>())).await {
+        // The answer has to be read, because the next message would get it otherwise.
+        Either::Left((result, answer)) => answer.await.map(|_| Some(result)),
+        Either::Right((is_hanging, check)) => Ok(if is_hanging? { None } else { Some(check.await) }),
+    }
+}
+
+fn database_identity(settings: &Settings) -> Option<StoreIdentity> {
+    let Database::Postgres(database) = &settings.database else { return None };
+    let store = PostgresStore::new(stores::postgres_access(settings, database).ok()?).ok()?;
+    Some(StoreIdentity::of(&store))
 }
 
 async fn database_error(settings: &Settings) -> Option<StoreError> {

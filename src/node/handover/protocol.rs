@@ -14,6 +14,11 @@ pub(super) const SUCCESSOR_ARGUMENTS: [&str; 2] = ["start", "--as-successor"];
 pub(crate) enum SuccessorNews {
     /// The answer is whether the predecessor reaches its database: then the settings are wrong, and else it is an outage.
     NoDatabase,
+    /// The answer is whether the predecessor uses this store, and the store hangs. The successor then ends its own check,
+    /// which could only time out. Only for a node that `reports_hanging_database`.
+    CheckingDatabase {
+        store: StoreIdentity,
+    },
     /// The answer is a `Result<LentState, String>`. If both processes use this store and it is not declarative, a pipe
     /// comes with it, which has the next update of a `LedgerCopier`. Can be repeated, also after the release. Only for a
     /// node that `lends_configuration`.

@@ -128,6 +128,9 @@ impl Successor {
                 (SuccessorNews::NoDatabase, Some(lender)) => {
                     self.connection.send(&lender.ledger.catch_up().await.is_ok()).await?;
                 }
+                (SuccessorNews::CheckingDatabase { store }, Some(lender)) => {
+                    self.connection.send(&lender.is_hanging(&store).await).await?;
+                }
                 (SuccessorNews::Loading { store }, Some(lender)) => {
                     let mut files = Vec::new();
                     let answer = lender.lend(&store).map(|(state, pipe)| {

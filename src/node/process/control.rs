@@ -94,11 +94,19 @@ struct SocketRecord {
     restart: RestartMethod,
     #[serde(default)]
     lends_configuration: bool,
+    #[serde(default)]
+    reports_hanging_database: bool,
 }
 
 /// Lets commands find the socket `name` of this process, which holds the lock of `prefix`.
 pub(crate) fn record(prefix: &Path, name: Uuid, restart: RestartMethod) {
-    let record = SocketRecord { name, user: geteuid().as_raw(), restart, lends_configuration: true };
+    let record = SocketRecord {
+        name,
+        user: geteuid().as_raw(),
+        restart,
+        lends_configuration: true,
+        reports_hanging_database: true,
+    };
     let path = record_path(prefix);
     // The record ends with this process, so it need not be durable.
     let write = move || {
@@ -122,6 +130,11 @@ pub(crate) fn restart_method(prefix: &Path) -> RestartMethod {
 /// Whether the node in `prefix` lets a successor load the configuration before the release. Release 0.3.0 does not.
 pub(crate) fn lends_configuration(prefix: &Path) -> bool {
     SocketRecord::read(prefix).is_ok_and(|record| record.lends_configuration)
+}
+
+/// Whether the node in `prefix` answers a successor's question whether the database hangs. Release 0.4.0 does not.
+pub(crate) fn reports_hanging_database(prefix: &Path) -> bool {
+    SocketRecord::read(prefix).is_ok_and(|record| record.reports_hanging_database)
 }
 
 impl ControlListener {

@@ -31,6 +31,7 @@ use crate::node::catch_up::StartGate;
 use crate::node::counts::LastingCounts;
 use crate::node::handover::late_counts::LateState;
 use crate::node::handover::late_receiver::LateReceiver;
+use crate::node::hanging_database::{self, DatabaseBypass};
 use crate::node::limits::in_flight::InFlightExchange;
 use crate::node::listener_resources::{ListenerResources, console_places, listed};
 use crate::node::maps::SharedMaps;
@@ -128,7 +129,10 @@ impl Node {
             self.counts.start(&self.supervisor);
             return opened;
         }
+        DatabaseBypass::new(&self.ledger, &self.cluster).during(self.open_when_current()).await
+    }
 
+    async fn open_when_current(&mut self) -> Result<(), String> {
         let mut counts_arrived = Fuse::terminated();
         loop {
             tokio::select! {
@@ -241,11 +245,20 @@ impl Node {
                 no_time_left.cancel();
             }
         }
-        let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.maps.hand_over(), self.rollouts.hand_over()));
+        let bypass = DatabaseBypass::new(&self.ledger, &self.cluster);
+        let rollouts = async {
+            tokio::select! {
+                () = self.rollouts.hand_over() => {}
+                () = hanging_database::until_unreachable(&self.ledger) => {}
+            }
+        };
+        let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.maps.hand_over(), rollouts));
+        let passed_on = join3(self.strict.stop(&no_time_left), self.counts.save_last(&no_time_left), handed_over);
         tokio::select! {
-            _ = join3(self.strict.stop(&no_time_left), self.counts.save_last(&no_time_left), handed_over) => {}
+            _ = bypass.during(passed_on) => {}
             never = cancel_at(deadline, signals, &no_time_left) => match never {},
         }
+        // The last decision of `bypass` still applies, although leaving ends the connections to the peers.
         let stored = OptionFuture::from(self.members.as_ref().map(|members| members.store_departure(disk_timeout())));
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;
         let _ = tokio::time::timeout(disk_timeout(), self.counts.save_received()).await;

@@ -1,8 +1,8 @@
-//! A TCP relay that puts a server at a distance, cuts it off, or breaks a connection at a given point of the conversation.
+//! A TCP relay that puts a server at a distance, cuts it off, makes it hang, or breaks a connection at a given point of the conversation.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, Weak, mpsc};
+use std::sync::{Arc, Condvar, Mutex, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,6 +11,7 @@ pub struct TcpRelay {
     pub port: u16,
     path: Arc<Mutex<Path>>,
     trap: Trap,
+    frozen: Frozen,
 }
 
 struct Path {
@@ -31,6 +32,9 @@ pub enum Break {
 }
 
 type Trap = Arc<Mutex<Option<(&'static [&'static str], Break)>>>;
+
+/// Whether the relay holds back all data, and the signal of a change.
+type Frozen = Arc<(Mutex<bool>, Condvar)>;
 
 impl TcpRelay {
     pub fn to(port: u16) -> Self {
@@ -56,7 +60,9 @@ impl TcpRelay {
         let listener = TcpListener::bind(address).unwrap();
         let path = Arc::new(Mutex::new(Path { server_port, is_open: true, streams: Vec::new() }));
         let trap = Trap::default();
-        let relay = Self { port: listener.local_addr().unwrap().port(), path: path.clone(), trap: trap.clone() };
+        let frozen = Frozen::default();
+        let port = listener.local_addr().unwrap().port();
+        let relay = Self { port, path: path.clone(), trap: trap.clone(), frozen: frozen.clone() };
         thread::spawn(move || {
             for client in listener.incoming().flatten().map(Arc::new) {
                 let mut path = path.lock().unwrap();
@@ -65,8 +71,8 @@ impl TcpRelay {
                 {
                     path.streams.extend([&client, &server].map(Arc::downgrade));
                     let open_at = Instant::now() + handshake;
-                    carry(client.clone(), server.clone(), open_at, round_trip / 2, trap.clone());
-                    carry(server, client, open_at, round_trip / 2, Trap::default());
+                    carry(client.clone(), server.clone(), open_at, round_trip / 2, trap.clone(), frozen.clone());
+                    carry(server, client, open_at, round_trip / 2, Trap::default(), frozen.clone());
                 }
             }
         });
@@ -86,6 +92,16 @@ impl TcpRelay {
         self.path.lock().unwrap().is_open = true;
     }
 
+    /// Holds back all data until `thaw`, and still accepts connections, like a server that got SIGSTOP.
+    pub fn freeze(&self) {
+        *self.frozen.0.lock().unwrap() = true;
+    }
+
+    pub fn thaw(&self) {
+        *self.frozen.0.lock().unwrap() = false;
+        self.frozen.1.notify_all();
+    }
+
     /// Leads new connections to another port.
     pub fn move_to(&self, port: u16) {
         self.path.lock().unwrap().server_port = port;
@@ -103,7 +119,7 @@ impl TcpRelay {
 }
 
 /// Copies one direction of a connection, each part after `delay`.
-fn carry(from: Arc<TcpStream>, to: Arc<TcpStream>, open_at: Instant, delay: Duration, trap: Trap) {
+fn carry(from: Arc<TcpStream>, to: Arc<TcpStream>, open_at: Instant, delay: Duration, trap: Trap, frozen: Frozen) {
     to.set_nodelay(true).unwrap();
     let (sender, parts) = mpsc::channel::<(Instant, Vec<u8>)>();
     thread::spawn(move || {
@@ -131,6 +147,7 @@ fn carry(from: Arc<TcpStream>, to: Arc<TcpStream>, open_at: Instant, delay: Dura
     thread::spawn(move || {
         for (due, part) in parts {
             thread::sleep(due.saturating_duration_since(Instant::now()));
+            drop(frozen.1.wait_while(frozen.0.lock().unwrap(), |is_frozen| *is_frozen));
             if to.as_ref().write_all(&part).is_err() {
                 return;
             }

@@ -10,6 +10,7 @@ mod disks;
 mod exports;
 mod far;
 pub mod going_back;
+mod hanging;
 mod history;
 mod idle;
 mod maps;

@@ -300,6 +300,10 @@ pub trait Cluster: Send + Sync {
     fn set_outdated(&self, _is_outdated: bool) {}
     /// Makes one attempt to connect to a node, unless it is connected.
     fn dial(&self, _address: SocketAddr) {}
+    /// Whether a connected peer has caught up, serves requests, does not drain, and is not known to use another database.
+    fn has_current_peer(&self) -> bool {
+        false
+    }
     /// Compares the configuration of this node with those of its peers.
     fn peer_progress(&self) -> Vec<PeerProgress> {
         Vec::new()

@@ -332,6 +332,15 @@ impl Cluster for ClusterHandle {
         self.mesh.dial(address);
     }
 
+    fn has_current_peer(&self) -> bool {
+        let now_ms = self.now_ms();
+        self.with_state(|state| {
+            let relation = |peer| state.databases.as_ref().and_then(|databases| databases.relation(peer));
+            let peers = state.members.current_peers(now_ms);
+            peers.iter().any(|peer| relation(peer) != Some(DatabaseRelation::Other))
+        })
+    }
+
     fn peer_progress(&self) -> Vec<PeerProgress> {
         let now_ms = self.now_ms();
         self.with_state(|state| {

@@ -85,9 +85,10 @@ impl PostgresConnector {
         Ok(PostgresConnection { client, driver: AbortOnDropHandle::new(driver) })
     }
 
-    /// Opens a connection and checks the schema, unless an earlier check succeeded.
-    pub async fn connect_verified(&self) -> Result<PostgresConnection, PostgresError> {
+    /// Opens a connection and checks the schema, unless an earlier check succeeded. `on_connected` runs in between.
+    pub async fn connect_verified(&self, on_connected: impl FnOnce()) -> Result<PostgresConnection, PostgresError> {
         let connection = self.connect().await?;
+        on_connected();
         if !self.verified.load(Ordering::Relaxed) {
             let (schema, status) = within(self.options.timeout, locate(&connection.client, &self.options)).await?;
             if let Some(problem) = status.problem() {

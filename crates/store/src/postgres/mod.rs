@@ -28,6 +28,7 @@ mod rows;
 mod scan;
 mod schema;
 mod servers;
+mod silence;
 mod statement;
 mod summary;
 mod tls;
@@ -144,6 +145,14 @@ impl Store for PostgresStore {
 
     fn round_trip(&self) -> Option<Duration> {
         self.pooling.round_trip()
+    }
+
+    fn until_hanging(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.pooling.silence.until_hanging(self.round_trip().unwrap_or_default()))
+    }
+
+    fn skip_if_hanging(&self, assumed_round_trip: Option<Duration>) {
+        self.pooling.silence.skips.send_replace(assumed_round_trip);
     }
 
     fn time_connecting(&self) -> Duration {

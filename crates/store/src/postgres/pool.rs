@@ -16,6 +16,7 @@ use uuid::Uuid;
 use crate::StoreError;
 use crate::postgres::connect::{PostgresConnection, PostgresConnector};
 use crate::postgres::error::{PostgresError, within};
+use crate::postgres::silence::SilenceWatch;
 
 /// Maximum age of a connection. Fly.io's proxy closes connections 600 s after it begins to restart, so they are
 /// replaced earlier.
@@ -38,6 +39,7 @@ const FULL_PAUSE_MAX_MS: u64 = 400;
 pub struct Pooling {
     /// Whether idle connections stay open.
     pub keeps_connections: AtomicBool,
+    pub silence: SilenceWatch,
     /// The latest measurements of the round trip.
     samples: std::sync::Mutex<VecDeque<Duration>>,
 }
@@ -77,7 +79,11 @@ type Slot = OwnedMutexGuard<Option<IdleConnection>>;
 
 impl Pooling {
     pub fn new() -> Self {
-        Self { keeps_connections: AtomicBool::new(true), samples: std::sync::Mutex::default() }
+        Self {
+            keeps_connections: AtomicBool::new(true),
+            silence: SilenceWatch::default(),
+            samples: std::sync::Mutex::default(),
+        }
     }
 
     /// Returns the round trip to the database; `None` before its first answer.
@@ -116,6 +122,13 @@ impl SingleConnectionPool {
         &self,
         work: impl Fn(LeasedConnection) -> F,
     ) -> Result<T, PostgresError> {
+        self.pooling.silence.run(Box::pin(self.run_unwatched(work)), self.pooling.round_trip()).await
+    }
+
+    async fn run_unwatched<T, F: Future<Output = Result<T, PostgresError>>>(
+        &self,
+        work: impl Fn(LeasedConnection) -> F,
+    ) -> Result<T, PostgresError> {
         let mut slot = self.slot.clone().lock_owned().await;
         if let Some(idle) = slot.take().filter(|idle| self.pooling.is_usable(idle)) {
             match work(self.lease(idle.connection, idle.opened_at, slot)).await {
@@ -145,6 +158,9 @@ impl SingleConnectionPool {
             pool.connecting.locked().running_since = Some(Instant::now());
             let connected = pool.connect().await;
             pool.connecting.locked().stop();
+            if connected.is_ok() {
+                pool.pooling.silence.on_answer();
+            }
             let leased = connected.map(|connection| pool.lease(connection, Instant::now(), slot));
             if let Err(Ok(unwanted)) = sender.send(leased) {
                 unwanted.release();
@@ -157,7 +173,7 @@ impl SingleConnectionPool {
     async fn connect(&self) -> Result<PostgresConnection, PostgresError> {
         let deadline = Instant::now() + self.connector.options.timeout;
         loop {
-            match self.connector.connect_verified().await {
+            match self.connector.connect_verified(|| self.pooling.silence.on_answer()).await {
                 Err(error) if error.is_server_full && Instant::now() < deadline => {
                     let pause_ms = Uuid::new_v4().as_u64_pair().1 % FULL_PAUSE_MAX_MS;
                     tokio::time::sleep(Duration::from_millis(pause_ms)).await;

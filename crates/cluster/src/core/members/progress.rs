@@ -39,6 +39,15 @@ impl Members {
         self.peers.iter().filter(may_run).map(progress).collect()
     }
 
+    /// Returns the connected peers that have caught up, serve requests and do not drain.
+    pub(crate) fn current_peers(&self, now_ms: u64) -> Vec<String> {
+        let is_current = |peer: &&KnownPeer| {
+            let has_caught_up = peer.connection.as_ref().is_some_and(|it| it.received_sequence > 0 && !it.is_starting);
+            has_caught_up && !peer.draining && peer.is_heard(now_ms) && peer.state(now_ms) == MemberState::Alive
+        };
+        self.peers.iter().filter(is_current).map(|peer| peer.hello.node_id.clone()).collect()
+    }
+
     fn standing(&self, peer: &KnownPeer, now_ms: u64) -> PeerStanding {
         let connection = peer.connection.as_ref().filter(|it| it.received_sequence > 0 && peer.is_heard(now_ms));
         let Some(connection) = connection else { return PeerStanding::Silent };

@@ -357,7 +357,12 @@ impl CountPersister {
     /// Whether the node has the counts of the database and of its peers, or has waited long enough.
     fn may_open(&self, waited_ms: u64, wait: StartWait, reach: DatabaseReach) -> bool {
         let has_database = self.database.as_ref().is_none_or(|database| database.has_read);
-        let may_do_without = !self.is_new_disk && (reach.is_unreachable || waited_ms >= DATABASE_WAIT_MAX_MS);
+        let may_do_without = if self.is_new_disk {
+            // Without the database, only peers have counts for a new disk.
+            reach.is_unreachable && self.peers.have_answered() == Some(true)
+        } else {
+            reach.is_unreachable || waited_ms >= DATABASE_WAIT_MAX_MS
+        };
         let has_peers = match self.peers.have_answered() {
             Some(have_answered) => have_answered && self.replica.host.has_peer_slots(),
             None => !(wait.has_mesh && (wait.has_seeds || self.expects_peers)),
