@@ -217,8 +217,8 @@ declare! {
         way_out: "Check the connections between the nodes and the speed of the disk, or increase `strict_wait_ms`",
     }
     STRICT_UNCONFIRMED = "strict_unconfirmed" {
-        meaning: "A node that was killed reaches neither the database nor most nodes, so it may have been removed. \
-                  Strict limits refuse requests in new windows",
+        meaning: "A restarted node reaches neither the database nor most nodes, so it may have been removed. Strict \
+                  limits refuse requests in new windows, and all requests until it reaches one peer",
         way_out: "Start the database or the other nodes, or repair the network",
     }
     STRICT_WEIGHTS = "strict_weights" {

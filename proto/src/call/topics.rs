@@ -75,6 +75,13 @@ pub const fn strict_holdings<Query: Message, Holdings: Message>() -> Call<Query,
     Call { topic, request: Format::BINCODE, response: Format::BINCODE }
 }
 
+/// Lets the peer write the first weights of strict limits. The response is the reason if it refuses.
+pub const STRICT_BEGIN: Call<(), Option<String>> = Call {
+    topic: finite("strict_begin", 4 * KIB, 6_000, Priority::Normal),
+    request: Format::NOTHING,
+    response: Format::JSON,
+};
+
 /// Follows the amounts in flight of the peer. It is silent while it has none, so the caller applies the time limit.
 pub const IN_FLIGHT: Call<(), Vec<InFlightRow>> =
     Call { topic: endless("in_flight", None, Priority::Urgent), request: Format::NOTHING, response: Format::SOME_ROWS };

@@ -64,7 +64,8 @@ async fn confirm(context: &StrictContext) {
     context.may_join.store(true, Ordering::Relaxed);
     context.is_needed.send_modify(|_| {});
 
-    while context.escrow.read(|escrow, _| escrow.needs_confirmation()) && !read_weights(context).await {
+    let is_unconfirmed = || context.escrow.read(|escrow, _| escrow.needs_confirmation() || escrow.needs_verification());
+    while is_unconfirmed() && !read_weights(context).await {
         tokio::time::sleep(CONFIRM_RETRY_PAUSE).await;
     }
 }

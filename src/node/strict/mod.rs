@@ -38,6 +38,8 @@ use crate::settings::Settings;
 
 /// Longest time for which the proxy of a starting node waits for the permits that the database may have.
 const CLAIM_WAIT: Duration = Duration::from_secs(8);
+/// Longest time for which the proxy of a starting node waits for the weights of a peer or a database that answers.
+const VERIFICATION_WAIT: Duration = Duration::from_secs(3);
 
 /// The tasks for strict limits.
 #[derive(Clone)]
@@ -118,6 +120,11 @@ impl StrictLimits {
             let whole = context.until(CLAIM_WAIT, |escrow, now| escrow.has_all_shares(now).then_some(()));
             self.first_search.has_ended.run_until_cancelled(whole).await;
             self.reclaim_after_move().await;
+        }
+
+        // Strict limits refuse all requests until the node has these weights.
+        if has_answered || !context.peers().is_empty() {
+            context.until(VERIFICATION_WAIT, |escrow, _| (!escrow.needs_verification()).then_some(())).await;
         }
     }
 

@@ -23,6 +23,7 @@ mod starting;
 mod statements;
 mod strict;
 pub mod strict_automatic;
+mod strict_first_weights;
 mod strict_moves;
 mod strict_operations;
 mod strict_survival;

@@ -14,6 +14,7 @@ use crate::harness::requests;
 use crate::harness::signal::Signal;
 use crate::harness::time_limits::WAIT_MAX;
 use crate::rate_limits::strict_automatic::{add_limit, admitted, problem, until_settled};
+use crate::rate_limits::strict_first_weights::spread;
 use crate::rate_limits::strict_survival::start;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -101,6 +102,49 @@ fn the_last_node_leaves_the_month_in_the_database() {
     stop(&mut fleet, &[0]);
     start(&mut fleet, 3..4);
     assert_eq!((admitted(&fleet.nodes[3], "ann", 510), admitted(&fleet.nodes[3], "bob", 1_010)), (500, 1_000));
+}
+
+#[test]
+fn shares_follow_the_members_after_a_restore_to_before_a_departure() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut fleet = three_nodes(4, &database, &backend, "minute", 60);
+    spread(&fleet);
+    let dump = database.dump(&["--clean", "--if-exists"]);
+    stop(&mut fleet, &[1]);
+    start(&mut fleet, 3..4);
+    let members = [0, 2, 3];
+    until_listed(&fleet, &database, &members);
+    until_settled(&fleet, &members);
+
+    database.sql(&format!("BEGIN;\n{dump}\nCOMMIT;"));
+    until_listed(&fleet, &database, &members);
+    for node in members {
+        stop(&mut fleet, &[node]);
+        start(&mut fleet, node..node + 1);
+    }
+    until_listed(&fleet, &database, &members);
+    assert_eq!(next_minute(&fleet, &members, 1.0), 60);
+}
+
+#[test]
+fn a_restarted_node_spends_nothing_until_it_reaches_the_database_or_a_peer() {
+    let (backend, server) = (Backend::responding_ok(), Server::start());
+    let database = server.create_database();
+    let mut fleet = three_nodes(3, &database, &backend, "month", 30);
+    server.stop();
+    fleet.nodes[2].kill();
+    fleet.relay.partition(&[&[0, 1], &[2]]);
+    start(&mut fleet, 2..3);
+    assert_eq!(admitted(&fleet.nodes[2], "ann", 3), 0, "its permits may have been reclaimed");
+    fleet.nodes[2].wait_for_log("until it reaches the database or a peer");
+
+    fleet.relay.heal();
+    until_settled(&fleet, &[0, 1, 2]);
+    assert_eq!(admitted(&fleet.nodes[2], "ann", 3), 3);
+
+    fleet.nodes[2].kill();
+    start(&mut fleet, 2..3);
+    assert_eq!(admitted(&fleet.nodes[2], "bob", 3), 3, "its peers have answered before the proxy opens");
 }
 
 #[test]

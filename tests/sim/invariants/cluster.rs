@@ -108,6 +108,7 @@ impl LimitCluster {
                 strict_limits: None,
                 corrects_clock: true,
                 loses_permits: false,
+                awaits_weights_request: false,
             },
             processes: (0..count).map(|_| None).collect(),
             volumes: (0..count).map(|_| Arc::default()).collect(),

@@ -8,8 +8,12 @@ mod checks;
 pub mod cluster;
 mod credits;
 mod customers;
+#[cfg(test)]
+mod draining;
 mod escrow;
 pub mod exchange;
+#[cfg(test)]
+mod first_weights;
 mod in_flight;
 mod invoices;
 mod metering;
@@ -21,6 +25,8 @@ mod oracle;
 pub mod process;
 #[cfg(test)]
 mod quotas;
+#[cfg(test)]
+mod restarts;
 #[cfg(test)]
 mod sequences;
 #[cfg(test)]

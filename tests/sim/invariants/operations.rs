@@ -1,10 +1,13 @@
 //! No ordinary operation locks a customer out. Nodes with a database stop and start at random, with and without their
 //! disks, also while the database is away, and one of them may be killed. The operator removes only that one.
+//! The database may be restored from a dump that lists other nodes.
+
+use std::collections::BTreeSet;
 
 use tidegate_base::random::Random;
 use tidegate_limits::counter::strict::share::SHARE_PLACES;
 use tidegate_limits::counter::{AnyWindow, Period, Window};
-use tidegate_limits::escrow::LEAD_S;
+use tidegate_limits::escrow::{LEAD_S, StrictStatus};
 
 use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::Customer;
@@ -148,18 +151,45 @@ impl Operations {
         }
     }
 
-    /// Sends requests to one node until no more are admitted. Returns the number of all admitted ones in the window.
-    fn use_up(&mut self, customer: Customer) -> u64 {
-        let node = self.cluster.running()[0];
-        let window = self.cluster.window(node, customer);
-        let mut admitted = None;
-        loop {
-            (0..100).for_each(|at| self.cluster.request_after(at * 5, customer, node % REGIONS));
-            self.cluster.run_ms(2_500);
-            let now_admitted = self.cluster.oracle.admitted(customer, window, |_| true);
-            if admitted.replace(now_admitted) == Some(now_admitted) {
-                return now_admitted;
-            }
+    /// Stops, starts or restarts a node. One node always runs.
+    fn change_members(&mut self) {
+        let region = self.random.below(REGIONS);
+        let machine = [Machine::Same, Machine::EmptyDisk, Machine::New][self.random.below(3)];
+        if self.cluster.running().len() > 1 {
+            self.stop(region);
+        }
+        if self.random.chance(0.5) {
+            self.start(region, machine);
+        }
+        let pause_ms = [0, 3_000, 30_000][self.random.below(3)];
+        self.cluster.run_ms(pause_ms);
+    }
+
+    fn restart_in_turn(&mut self) {
+        for region in self.running_regions() {
+            self.stop(region);
+            self.start(region, Machine::Same);
+        }
+    }
+
+    /// Restores the dump while no node runs, so that only their disks have the later departures.
+    fn restore_during_downtime(&mut self) {
+        let regions = self.running_regions();
+        regions.iter().for_each(|region| self.stop(*region));
+        self.make(Action::Database(DatabaseFault::Restored), 0);
+        regions.into_iter().for_each(|region| self.start(region, Machine::Same));
+    }
+
+    /// Checks that the stored weights list exactly the running nodes, and that these follow them.
+    fn check_weights(&mut self) {
+        self.cluster.run_ms(2 * SETTLING_MS);
+        let nodes = self.cluster.running();
+        let running = BTreeSet::from_iter(nodes.iter().map(|node| self.cluster.world.nodes[*node].name.clone()));
+        let listed = BTreeSet::from_iter(self.cluster.weights(nodes[0]).unwrap().listed.nodes.into_keys());
+        self.require(listed == running, format!("the weights list {listed:?}, but {running:?} run"));
+        for node in nodes {
+            let status = self.cluster.process(node).rights.status();
+            self.require(matches!(status, StrictStatus::Active { .. }), format!("node {node} is {status:?}"));
         }
     }
 
@@ -170,7 +200,7 @@ impl Operations {
         let limit = Customer::Brief.first_plan().limit;
         // Shares are rounded to whole permits, so the frozen one may have more than its exact part.
         let least = if frozen > 0.0 { (limit as f64 * (1.0 - frozen)) as u64 - 1 } else { limit };
-        let admitted = self.use_up(Customer::Brief);
+        let admitted = self.cluster.use_up(Customer::Brief);
         self.require((least..=limit).contains(&admitted), format!("a minute admits {admitted} instead of {least}"));
     }
 
@@ -227,25 +257,140 @@ impl Operations {
             self.cluster.run_ms(SETTLING_MS);
         }
         let least = if self.dead.is_some() { limit * 98 / 100 } else { limit };
-        let admitted = self.use_up(Customer::Loyal);
+        let admitted = self.cluster.use_up(Customer::Loyal);
         self.require((least..=limit).contains(&admitted), format!("the month admits {admitted} instead of {least}"));
     }
 }
 
-#[test]
-#[ignore = "suite sim: simulates 40 clusters"]
-fn no_random_operation_locks_a_customer_out() {
+impl LimitCluster {
+    /// Sends requests to one node until no more are admitted. Returns the number of all admitted ones in the window.
+    pub fn use_up(&mut self, customer: Customer) -> u64 {
+        self.use_up_at(self.running()[0], customer)
+    }
+
+    /// Like `use_up`, at the given node.
+    pub fn use_up_at(&mut self, node: usize, customer: Customer) -> u64 {
+        let window = self.window(node, customer);
+        let mut admitted = None;
+        loop {
+            (0..100).for_each(|at| self.request_after(at * 5, customer, node % REGIONS));
+            self.run_ms(2_500);
+            let now_admitted = self.oracle.admitted(customer, window, |_| true);
+            if admitted.replace(now_admitted) == Some(now_admitted) {
+                return now_admitted;
+            }
+        }
+    }
+}
+
+/// Runs `operate` on the cluster of each seed, and prints the moves of those that break an invariant.
+fn search(seeds: Seeds, operate: impl Fn(&mut Operations)) {
     let mut broken = Vec::new();
-    for seed in Seeds::search(0..40) {
+    for seed in seeds {
         let mut operations = Operations::new(seed);
-        (0..MOVES).for_each(|_| operations.random_move());
-        operations.finish();
+        operate(&mut operations);
         if operations.is_broken {
             eprintln!("SEED={seed}:\n  {}", operations.log.join("\n  "));
             broken.push(seed);
         }
     }
     assert!(broken.is_empty(), "the seeds that break a law: {broken:?}");
+}
+
+#[test]
+#[ignore = "suite sim: simulates 40 clusters"]
+fn no_random_operation_locks_a_customer_out() {
+    search(Seeds::search(0..40), |operations| {
+        (0..MOVES).for_each(|_| operations.random_move());
+        operations.finish();
+    });
+}
+
+#[test]
+#[ignore = "suite sim: simulates 20 clusters"]
+fn shares_follow_the_members_after_a_random_restore() {
+    search(Seeds::search(0..20), |operations| {
+        (0..operations.random.below(3)).for_each(|_| operations.change_members());
+        operations.make(Action::Database(DatabaseFault::Dump), 0);
+        (0..operations.random.between(1, 6)).for_each(|_| operations.change_members());
+
+        // A restore deletes the permits that the last node has left in the database.
+        let loses_month = operations.random.chance(0.3) || operations.cluster.running().len() == 1;
+        if loses_month {
+            operations.restore_during_downtime();
+        } else {
+            let pause_ms = [0, 3_000, 30_000][operations.random.below(3)];
+            operations.make(Action::Database(DatabaseFault::Restored), pause_ms);
+        }
+        operations.restart_in_turn();
+        operations.check_weights();
+        if loses_month { operations.check_minute(0.0) } else { operations.finish() }
+    });
+}
+
+#[test]
+fn a_node_that_left_after_the_dump_is_retired_from_the_restored_weights() {
+    let mut operations = Operations::new(5);
+    operations.make(Action::Database(DatabaseFault::Dump), 0);
+    operations.stop(2);
+    (3..5).for_each(|region| operations.start(region, Machine::Same));
+    operations.cluster.run_ms(2 * SETTLING_MS);
+
+    operations.make(Action::Database(DatabaseFault::Restored), 10_000);
+    operations.restart_in_turn();
+    operations.check_weights();
+    operations.finish();
+    assert!(!operations.is_broken, "{:#?}", operations.log);
+}
+
+#[test]
+fn a_removed_node_that_restarts_out_of_contact_spends_no_reclaimed_permit() {
+    let mut operations = Operations::new(6);
+    operations.kill(2);
+    operations.make(Action::Remove { region: 2 }, 4 * SETTLING_MS);
+    operations.cluster.reclaim(0).unwrap();
+    let limit = Customer::Loyal.first_plan().limit;
+    assert_eq!(operations.cluster.use_up(Customer::Loyal), limit);
+
+    operations.dead = None;
+    operations.cluster.regions[2] = 2;
+    operations.cluster.world.database.as_mut().unwrap().beside = Some(0);
+    operations.make(Action::Partition { side: 1 << 2 }, 0);
+    operations.start(2, Machine::Same);
+    assert!(operations.cluster.process(2).is_serving());
+    assert_eq!(operations.cluster.use_up_at(2, Customer::Loyal), limit, "while it is cut off");
+    operations.cluster.heal();
+    operations.cluster.run_ms(SETTLING_MS);
+    assert_eq!(operations.cluster.use_up_at(2, Customer::Loyal), limit, "when it has the weights");
+}
+
+#[test]
+fn one_peer_confirms_a_node_that_restarts_while_the_database_is_away() {
+    let mut operations = Operations::new(7);
+    operations.start(3, Machine::Same);
+    operations.cluster.run_ms(4 * SETTLING_MS);
+    operations.make(Action::Database(DatabaseFault::Down), 0);
+    for region in 1..4 {
+        operations.make(Action::End { region, ending: Ending::Crash, restarts: false }, 0);
+    }
+
+    operations.cluster.run_ms(4 * SETTLING_MS);
+    operations.start(1, Machine::Same);
+    operations.cluster.request(Customer::Loyal, 1);
+    operations.cluster.run_ms(1_000);
+    let window = operations.cluster.window(1, Customer::Loyal);
+    assert_eq!(operations.cluster.oracle.admitted(Customer::Loyal, window, |_| true), 1);
+}
+
+#[test]
+fn the_last_node_to_stop_needs_no_confirmation_while_the_database_is_away() {
+    let mut operations = Operations::new(8);
+    operations.make(Action::Database(DatabaseFault::Down), 0);
+    (0..3).for_each(|region| operations.make(Action::End { region, ending: Ending::Stop, restarts: false }, 5_000));
+
+    operations.cluster.run_ms(4 * SETTLING_MS);
+    operations.start(2, Machine::Same);
+    assert_eq!(operations.cluster.use_up(Customer::Loyal), Customer::Loyal.first_plan().limit);
 }
 
 #[test]

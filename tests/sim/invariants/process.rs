@@ -50,6 +50,8 @@ pub struct ProcessOptions {
     pub corrects_clock: bool,
     /// Whether frames with permits are lost, duplicated and reordered like datagrams.
     pub loses_permits: bool,
+    /// Whether a cluster with the embedded store has no weights until a move asks for them.
+    pub awaits_weights_request: bool,
 }
 
 /// The counter sync, with the time at which it is called.

@@ -91,12 +91,14 @@ impl LimitCluster {
         let names: Vec<String> = self.removed.iter().map(|removed| self.world.nodes[*removed].name.clone()).collect();
         let (members, mut names) = (&mut self.world.nodes[node].process.as_mut().unwrap().members, names.iter());
         self.removed.retain(|_| !is_serving || members.remove(names.next().unwrap(), unix_ms, now_ms).is_err());
-        if self.process(node).rights.needs_confirmation() || self.process(node).published.is_none() {
+        let process = self.process(node);
+        if process.rights.needs_confirmation() || process.rights.needs_verification() || process.published.is_none() {
             self.read_weights(node);
         }
         self.poll_escrow(node);
         // Not every node notices a change in the same round. An operator's request for the first weights is served at once.
-        if self.world.network.random.chance(0.2) || self.world.database.is_none() && self.weights(node).is_none() {
+        let is_first = self.world.database.is_none() && self.weights(node).is_none_or(|it| it.listed.number == 0);
+        if self.world.network.random.chance(0.2) || is_first {
             let is_due = |cluster: &Self| {
                 cluster.process(node).rights.writer(cluster.roster(node)).next(cluster.weights(node).as_ref()).is_some()
             };
@@ -267,7 +269,8 @@ impl LimitCluster {
         }
         roster.removed = self.world.nodes[node].process.as_ref().unwrap().members.removed();
         // With the embedded store, an operator asks the first process for the first weights.
-        let is_writer = self.world.database.is_some() || self.process(node).id == 0;
+        let is_asked = self.process(node).id == 0 && !self.options.awaits_weights_request;
+        let is_writer = self.world.database.is_some() || is_asked;
         roster.may_begin = is_writer && self.now(node).mono_ms >= DISCOVERY_MS;
         roster
     }

@@ -82,7 +82,7 @@ pub(crate) const BEGIN_STRICT: PathOperations = &[ApiOperation::own(
         json(200, "There are weights already.", MESSAGE),
         json(201, "The nodes have written their first weights.", MESSAGE),
         json(202, "The nodes write their first weights when all of them can follow them.", MESSAGE),
-        json(409, "A node is not reachable.", MESSAGE),
+        json(409, "A node or a seed is not reachable.", MESSAGE),
     ],
 )];
 

@@ -1,15 +1,16 @@
 //! The rights of strict limits: the request for the first weights that the embedded store needs, the reclaim, and what
 //! the response to a write of a strict limit says while there are no weights, or while the node has lost its rights.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
 use tidegate_admin_http::reply::{self, Reply};
+use tidegate_base::clock::unix_s;
 use tidegate_base::problem_codes;
-use tidegate_cluster::core::view::MemberState;
-use tidegate_cluster::core::weights_entity;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_cluster::core::{first_weights, weights_entity};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::draft::Draft;
@@ -18,6 +19,10 @@ use tidegate_entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_limits::counter::Window;
 use tidegate_limits::escrow::reclaim::ReclaimError;
 use tidegate_plugins::bundled::strict_limits;
+use tidegate_proto::call::CallError;
+use tidegate_proto::call::topics::STRICT_BEGIN;
+use tidegate_store::ledger::{Ledger, WriteError};
+use tokio_util::sync::CancellationToken;
 
 use crate::answers::counters::ReclaimReport;
 use crate::handles::AdminHandles;
@@ -25,7 +30,90 @@ use crate::handles::AdminHandles;
 /// Time for which a response waits for the first weights, so that the client's next request is admitted.
 const WEIGHTS_WAIT: Duration = Duration::from_secs(3);
 
-/// `POST /cluster/strict`: lets this node write the first automatic weights. Further requests change nothing.
+/// Passes a request for the first weights to the only node that may write them (`first_weights`).
+#[derive(Clone)]
+pub(crate) struct FirstWriter {
+    ledger: Arc<Ledger>,
+    cluster: Arc<dyn Cluster>,
+    draining: CancellationToken,
+}
+
+/// Why no node will write the first weights.
+enum BeginError {
+    /// The reason, with the way out.
+    Refused(String),
+    Write(WriteError),
+}
+
+impl FirstWriter {
+    pub(crate) fn new(handles: &AdminHandles) -> Self {
+        Self { ledger: handles.ledger.clone(), cluster: handles.cluster.clone(), draining: handles.draining.clone() }
+    }
+
+    /// Answers the call `STRICT_BEGIN`.
+    pub(crate) async fn answer(self, (): ()) -> Result<Option<String>, CallError> {
+        match self.ask(unix_s()).await {
+            Ok(()) => Ok(None),
+            Err(BeginError::Refused(reason)) => Ok(Some(reason)),
+            Err(BeginError::Write(_)) => Err(CallError::Lost),
+        }
+    }
+
+    async fn ask(&self, now_s: i64) -> Result<(), BeginError> {
+        if self.ledger.read(has_weights) {
+            return Ok(());
+        }
+
+        // A database orders the writes of all nodes, so any node may write, whatever its seeds do.
+        let is_embedded = self.ledger.store().name() != "postgres";
+        let attendance = if is_embedded { self.cluster.attendance() } else { self.cluster.view().into() };
+        if let Some(reason) = first_weights::obstacle(&attendance) {
+            return Err(BeginError::Refused(reason));
+        }
+        if !is_embedded {
+            return self.write_request(attendance.view.me, now_s).await;
+        }
+
+        let me = &attendance.view.me;
+        if self.cluster.has_unresolved_seed() {
+            let reason =
+                format!("the node {me} cannot resolve one of its seeds; start that seed, or correct cluster_seeds");
+            return Err(BeginError::Refused(reason));
+        }
+        // The peer decides again by its own members. Each further call goes to a lower id, so the calls end.
+        for peer in first_weights::preceding_writers(&attendance) {
+            match self.cluster.call(STRICT_BEGIN, &peer, &()).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(reason)) => return Err(BeginError::Refused(reason)),
+                // Release 0.4.0 lacks the call, so all nodes skip this peer.
+                Err(CallError::Unknown) => {}
+                // The peer may be writing the weights, so no other node may.
+                Err(CallError::Busy | CallError::TooLong | CallError::Lost) => {
+                    let reason = format!("the node {peer}, which writes them, has not answered; repeat the request");
+                    return Err(BeginError::Refused(reason));
+                }
+            }
+        }
+        // A node that stops no longer writes weights.
+        if self.draining.is_cancelled() {
+            let reason = format!("the node {me}, which writes them, is stopping; repeat the request when it has left");
+            return Err(BeginError::Refused(reason));
+        }
+        self.write_request(attendance.view.me, now_s).await
+    }
+
+    /// Stores weights with the number 0, which their only node replaces with the first weights.
+    async fn write_request(&self, me: String, now_s: i64) -> Result<(), BeginError> {
+        let request = AutomaticWeights { nodes: [(me, 0)].into(), ..AutomaticWeights::default() };
+        let written = self.ledger.write_from_anywhere(now_s, |draft| match has_weights_in(draft) {
+            true => Ok(()),
+            false => weights_entity::write(draft, &request, now_s),
+        });
+        written.await.map(drop).map_err(BeginError::Write)
+    }
+}
+
+/// `POST /cluster/strict`: lets one node write the first automatic weights. Further requests change nothing.
 pub(crate) async fn begin(handles: &AdminHandles, now_s: i64) -> Reply {
     if handles.ledger.read(has_weights) {
         return reply::message(StatusCode::OK, "strict limits have weights: nothing was changed");
@@ -35,27 +123,15 @@ pub(crate) async fn begin(handles: &AdminHandles, now_s: i64) -> Reply {
             "cannot create automatic weights without a database: add strict_weights to the declarative configuration",
         );
     }
-    let view = handles.cluster.view();
-    // An unreachable node may have written first weights of its own.
-    if let Some(node) = view.nodes.iter().find(|node| matches!(node.state, MemberState::Suspect | MemberState::Dead)) {
-        let text = format!(
-            "cannot create automatic weights: the node {} is {}; start it, or run 'tidegate cluster remove'",
-            node.node_id,
-            node.state.name()
-        );
-        return reply::message(StatusCode::CONFLICT, &text);
-    }
-    let request = AutomaticWeights { nodes: [(view.me, 0)].into(), ..AutomaticWeights::default() };
-    let written = handles.ledger.write_from_anywhere(now_s, |draft| match has_weights_in(draft) {
-        true => Ok(()),
-        false => weights_entity::write(draft, &request, now_s),
-    });
-    match written.await {
-        Err(error) => reply::write_failed(error),
-        Ok(_) if wait_for_weights(handles).await => {
+    match FirstWriter::new(handles).ask(now_s).await {
+        Err(BeginError::Refused(reason)) => {
+            reply::message(StatusCode::CONFLICT, &format!("cannot create automatic weights: {reason}"))
+        }
+        Err(BeginError::Write(error)) => reply::write_failed(error),
+        Ok(()) if wait_for_weights(handles).await => {
             reply::message(StatusCode::CREATED, "the nodes share strict limits equally, and keep the weights current")
         }
-        Ok(_) => reply::message(
+        Ok(()) => reply::message(
             StatusCode::ACCEPTED,
             "the weights are written when all nodes that share the limits run, with this version",
         ),

@@ -58,6 +58,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::STRICT_BEQUEST),
         check(topics::strict_shares::<InheritedShare>()),
         check(topics::strict_holdings::<HoldingsQuery, Holdings>()),
+        check(topics::STRICT_BEGIN),
         check(topics::IN_FLIGHT),
         check(topics::IN_PROGRESS),
         check(topics::credits::<CreditRecord>()),

@@ -12,6 +12,7 @@ pub mod cluster_id;
 pub mod configuration_groups;
 pub mod database_distance;
 pub mod databases;
+pub mod first_weights;
 pub mod hybrid_clock;
 pub mod member_record;
 pub mod members;

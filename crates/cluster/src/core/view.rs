@@ -247,6 +247,11 @@ pub trait Cluster: Send + Sync {
     fn attendance(&self) -> Attendance {
         self.view().into()
     }
+    /// Whether a seed has no address yet, so that `attendance` lacks it.
+    fn has_unresolved_seed(&self) -> bool {
+        false
+    }
+
     /// Returns the records of this node, of all that should run, and of the latest that have ended.
     fn member_records(&self) -> Vec<MemberRecord> {
         Vec::new()

@@ -72,6 +72,8 @@ pub struct ShutdownSenders {
 /// Members of the cluster and their configuration state. The lock is held briefly and never across an `await`.
 pub struct ClusterState {
     pub members: Members,
+    /// Number of configured seeds.
+    pub seed_count: usize,
     pub positions: PeerPositions,
     /// Clocks of the peers.
     pub clock: ClockSync,
@@ -237,6 +239,10 @@ impl Cluster for ClusterHandle {
             attendance.view.converged &= state.has_one_database(&attendance.view);
             attendance
         })
+    }
+
+    fn has_unresolved_seed(&self) -> bool {
+        self.with_state(|state| state.members.resolved_seed_count() < state.seed_count)
     }
 
     fn member_records(&self) -> Vec<MemberRecord> {

@@ -131,6 +131,7 @@ pub fn spawn(
     let me = mesh.hello().clone();
     let state = ClusterState {
         members: Members::new(&me, vector.clone()),
+        seed_count: seeds.len(),
         positions: PeerPositions::new(&me.node_id, me.store == "postgres"),
         clock: ClockSync::default(),
         databases,

@@ -49,6 +49,8 @@ pub struct WeightsWriter {
     pub(super) grown: BTreeMap<String, Option<AssignmentVersion>>,
     /// The freed shares of the nodes that have left.
     pub(super) freed_shares: Vec<FreedShare>,
+    /// The nodes that earlier weights in a database have listed as gone, with their last terms.
+    pub(super) gone: BTreeMap<String, u64>,
     pub(super) reclaimed_s: u64,
     pub(super) freshness: StoreFreshness,
 }
@@ -162,11 +164,12 @@ impl WeightsWriter {
         let mut next = current.cloned().unwrap_or_default();
         roster.list_required(&mut next.listed);
         let freed_shares = self.retire_departed(&mut next.listed);
-        let has_removed = roster.retire_removed(&mut next.listed);
+        let is_outdated = self.is_outdated(current);
+        let has_gone = self.retire_gone(&mut next.listed, is_outdated);
+        let has_removed = roster.retire_removed(&mut next.listed) || has_gone;
         let is_vacant = next.listed.nodes.is_empty();
         roster.list_members(&mut next.listed);
         next.reclaimed_s = next.reclaimed_s.max(self.reclaimed_s);
-        let is_outdated = self.is_outdated(current);
         if current == Some(&next) && !is_outdated && !self.can_thaw(&next) {
             return None;
         }
@@ -236,6 +239,27 @@ impl WeightsWriter {
             retire(next, &freed.node_id, freed.term);
         }
         used
+    }
+
+    /// Repeats the departures and removals that a restore of the database has undone. Returns whether the weights have
+    /// listed such a node.
+    fn retire_gone(&self, next: &mut AutomaticWeights, is_outdated: bool) -> bool {
+        let mut has_retired = false;
+        for (node, term) in &self.gone {
+            // The node has returned since, and its later term may have a share.
+            if self.roster.required.get(node).max(next.nodes.get(node)) > Some(term) {
+                continue;
+            }
+
+            let is_listed = next.nodes.contains_key(node);
+            // The node has joined and left after the backup. A peer that was stopped meanwhile still waits for it.
+            let is_missing = is_outdated && next.gone.get(node) < Some(term);
+            if is_listed || is_missing {
+                retire(next, node, *term);
+            }
+            has_retired |= is_listed;
+        }
+        has_retired
     }
 
     /// Whether a frozen node is back, and no other is absent. So the sides of a partition do not undo each other.

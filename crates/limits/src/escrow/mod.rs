@@ -112,6 +112,8 @@ pub struct Escrow {
     /// The peers whose connection is expected because of a restart, each with the time until which it is.
     returning: BTreeMap<String, u64>,
     prospect: PermitProspect,
+    /// Whether the counters refuse all requests.
+    is_suspended: bool,
     /// Frames that the next `poll` returns.
     unsent: Vec<EscrowOutput>,
     /// Time at which the write of `strict.json` began that is under way.
@@ -178,6 +180,7 @@ impl Escrow {
             settling_until_ms: now.mono_ms + SETTLING_MS,
             returning: BTreeMap::new(),
             prospect: PermitProspect::None,
+            is_suspended: false,
             unsent: Vec::new(),
             writing_since_ms: None,
             has_database: false,
@@ -193,6 +196,8 @@ impl Escrow {
         };
         escrow.transfers.reclaimed_s = escrow.shares.reclaimed_s;
         escrow.transfers.inherited = accounts;
+        escrow.shares.verify_if_last(&escrow.freed_shares);
+        escrow.update_suspension();
         escrow.apply_schedule();
         escrow
     }
@@ -247,7 +252,6 @@ impl Escrow {
             EscrowInput::Skewed(skewed) => {
                 self.shares.set_skewed(skewed);
                 self.transfers.set_idle(skewed);
-                self.counters.strict().suspend(skewed);
             }
             EscrowInput::Leaving => {
                 let outputs = self.transfers.leave(now);
@@ -320,6 +324,13 @@ impl Escrow {
     /// Records that the last `EscrowInput::Assignment` was read from the database after the start of the process.
     pub fn confirm_assignment(&mut self) {
         self.shares.confirm();
+        self.update_suspension();
+    }
+
+    /// Whether the node spends no permit until `confirm_assignment` is called or a peer reports its weights, because it
+    /// may have been removed while it did not run.
+    pub fn needs_verification(&self) -> bool {
+        !self.shares.is_verified()
     }
 
     /// Whether the node opens no further windows until `confirm_assignment` is called or most nodes agree with it.
@@ -414,7 +425,17 @@ impl Escrow {
         }
     }
 
+    fn update_suspension(&mut self) {
+        self.shares.verify_by_peers();
+        let is_suspended = self.shares.is_suspended();
+        if std::mem::replace(&mut self.is_suspended, is_suspended) != is_suspended {
+            self.counters.strict().suspend(is_suspended);
+        }
+    }
+
+    /// Passes to the counters whether requests may spend permits, and whether they should wait for one.
     fn update_prospect(&mut self, now: Now) {
+        self.update_suspension();
         let persisted = self.shares.persisted();
         let is_settled = match persisted.standalone {
             true => !persisted.history.is_unused,

@@ -52,6 +52,13 @@ pub struct PersistedShares {
     /// removed together with `saved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) accounts: Vec<SavedAccount>,
+    /// The nodes that any automatic weights have listed as gone, with their last terms. A restored database lacks the
+    /// later ones.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) gone: BTreeMap<String, u64>,
+    /// Whether the last process has stopped before a peer or the database had shown that its permits are still valid.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_unverified: bool,
 }
 
 /// What the processes on this disk have done, besides their promises.

@@ -34,7 +34,7 @@ pub struct StrictCondition {
     pub assigned: u32,
     /// The nodes that the weights list.
     pub listed: Vec<String>,
-    /// Whether the node opens no new window until it knows that it was not removed.
+    /// Whether the node spends no permit, or opens no new window, until it knows that it was not removed.
     pub is_unconfirmed: bool,
     pub has_disk_failed: bool,
 }
@@ -73,8 +73,9 @@ impl StrictCondition {
         let is_in_use = !self.periods.is_empty();
         let disk = "strict limits may refuse requests, and a crash loses their permits, until the files strict.json and \
                     leases can be written: check the space and the permissions of the prefix";
-        let unconfirmed = "strict limits refuse requests in new windows until this node reaches the database or most \
-                           nodes, because it may have been removed while it did not run";
+        let unconfirmed = "this node may have been removed while it did not run, so strict limits refuse all requests \
+                           until it reaches the database or a peer, and requests in new windows until it reaches the \
+                           database or most nodes";
         [
             (problem_codes::STRICT_WEIGHTS, self.of_weights(around, running)),
             (problem_codes::STRICT_DISK, self.has_disk_failed.then(|| disk.to_owned())),

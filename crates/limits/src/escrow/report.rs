@@ -75,7 +75,7 @@ impl Escrow {
             periods: self.transfers.history.families.keys().copied().collect(),
             assigned: if persisted.standalone { SHARE_PLACES } else { assignment.map_or(0, assigned) },
             listed: assignment.into_iter().flat_map(ShareAssignment::nodes).cloned().collect(),
-            is_unconfirmed: self.needs_confirmation(),
+            is_unconfirmed: self.needs_confirmation() || self.needs_verification(),
             has_disk_failed: self.has_disk_failed
                 || self.leases.as_ref().and_then(|leases| leases.outcome).is_some_and(|it| it != LeaseOutcome::Written),
         }

@@ -20,6 +20,8 @@ impl Escrow {
 
     /// Records that this process is a successor, to which the nodes that have shares will connect.
     pub fn expect_peers(&mut self, now: Now) {
+        self.shares.verify_successor();
+        self.update_suspension();
         for peer in self.shares.persisted().nodes.clone() {
             if peer != self.me && !self.relays.connected.contains_key(&peer) {
                 self.expect_return(&peer, now);

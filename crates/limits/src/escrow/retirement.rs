@@ -3,6 +3,8 @@
 //! A node that stops ends its term on its disk, and its `FreedShare` travels with its permits. The holder retires the
 //! node as soon as weights can be written. If the node is back before that, it gets its share back.
 
+use std::collections::BTreeMap;
+
 use crate::counter::strict::SavedPermits;
 use crate::escrow::Escrow;
 use crate::escrow::automatic::{Roster, StoreFreshness, WeightsChange, WeightsWriter};
@@ -38,6 +40,7 @@ impl Escrow {
             settled: self.shares.settled(),
             grown: settled.map(|(node, settled)| (node, settled.map(|settled| settled.version))).collect(),
             freed_shares: freed_shares.cloned().collect(),
+            gone: if self.has_database { self.shares.gone().clone() } else { BTreeMap::new() },
             reclaimed_s: self.shares.reclaimed_s,
             freshness: self.store_freshness(),
             roster,

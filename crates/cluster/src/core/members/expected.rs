@@ -47,6 +47,11 @@ impl Members {
         self.seeds.update(lookups, self.me.address.starts_with('['), &self.register, now_ms);
     }
 
+    /// Returns the number of seeds that any lookup has found an address for.
+    pub(crate) fn resolved_seed_count(&self) -> usize {
+        self.seeds.resolved_count()
+    }
+
     /// Returns the number of alive peers by which `Seeds` chooses its intervals. While a seed's address has no record, the
     /// peers are not sufficient, however many they are.
     pub fn peers_for_seeds(&self, now_ms: u64) -> usize {

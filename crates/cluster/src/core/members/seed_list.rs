@@ -60,6 +60,11 @@ impl SeedList {
         self.0.iter().flat_map(BTreeMap::keys).copied()
     }
 
+    /// Returns the number of seeds that any lookup has found an address for.
+    pub fn resolved_count(&self) -> usize {
+        self.0.iter().filter(|addresses| !addresses.is_empty()).count()
+    }
+
     /// Whether the last lookup had an address without a record.
     pub fn has_unknown(&self) -> bool {
         self.0.iter().flat_map(BTreeMap::values).any(|seed| seed.unknown_ms.is_some())

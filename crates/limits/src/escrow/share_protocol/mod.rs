@@ -5,6 +5,7 @@
 //! decision is written to the disk before it takes effect.
 
 mod promises;
+mod removals;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,6 +57,12 @@ pub struct ShareProtocol {
     skewed: bool,
     /// Whether it is known that no operator removed this node before the process started.
     is_confirmed: bool,
+    /// Whether the permits from the disk may be spent, because no reclaim is known to have replaced them (`removals`).
+    is_verified: bool,
+    /// `is_verified` of the previous process when it stopped.
+    was_verified: bool,
+    /// `PersistedShares::gone`. It is added to each write, so that `poll` need not copy and compare it.
+    gone: BTreeMap<String, u64>,
     /// Whether it is known that no other disk has had permits of the current windows.
     is_first_disk: bool,
     /// Whether the node leaves the weights.
@@ -91,7 +98,7 @@ struct LastContent {
 
 impl ShareProtocol {
     /// Creates the state at the start of the process from `PersistedShares::at_start`.
-    pub fn new(me: &str, incarnation: u64, state: PersistedShares, has_file: bool, now_s: u64) -> ShareProtocol {
+    pub fn new(me: &str, incarnation: u64, mut state: PersistedShares, has_file: bool, now_s: u64) -> ShareProtocol {
         ShareProtocol {
             me: me.to_owned(),
             incarnation,
@@ -101,6 +108,9 @@ impl ShareProtocol {
             has_file,
             has_saved_permits: state.saved.is_some(),
             is_confirmed: state.standalone || !state.history.is_automatic,
+            is_verified: state.standalone || !state.history.is_automatic,
+            was_verified: !std::mem::take(&mut state.is_unverified),
+            gone: std::mem::take(&mut state.gone),
             reclaimed_s: state.history.reclaimed_s.unwrap_or(0),
             persisted: PersistedShares { saved: None, ..state },
             pending: None,
@@ -134,6 +144,7 @@ impl ShareProtocol {
         self.end_discovery(now_s);
         self.initial_epoch.get_or_insert(assignment.version().epoch);
         if self.assignment.as_ref().is_none_or(|current| current.version() < assignment.version()) {
+            self.record_departures(assignment.automatic_weights());
             self.assignment = Some(assignment);
         }
     }
@@ -177,6 +188,7 @@ impl ShareProtocol {
     /// Records that the last assignment was read from the database after the start of the process.
     pub fn confirm(&mut self) {
         self.is_confirmed = true;
+        self.is_verified = true;
         self.has_read_database = true;
         self.was_unlisted |= self.assignment.as_ref().is_some_and(|it| it.is_automatic() && !it.has_share(&self.me));
     }
@@ -328,7 +340,7 @@ impl ShareProtocol {
         }
         next.prune(now_s);
         self.pending = Some(next.clone());
-        Some(next)
+        Some(PersistedShares { gone: self.gone.clone(), ..next })
     }
 
     /// Applies the content that was written.
@@ -398,7 +410,15 @@ impl ShareProtocol {
         self.pending = Some(next.clone());
         let Parcel { key_id, permits, freed_shares, found, .. } = parcel.clone();
         let saved = Some(Handoff { key_id, rights: permits });
-        Some(PersistedShares { saved, freed_shares, found, accounts: accounts.clone(), ..next })
+        Some(PersistedShares {
+            saved,
+            freed_shares,
+            found,
+            accounts: accounts.clone(),
+            gone: self.gone.clone(),
+            is_unverified: !self.is_verified,
+            ..next
+        })
     }
 
     /// Records that there was no assignment within `DISCOVERY_S` after the start, so that any later one is new.

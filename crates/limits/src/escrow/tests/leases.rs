@@ -39,8 +39,14 @@ impl Leased {
         (self.node.disk.clone(), self.file.clone())
     }
 
+    /// Returns the next process, to which a peer has reported the same weights.
     fn after_crash(&self) -> Self {
-        Self::start(&self.node.escrow.me, self.node.escrow.shares.persisted().standalone, self.files(), self.ms + 1_000)
+        let persisted = self.node.escrow.shares.persisted();
+        let mut next = Self::start(&self.node.escrow.me, persisted.standalone, self.files(), self.ms + 1_000);
+        if let Some(promise) = persisted.promised {
+            next.node.escrow.on(EscrowInput::Promise { peer: "peer".to_owned(), promise }, at(next.ms));
+        }
+        next
     }
 
     /// Performs all writes, and returns the frames to send.

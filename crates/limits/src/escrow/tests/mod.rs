@@ -1,5 +1,6 @@
 mod changes;
 mod leases;
+mod removals;
 
 use std::collections::BTreeMap;
 
@@ -580,7 +581,8 @@ fn the_sample_of_saved_permits_is_read_whole() {
     let key_id = format!("\"key_id\":{}", key_id(&node("a", 1, None, 0, false).counters));
     let sample = include_str!("../../../../../tests/releases/strict-1.json").replace("\"key_id\":0", &key_id);
     assert_eq!(PersistedShares::from_text(&sample).map(|file| file.to_text()).as_deref(), Some(sample.trim()));
-    let a = node("a", 2, Some(&sample), 1_000, false);
+    let mut a = node("a", 2, Some(&sample), 1_000, false);
+    a.escrow.confirm_assignment();
     let admitted = [Period::Minute, Period::Day, Period::Year].map(|period| a.admit_per(period, 100, 1_000, 200));
     assert_eq!(admitted, [0, 40, 75]);
 }
@@ -591,6 +593,7 @@ fn the_sample_with_accounts_completes_its_transfers_once() {
     let sample = include_str!("../../../../../tests/releases/strict-1-accounts.json").replace("\"key_id\":0", &key_id);
     assert_eq!(PersistedShares::from_text(&sample).map(|file| file.to_text()).as_deref(), Some(sample.trim()));
     let mut a = node("a", 2, Some(&sample), 1_000, false);
+    a.escrow.confirm_assignment();
 
     let repeated = a.escrow.on(EscrowInput::Connected { peer: "b".to_owned(), incarnation: 7 }, at(1_000));
     let [EscrowOutput::Send { frame: Frame::RightsGrant(given), .. }] = &repeated[..] else { panic!("{repeated:?}") };

@@ -1,0 +1,68 @@
+//! Keeps departures and removals in effect when a node or the database returns with an older state.
+//!
+//! While a node does not run, an operator may remove it and reclaim its permits. Its disk shows neither. So a process
+//! spends no permit until it is *verified*: it has the latest weights of the database, or of at least one peer. These
+//! weights cancel its permits if there was a reclaim.
+
+use std::collections::BTreeMap;
+
+use crate::escrow::handoff::FreedShare;
+use crate::escrow::share_protocol::ShareProtocol;
+use crate::escrow::weights::{AutomaticWeights, NODES_MAX};
+
+impl ShareProtocol {
+    /// Verifies a starting process if its disk is that of the only node, or of the last one that ran: it has the freed
+    /// shares of all others. Such a node has no peer to wait for, and has to serve while the database is away.
+    pub(in crate::escrow) fn verify_if_last(&mut self, freed_shares: &[FreedShare]) {
+        let has_left = |node: &String| freed_shares.iter().any(|freed| freed.node_id == *node);
+        self.is_verified |= self.persisted.nodes.iter().all(|node| *node == self.me || has_left(node));
+    }
+
+    /// Verifies the successor of a verified process. The node has run without a pause, so it cannot have been removed.
+    pub fn verify_successor(&mut self) {
+        self.is_verified |= self.was_verified;
+    }
+
+    /// Verifies the process once a peer has reported its weights, unless a peer has later ones than this node.
+    pub fn verify_by_peers(&mut self) {
+        if self.is_verified {
+            return;
+        }
+
+        // A peer that has restarted with a new term sends no promise, but still reports the weights that were settled.
+        let reported = self.promises.values().chain(&self.settled_by_report).map(|promise| promise.version).max();
+        let promised = self.persisted.promised.map(|promise| promise.version);
+        let known = self.assignment.as_ref().map(|assignment| assignment.version()).max(promised);
+        self.is_verified = reported.is_some() && reported <= known;
+    }
+
+    pub fn is_verified(&self) -> bool {
+        self.is_verified
+    }
+
+    /// Whether the node refuses all requests under strict limits.
+    pub fn is_suspended(&self) -> bool {
+        self.skewed || !self.is_verified
+    }
+
+    /// Returns the nodes that any weights have listed as gone, with their last terms.
+    pub fn gone(&self) -> &BTreeMap<String, u64> {
+        &self.gone
+    }
+
+    /// Adds the nodes that these weights list as gone, and drops those that have returned with a later term.
+    pub(super) fn record_departures(&mut self, weights: &AutomaticWeights) {
+        for (node, term) in &weights.gone {
+            let known = self.gone.entry(node.clone()).or_default();
+            *known = (*known).max(*term);
+        }
+        self.gone.retain(|node, term| weights.nodes.get(node).is_none_or(|listed| listed <= term));
+
+        // As in the weights, the oldest terms are dropped first.
+        while self.gone.len() > NODES_MAX
+            && let Some(oldest) = self.gone.iter().min_by_key(|(_, term)| **term).map(|(node, _)| node.clone())
+        {
+            self.gone.remove(&oldest);
+        }
+    }
+}
