@@ -76,7 +76,7 @@ fn nodes_reload_stop_and_start_while_the_database_hangs_and_lose_nothing() {
 fn a_reload_refuses_a_wrong_address_while_the_database_hangs() {
     let database = Server::shared().create_database();
     let link = TcpRelay::to(database.options().port);
-    let mut node = Node::new(patient_settings(&database, &link));
+    let node = Node::new(patient_settings(&database, &link));
     node.import(&configuration(&node, 1));
     let mut node = node.into_ready();
 
