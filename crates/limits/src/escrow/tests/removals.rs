@@ -6,13 +6,13 @@ use crate::escrow::tests::{at, automatic_pair, node, roster};
 
 #[test]
 fn a_successor_spends_at_once_only_if_its_predecessor_could() {
-    let (_, mut b, _) = automatic_pair();
+    let (_, b, _) = automatic_pair();
     let disk = b.stop(0);
     let mut successor = node("b", 2, disk.as_deref(), 1_000, false);
     successor.escrow.expect_peers(at(1_000));
     assert_eq!(successor.day(1_000, 1), 1);
 
-    let mut restarted = node("b", 2, disk.as_deref(), 1_000, false);
+    let restarted = node("b", 2, disk.as_deref(), 1_000, false);
     assert_eq!(restarted.day(1_000, 1), 0);
     let mut successor = node("b", 3, restarted.stop(1_000).as_deref(), 2_000, false);
     successor.escrow.expect_peers(at(2_000));
