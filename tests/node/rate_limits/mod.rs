@@ -18,6 +18,7 @@ mod periods;
 mod prices;
 mod quotas;
 mod repairs;
+mod returning;
 mod served;
 mod starting;
 mod statements;

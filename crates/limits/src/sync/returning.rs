@@ -11,8 +11,7 @@
 //! 3. When a peer asks, this node gives up what it has not used of its cap or its quota, and reports its count. So the
 //!    peer takes no room that this node is still using.
 //!
-//! Not an even part of the limit for each node: the wait would then come after that part, often too late for a window of
-//! a second. A client that keeps sending in spite of refusals does not pause, and is left to the forecast.
+//! A client that keeps sending in spite of refusals does not pause, and is left to the forecast.
 
 use crate::counter::{AnyWindow, guest_cap};
 use crate::sync::conditions::Conditions;
@@ -20,7 +19,7 @@ use crate::sync::conditions::Conditions;
 /// Time in ms without a hit that counts as a pause: the shortest `Retry-After`, less the time to read a hit.
 const PAUSE_MS: u64 = 900;
 /// Time in ms after the end of the used-up window for which the nodes ask first. `Retry-After` is rounded up to seconds,
-/// and under a limit per second a client is not refused in every window. Afterwards the forecast has a demand again.
+/// and a client may return a little later still. Afterwards the forecast has a demand again.
 const ASKING_MS: u64 = 5_000;
 
 /// What one node remembers about a client that is refused on several nodes. Times are cluster time in ms.

@@ -311,9 +311,11 @@ impl SharedCounter {
         self.role = self.home.update([own].into_iter().chain(self.slots.iter().map(of_slot)), self.limit, conditions);
     }
 
-    /// Updates the expected return of the client. A sliding window needs none, because it gains room gradually (`pace`).
+    /// Updates the expected return of the client.
     pub fn update_return(&mut self, conditions: &Conditions) {
-        if self.window.period.is_sliding() {
+        // A sliding window gains its room gradually (`pace`). A window of a second begins with even parts anyway
+        // (`BurstCap`), and would often end before the quota rounds have given out its room.
+        if self.window.period.is_sliding() || self.window.period.length_s() == 1 {
             return;
         }
         let used = WindowUse {

@@ -178,6 +178,8 @@ pub fn returning() -> Vec<ClientScenario> {
         (3, 3, rule(Shared, 30, Period::Minute), 6),
         (3, 3, rule(quota, 30, Period::Minute), 6),
     ] {
+        // `Retry-After: 1` reaches beyond the start of the next second, so the threads miss a part of such windows.
+        let served_min = Some(if rule.period.length_s() == 1 { 80 } else { 85 });
         for turnaround_ms in [1, 10] {
             rows.push(ClientScenario {
                 name: name("returning", nodes, rule, &format!("x{count}-{turnaround_ms}ms")),
@@ -185,7 +187,7 @@ pub fn returning() -> Vec<ClientScenario> {
                 rule,
                 behaviour: Behaviour::Threads { count, route: InTurn, windows, turnaround_ms },
                 warm_up_ms: 2 * rule.window_ms(),
-                bounds: ClientBounds { served_min: Some(85), served_max: Some(110), ..ClientBounds::default() },
+                bounds: ClientBounds { served_min, served_max: Some(110), ..ClientBounds::default() },
             });
         }
     }
