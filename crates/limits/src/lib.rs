@@ -34,6 +34,52 @@
 //! `counter`, and the parts of `in_flight` and `usage` that requests touch, are compiled in `tidegate-counters`, so that no
 //! plugin depends on the protocols.
 //!
+//! # Nouns
+//!
+//! | noun | meaning |
+//! |---|---|
+//! | subject | Whom a limit counts: a keyed hash of the limit's scope and of an identifier, such as a consumer's id |
+//! | counter | The counts of one subject in the windows of one period, such as a minute |
+//! | family | All counters whose subjects have the same scope: a plugin's route and service, or its namespace |
+//! | hit | A client's request, as a counter sees it |
+//! | hold | Units that a request occupies in a counter until its price is known; then they are counted or freed |
+//! | cold, hot | A cold counter is sent to peers every few seconds; a hot one nears its limit, and is sent at once |
+//! | forecast | An estimate of the hits that peers have admitted since their last reports |
+//! | home | The only node at which a client sends bursts; that node may admit the whole limit without waiting |
+//! | feed | A set of changed counters, which `sync` or `checkpoint` reads instead of the whole table |
+//! | checkpoint | The totals of all processes in windows of an hour or longer, as they are stored and compared |
+//! | part | In `usage`, the usage of one process on one day; in `in_flight`, one message of a stream |
+//! | anchor | What a consumer's billing periods start from: its `created_at`, or its tag `billing-day` |
+//! | permit | The right to admit one request in one window of a strict limit; only one process has it at a time |
+//! | share | A node's fraction of every strict limit: an interval on a cycle of 2^20 *places* |
+//! | weights | The stored entity from which all nodes compute the shares |
+//! | term | The number of a node's membership in the weights; it grows with a new disk, and when the node rejoins |
+//! | span | In `escrow`, a range of window starts in which no share changes; in `usage`, a range of days |
+//! | account | The permits that a process has given to and received from each peer, for one window of one counter |
+//! | lease | The permits that a process may spend before its next write to the disk; a crash loses them |
+//! | parcel | Shares and permits that move in one piece to a peer or to the database, as when a node stops |
+//!
+//! # Which plugin calls what
+//!
+//! The calls are methods of `Counters`. Those that decide are in `counter::decision`, apart from `hit_any`.
+//!
+//! | plugin | is decided by | is counted by |
+//! |---|---|---|
+//! | `rate-limiting` | `decide_rate` | that call; or `CountHold::settle`, if a later plugin may refuse the request |
+//! | `rate-limiting-advanced` | `decide_rate` | the same, but with `count_statuses` only at the response |
+//! | its throttling queue | `decide_slot` | a `HeldSlot`, while the request waits |
+//! | `connection-limiting` | `decide_slot`, then `decide_rate` | a `HeldSlot` while open; then as `rate-limiting` |
+//! | `concurrency-limiting` | `decide_slot` | a `HeldSlot`, until the request ends |
+//! | `response-ratelimiting` | the plugin, from `read_usage` | `charge`, with the units in the response's header |
+//! | `quota` | `decide_quota` | the plugin's `Bill`, which settles the `QuotaHold` and the usage at one price |
+//! | `metering` | nothing: it never refuses | the same `Bill`, in the usage only |
+//! | AI budgets | `decide_budgets` | `Reservation::settle`, with the tokens or the cost, when the call ends |
+//! | Lua's `tidegate.counters` | `hit_any`; while draining, `decide_rate` | that call; its method `add` calls `charge` |
+//!
+//! After a zero-downtime restart, the new process owns the counts and permits, so the draining process forwards each
+//! call of `counter::decision` to it and waits for the answer. The holds of admitted requests stay in the draining
+//! process, which reports them and its later counts to the new one.
+//!
 //! # One request
 //!
 //! Ann has a quota of 1,000 requests a day, and her request arrives in Frankfurt.
