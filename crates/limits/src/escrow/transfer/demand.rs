@@ -1,4 +1,4 @@
-//! Demand for one strict counter at this node: how many hits per ms arrive.
+//! Demand for one strict counter at this node: a moving average of the *hits*, the clients' requests, per ms.
 
 use crate::counter::AnyPeriod;
 use crate::counter::strict::WindowPermits;
@@ -29,7 +29,7 @@ impl Demand {
         self.per_ms
     }
 
-    /// Reports no demand until the next hit.
+    /// Makes `update` return 0 until the counter is hit again.
     pub fn pause(&mut self, permits: &WindowPermits<AnyPeriod>) {
         self.paused_at = Some(permits.admitted + permits.refused);
     }
@@ -61,8 +61,8 @@ impl Demand {
     }
 }
 
-/// Returns how many of `spare` unspent permits this node would give to a peer if it needs `need` itself: the rest, or
-/// half if that is more. `StrictCounters::give` does the same.
+/// Returns how many of its `spare` unspent permits this node would give to a peer: all beyond its own `need`, but at
+/// least half, rounded down. `StrictCounters::give` follows the same rule.
 pub fn available(spare: u64, need: u64) -> u64 {
     spare - need.min(spare.div_ceil(2))
 }

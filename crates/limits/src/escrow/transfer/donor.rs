@@ -1,4 +1,8 @@
 //! Gives permits to peers: in answer to their requests, and later for the part that this node could not give at once.
+//!
+//! A *hit* is a client's request. If a peer needs more permits for its waiting hits than this node can give, the
+//! remainder is kept as a *backorder*. An *offer* is a grant without new permits, which reports that this node has
+//! spare permits again.
 
 use tidegate_proto::frame::{RightsRequest, extension};
 
@@ -11,8 +15,8 @@ use crate::escrow::transfer::{
 };
 use crate::process::Now;
 
-/// Time in ms for which a backorder is kept: the default wait of a request. Afterwards the peer only gets an offer, so
-/// that no permits are sent to a node that has crashed.
+/// Time in ms for which the unfilled part of a peer's request is kept; a client's request waits this long by default.
+/// Afterwards the peer is only notified of spare permits, so that none are sent to a node that has crashed.
 const BACKORDER_MS: u64 = 1_000;
 
 impl PermitTransfers {
@@ -37,7 +41,8 @@ impl PermitTransfers {
         }
     }
 
-    /// Returns grants of the permits that no hit here waits for to the peers with backorders, the oldest first.
+    /// Returns grants for the peers' unfilled requests, the oldest first. Permits that this node's own waiting hits
+    /// need are not given.
     pub(super) fn fill_backorders(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         let Some(account) = self.accounts.get_mut(&id) else { return Vec::new() };
         let backorders = std::mem::take(&mut account.backorders);
@@ -66,7 +71,8 @@ impl PermitTransfers {
         grants
     }
 
-    /// Returns the grant for a valid request. Without one, the peer repeats the request later.
+    /// Returns the grant that answers a valid request. With `None` no answer is sent, and the peer repeats the request
+    /// after its timeout.
     fn answer_request(&mut self, id: AccountId, peer: &str, request: &RightsRequest, now: Now) -> Option<EscrowOutput> {
         let limit = self.apply_limit(id, request)?;
 
@@ -95,12 +101,15 @@ impl PermitTransfers {
             account.denied.remove(peer);
         }
         if donation.spare == 0 {
-            // The next permit is news to the peer, so its offer is due at once.
+            // This node has no permits left. When it gets one, it offers it to the peer at once, without the usual
+            // interval.
             account.offer_after_ms = 0;
         }
 
         if spare == 0 && now.mono_ms < self.in_transit_until_ms && id.1.period.is_lasting() {
-            // The peer asks again, or gets an offer from the receiver of the rebalance.
+            // Shares that this node has sent away are still in transit, so a report of 0 spare permits could make the
+            // peer refuse hits too early. Report 1, or nothing: the peer then asks again, or gets an offer from the
+            // node that receives the shares.
             return (donation.given > 0).then(|| self.grant(id, peer, request.incarnation, total, 1, limit));
         }
         Some(self.grant(id, peer, request.incarnation, total, spare, limit))
@@ -108,19 +117,21 @@ impl PermitTransfers {
 
     /// Returns the number of unspent permits for which no hit at this node waits.
     ///
-    /// A node that has too few for its reservations and `yields` gives them all. Otherwise several nodes could each hold
-    /// a part of the last reservation that the limit has room for.
+    /// With `yields`, a node that has too few permits for its waiting reservations (hits that need many permits)
+    /// returns all unspent ones. Without this tie-break, several nodes could each hold a part of the last reservation
+    /// that the limit has room for.
     fn surplus(&self, (key, window): AccountId, yields: bool) -> u64 {
         let strict = self.counters.strict();
-        // In this order, a hit that takes its permit between the two readings is subtracted at least once.
+        // `waiting` is read before `spare`, so that a hit that takes its permit in between is subtracted at least once.
         let waiting = strict.waiting(key, window.period);
         let spare = strict.rights(key, window).map_or(0, |permits| permits.spare());
         let gives_all = yields && strict.awaited(key, window.period).is_some();
         spare.checked_sub(waiting).unwrap_or(if gives_all { spare } else { 0 })
     }
 
-    /// Gives a process at most `most` permits towards its `wanted_total`, and keeps `need` as `StrictCounters::give`
-    /// does. Returns the total that the process has been given, and this donation.
+    /// Subtracts up to `most` permits for a peer's process, so that its total approaches `wanted_total`. This node
+    /// keeps `need` permits, or half of its unspent ones if that is less. Returns the new total given to the process,
+    /// and the numbers of this donation.
     pub(super) fn give(
         &mut self,
         id: AccountId,

@@ -1,4 +1,5 @@
-//! The family of the counter in a `RightsRequest` frame.
+//! The extension of a `RightsRequest` that names the counter's *family*: a hash of the scope of its limit. The receiver
+//! records the family on its disk before it gives permits.
 
 use tidegate_proto::frame::{RightsRequest, extension};
 

@@ -1,4 +1,4 @@
-//! The fields that all frames of a transfer have.
+//! Builds grants, and builds and checks the extensions that all requests and grants have.
 
 use tidegate_proto::frame::{Extensions, Frame, RightsGrant, extension};
 
@@ -6,9 +6,10 @@ use crate::counter::AnyWindow;
 use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::{AccountId, PermitTransfers, key_id, limit_field, period_field, spent_field};
 
-/// Extension numbers in both frames, each of 8 bytes little-endian: the sender's `key_id`, and in long windows the latest
-/// reclaim that it has applied.
+/// Extension number, in requests and grants, of the sender's `key_id`, 8 bytes little-endian.
 pub(super) const KEY_ID: u16 = 3;
+/// Extension number, in requests and grants, of the Unix time of the sender's latest reclaim, 8 bytes little-endian. It
+/// is sent only for windows of an hour or longer.
 const RECLAIMED: u16 = 7;
 
 impl PermitTransfers {
@@ -42,7 +43,8 @@ impl PermitTransfers {
         }
     }
 
-    /// Returns the extensions of every frame about a window.
+    /// Returns the extensions that every request and grant for `window` has: its period, the `key_id` and the latest
+    /// reclaim.
     pub(super) fn extensions(&self, window: AnyWindow) -> Extensions {
         let key_id = (KEY_ID, key_id(&self.counters).to_le_bytes().to_vec());
         let reclaimed = window.period.is_lasting().then(|| (RECLAIMED, self.reclaimed_s.to_le_bytes().to_vec()));

@@ -76,7 +76,8 @@ impl PermitTransfers {
         Some(self.grant(id, &receiver, incarnation, total, 0, limit))
     }
 
-    /// Opens the window of a grant that contains the limit, if this node does not have the counter yet.
+    /// Opens the window that a grant names, with the limit in the grant, unless it is open. A stopping peer sends
+    /// permits unasked, also for counters that this node does not have yet.
     pub fn open_for_grant(&mut self, peer: &str, grant: &RightsGrant, id: AccountId) {
         if let Some(limit) = limit_in(grant)
             && self.peers.contains_key(peer)

@@ -1,4 +1,7 @@
-//! The inquiry about a peer's debt after a lowering, and its answer, as extensions of `RightsRequest` and `RightsGrant`.
+//! Encodes inquiries and their answers as extensions of `RightsRequest` and `RightsGrant`.
+//!
+//! After a limit was lowered, a node that has spent or given more than its new share has a *debt*. An *inquiry* asks a
+//! peer whether it has one (`settlement`).
 
 use std::collections::BTreeMap;
 
@@ -12,28 +15,28 @@ use crate::escrow::transfer::family_field::family_in;
 /// Extension number of an inquiry in `RightsRequest::extensions`, and of its answer in `RightsGrant::extensions`.
 const INQUIRY: u16 = 6;
 
-/// The inquiries of this node about one window.
+/// Which peers still have to confirm that they have not overspent the lowered limit of one window.
 #[derive(Default)]
 pub(super) struct Inquiries {
-    /// `Lowering::at_ms`.
+    /// Time at which the limit was lowered (`Lowering::at_ms`). Answers about another lowering are ignored.
     pub lowered_ms: u64,
     /// Time of the next inquiry by peer; `None` if the peer has no debt.
     pub due_ms: BTreeMap<String, Option<u64>>,
 }
 
-/// The answer to an inquiry; the number is sent.
+/// A peer's answer to whether it has overspent a lowered limit. The discriminant is the value on the wire.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DebtAnswer {
     NoDebt = 0,
-    /// The peer has requested permits for its debt.
+    /// The peer has overspent, and is requesting permits to cover that debt.
     Collecting = 1,
-    /// No node has permits for the debt.
+    /// The peer has overspent, and no node has permits left to cover that debt.
     Insolvent = 2,
-    /// The configuration of the peer lacks the limit, which may still arrive.
+    /// The peer's configuration does not have the lowered limit yet.
     OtherLimit = 3,
 }
 
-/// Returns the lowering that a request inquires about, if it is an inquiry.
+/// Returns the lowered limit that a request asks about; `None` if the request is not an inquiry.
 pub(super) fn inquiry_in(request: &RightsRequest, period: AnyPeriod) -> Option<Lowering> {
     let (at_ms, rest) = extension(&request.extensions, INQUIRY)?.split_first_chunk()?;
     let (limit, plugin) = rest.split_first_chunk()?;

@@ -1,13 +1,15 @@
-//! Keeps all permits of a window within reach while its limit changes, and nodes have different values of it.
+//! Keeps all permits of a window usable while a changed limit has reached only some nodes. Requests for permits and
+//! grants both carry their sender's limit.
 //!
-//! - A request raises the limit of the peer's window, but lowers it no further than the peer's own configuration does.
-//!   The sender may itself have its limit from a peer. If that were applied, nodes could pass an outdated limit, and the
-//!   debts under it, to each other for ever.
-//! - A report of no spare permits holds up to the limit in its grant. A node whose limit is higher asks again.
-//! - A node whose limit falls below that of such a report cannot see which permits it has under the higher one. So it
-//!   offers one permit (`watch`), and the peer asks again with its own limit.
-//! - After a raise, a node neither collects nor keeps permits for its earlier hits until the next one arrives. Permits
-//!   on their way to it would be missed by a peer that has requests now.
+//! - A request can raise the limit of the receiver's window, but cannot lower it below the receiver's configured limit.
+//!   The sender may itself have its limit from a peer, so nodes could otherwise pass an outdated low limit, and the
+//!   debts that it causes, to each other for ever.
+//! - A grant that reports no spare permits is valid only for limits up to the one that it carries. A node whose limit
+//!   is higher asks again.
+//! - If a node has reported no spare permits and its limit then falls, it cannot tell whether it would still have
+//!   permits under the higher limit. So it offers one permit (`watch`), and the peer asks again with its own limit.
+//! - After a raise, a node counts its demand as 0 until its next client request. Otherwise it would collect permits for
+//!   past traffic, and a peer that has traffic now would miss them while they are in transit.
 
 use tidegate_proto::frame::{RightsGrant, RightsRequest};
 
@@ -17,7 +19,8 @@ use crate::escrow::transfer::{Account, AccountId, PermitTransfers};
 
 impl PermitTransfers {
     /// Opens the window of a request unless it is open, and returns the limit under which the request is answered.
-    /// `None` if the window may not be opened, or the limit of the request is above its ceiling.
+    /// `None` if the window may not be opened, or the request's limit exceeds the cap that a recent lowering has set
+    /// (`Account::ceiling`).
     pub(super) fn apply_limit(&mut self, id: AccountId, request: &RightsRequest) -> Option<u64> {
         let (key, window) = id;
         let strict = self.counters.strict();
@@ -31,7 +34,8 @@ impl PermitTransfers {
         Some(limit)
     }
 
-    /// If the limit of a window was raised, drops what is known about the permits of peers, and offers this node's.
+    /// Checks whether the window's limit was raised since the last call. If so, discards the peers' reports of spare
+    /// permits, which are now too low, and schedules offers of this node's new permits.
     pub(super) fn notice_raise(&mut self, id: AccountId) {
         let Some(account) = self.accounts.get_mut(&id) else { return };
         let Some(permits) = self.counters.strict().rights(id.0, id.1) else { return };
@@ -49,7 +53,8 @@ impl PermitTransfers {
 }
 
 impl Account {
-    /// Whether a grant reports no spare permits under a lower limit than that of this window.
+    /// Whether a grant's report of no spare permits must be ignored, because its sender had a lower limit than this
+    /// node has.
     pub(super) fn is_outdated(&self, grant: &RightsGrant) -> bool {
         grant.spare == 0 && limit_in(grant).is_some_and(|limit| limit < self.limit)
     }

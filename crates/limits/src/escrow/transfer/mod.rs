@@ -1,4 +1,5 @@
-//! Transfers of permits between this process and its peers.
+//! Transfers of permits between this process and its peers. A *hit* is a client's request; a *request* is a frame that
+//! asks a peer for permits, and a *grant* answers it. An *account* tracks these for one window of one counter.
 //!
 //! 1. A node requests permits before it runs out: when its unspent permits last for less than `LOW_ROUND_TRIPS` round
 //!    trips, it requests enough for `REQUEST_ROUND_TRIPS`. The request goes to the peer that reported most spare
@@ -7,8 +8,8 @@
 //! 3. A peer without spare permits grants none, and remembers the node. Once it has spare permits, it sends a grant
 //!    that offers them. So a used-up limit costs a few requests per pair of nodes and window, and permits do not stay
 //!    with a node that has no traffic.
-//! 4. For hits that wait, several peers are asked at once (`waiting`). They give all that their own hits do not wait for,
-//!    and the rest as soon as they get it (`donor`).
+//! 4. For hits that wait, several peers are asked at once (`waiting`). Each gives the permits that its own waiting hits
+//!    do not need, and sends the remainder as soon as it gets more (`donor`).
 //! 5. Both frames contain the limit, so a raised limit also adds permits on nodes without traffic (`limit_change`).
 //!    `settlement` handles lowered limits.
 //! 6. A reservation is a hit that needs many permits on one node (`waiting`). The frames are the same.
@@ -65,29 +66,30 @@ const REQUEST_TIMEOUT_MS: u64 = 200;
 const SKIP_MS: u64 = 1_000;
 /// A request asks for at least the limit divided by this, so that permits do not move one by one.
 const REQUEST_MIN_DIVISOR: u64 = 256;
-/// Unit, in ms, of the intervals at which watched accounts are checked (a quarter of it) and at which spare permits are
-/// offered again to peers whose request was denied (five times as long).
+/// Base interval in ms of offers. Accounts in `watched` are checked every quarter of it, and an offer of spare permits
+/// to a peer whose request was denied is repeated after five times this interval.
 const OFFER_MS: u64 = 200;
 /// Round trip in ms that is assumed until one was measured.
 const RTT_MS: f64 = 50.0;
 /// Time in seconds for which an account is kept after the end of its window. Later grants are ignored.
 const GRACE_S: u64 = 10;
-/// Extension number in `RightsRequest::extensions`, without bytes: hits wait for the answer.
+/// Number of an empty extension of `RightsRequest`. It flags that clients' requests are waiting for the permits.
 const WAITING: u16 = 2;
-/// Extension number in `RightsRequest::extensions`, without bytes: the permits are for a debt.
+/// Number of an empty extension of `RightsRequest`. It flags that the sender has overspent a lowered limit.
 const DEBT: u16 = 5;
 
 /// Key of a counter, and one of its windows.
 type AccountId = (u64, AnyWindow);
 
-/// All transfers of this process.
+/// The state machine that requests permits from peers and grants permits to them.
 pub struct PermitTransfers {
     /// Node id of this process, and its incarnation, which is greater after each restart.
     me: String,
     pub(super) incarnation: u64,
-    /// The latest reclaim that this node has applied.
+    /// Unix time of the latest reclaim of lost permits that this node has applied; 0 if there was none.
     pub(super) reclaimed_s: u64,
-    /// Until this time a rebalance of this node may be on its way, so a counter without permits is not used up.
+    /// Time until which shares that this node sends to a peer may be in transit. Their permits may still turn up, so no
+    /// counter of an hour or longer is marked as exhausted before.
     pub(super) in_transit_until_ms: u64,
     counters: Arc<Counters>,
     pub(super) history: LimitHistory,
@@ -95,9 +97,9 @@ pub struct PermitTransfers {
     accounts: BTreeMap<AccountId, Account>,
     /// The accounts of earlier processes of this node, the latest first.
     pub(super) inherited: Vec<SavedAccount>,
-    /// Number of requests and donations so far.
+    /// Number of requests sent and of grants with permits so far. It orders the accounts by their last use.
     exchanges: u64,
-    /// By class of periods: end in Unix seconds of the latest window whose accounts were removed.
+    /// For each `AnyPeriod::class`, the end in Unix seconds of the latest window whose accounts were removed.
     expired_until_s: [u64; 6],
     /// Accounts that need regular checks: with unanswered requests, or with peers to offer permits to.
     watched: BTreeSet<AccountId>,
@@ -127,7 +129,7 @@ pub struct TransferStats {
 struct Peer {
     incarnation: u64,
     rtt_ms: f64,
-    /// Whether the peer shuts down, so that it gets no handover.
+    /// Whether the peer is shutting down. If this node shuts down too, it leaves no permits to that peer.
     is_stopping: bool,
 }
 
@@ -139,7 +141,7 @@ struct Account {
     given: BTreeMap<(String, u64), u64>,
     /// Permits received since the start of the window, by process.
     received: BTreeMap<(String, u64), u64>,
-    /// `PermitTransfers::exchanges` after the last request or donation; 0 if there was none.
+    /// `PermitTransfers::exchanges` when this account last requested or gave permits; 0 if it never has.
     last_exchange: u64,
     /// Unanswered requests: (peer, time of the request).
     requests: Vec<(String, u64)>,
@@ -147,13 +149,13 @@ struct Account {
     spare: BTreeMap<String, u64>,
     /// Peers that did not answer, and the time until which they get no request.
     skipped: BTreeMap<String, u64>,
-    /// Spent permits that peers reported last.
+    /// By peer: the number of permits that it has spent, as of its last grant.
     spent: BTreeMap<String, u64>,
     /// The `wanted_total` of the last request to each peer, if that was an order: a request for waiting hits.
     ordered: BTreeMap<String, u64>,
-    /// The orders of peers that this node has not filled, the oldest first; at most one per peer.
+    /// Peers' requests for waiting hits that this node could not fill yet, the oldest first; at most one per peer.
     backorders: Vec<Backorder>,
-    /// Time from which the counter is exhausted. Set while permits are lacking and all peers report none.
+    /// Time from which hits are refused without a wait. Set while permits are lacking and all peers report none.
     exhausted_ms: Option<u64>,
     /// Peers to which this node has reported that it has no permits to spare.
     denied: BTreeMap<String, Denial>,
@@ -161,21 +163,21 @@ struct Account {
     offer_after_ms: u64,
     /// Number of offers since the last denial.
     offers: u8,
-    /// The limit of the window when it was last looked at.
+    /// The limit of the window at the last `notice_raise`, which detects a raise by comparing with it.
     limit: u64,
     inquiries: Inquiries,
-    /// The highest limit that the window may get, and the time until which that holds.
+    /// After a lowering: the highest limit that the window accepts, and the time in ms at which this cap ends.
     ceiling: Option<(u64, u64)>,
 }
 
-/// The numbers in the last grant that reported no spare permits to a peer.
+/// This node's limit and spent permits, as it last reported them to a peer for which it had no spare permits.
 #[derive(Clone, Copy)]
 struct Denial {
     limit: u64,
     spent: u64,
 }
 
-/// An order of a peer for more permits than this node had.
+/// A peer's request for waiting hits that this node could not fill. It is filled if permits arrive by `until_ms`.
 struct Backorder {
     peer: String,
     wanted_total: u64,
@@ -195,7 +197,7 @@ impl Account {
         !self.requests.is_empty() || !self.skipped.is_empty()
     }
 
-    /// Whether a denial may be outdated: this node may have permits now, or has spent further ones.
+    /// Whether a peer in `denied` needs an update: this node now has spare permits, a lower limit, or has spent more.
     fn has_outdated_denials(&self, permits: &WindowPermits<AnyPeriod>) -> bool {
         let is_outdated = |denial: &Denial| permits.limit < denial.limit || denial.spent < permits.admitted;
         self.denied.values().any(|denial| permits.spare() > 0 || is_outdated(denial))
@@ -219,7 +221,7 @@ impl Account {
         self.received.get(&(peer.to_owned(), incarnation)).copied().unwrap_or(0)
     }
 
-    /// Lets hits wait again, because permits may be within reach.
+    /// Clears the counter's exhausted mark, so that hits without a permit wait for one again instead of being refused.
     fn end_exhaustion(&mut self, (key, window): AccountId, counters: &Counters) {
         self.exhausted_ms = None;
         counters.strict().set_exhausted(key, window, false);
@@ -276,7 +278,8 @@ impl PermitTransfers {
         !self.peers.is_empty()
     }
 
-    /// Records that this node's shares have changed, and probably those of its peers.
+    /// Clears the open orders and the exhausted marks, because this node's shares have changed, and probably its
+    /// peers'.
     pub fn shares_changed(&mut self) {
         for (id, account) in &mut self.accounts {
             account.ordered.clear();
@@ -392,8 +395,8 @@ impl PermitTransfers {
         })
     }
 
-    /// Returns the permits of an account that were given to these processes or to other peers that still run, less
-    /// those that were received from these processes.
+    /// Returns the net number of permits that this process has given away in an account: those given to `processes` or
+    /// to other connected peers, minus those received from `processes`.
     pub fn lent(&self, id: AccountId, processes: &BTreeMap<String, u64>) -> i64 {
         let Some(account) = self.accounts.get(&id) else { return 0 };
         let is_named = |(node, incarnation): &(String, u64)| processes.get(node) == Some(incarnation);
@@ -413,8 +416,8 @@ impl PermitTransfers {
         })
     }
 
-    /// Returns the number of permits that this node will use itself until the window ends; 0 if it admits no hits, or
-    /// waits for peers to pay their debts. They may need its last permit for that.
+    /// Returns the number of permits that this node expects to spend until the window ends. It is 0 if the node admits
+    /// no hits, or waits for peers that have overspent a lowered limit, because these may need its last permit.
     fn own_need(&mut self, id: AccountId, now: Now) -> u64 {
         let may_spend = !self.idle && self.counters.strict().unsettled(id.0, id.1).is_none();
         let Some(permits) = self.counters.strict().rights(id.0, id.1).filter(|_| may_spend) else { return 0 };

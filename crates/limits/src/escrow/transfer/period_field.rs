@@ -4,15 +4,16 @@ use tidegate_proto::frame::{Extensions, extension};
 
 use crate::counter::{AnyPeriod, AnyWindow};
 
-/// Extension number in both frames of the code of a period that is not one of the calendar, 4 bytes little-endian.
+/// Extension number, in requests and grants, of `AnyPeriod::code` as 4 bytes little-endian. It is sent only for periods
+/// that are not calendar units.
 const CODE: u16 = 1;
 
-/// Returns the value of the field `period`.
+/// Returns the value for the field `period` of a request or a grant.
 pub fn number(period: AnyPeriod) -> u8 {
     period.to_wire(0).0
 }
 
-/// Returns the extension that a period needs in addition to the field.
+/// Returns the extension that encodes `period`; `None` for a calendar unit, for which the field `period` suffices.
 pub fn to_extension(period: AnyPeriod) -> Option<(u16, Vec<u8>)> {
     period.calendar().is_none().then(|| (CODE, period.code().to_le_bytes().to_vec()))
 }

@@ -1,4 +1,7 @@
 //! Requests permits from a peer before those of this node run out.
+//!
+//! A *hit* is a client's request, and an *account* tracks the transfers in one window of one counter. A *debt* is the
+//! amount by which this node has overspent a lowered limit.
 
 use tidegate_proto::frame::{Frame, RightsRequest};
 
@@ -23,7 +26,8 @@ impl PermitTransfers {
         let Some(reading) = self.counters.strict().read(key, period) else { return };
         for permits in reading.windows {
             let id = (key, permits.window);
-            // A request may have returned permits, which are then offered.
+            // A client's request may have returned reserved permits. The periodic check offers them to the peers that
+            // were denied.
             if self.accounts.get(&id).is_some_and(|account| account.has_outdated_denials(&permits)) {
                 self.watched.insert(id);
             }
@@ -38,8 +42,8 @@ impl PermitTransfers {
         }
     }
 
-    /// Returns the frames that are due: grants for backorders, inquiries after a lowering, and requests for a debt, for
-    /// hits that wait, and for expected ones.
+    /// Returns all frames that are due for one window of a counter: grants for peers' unfilled requests, inquiries
+    /// after a lowered limit, and requests for permits to cover a debt, waiting hits or expected demand.
     pub(super) fn requests(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         self.notice_raise(id);
         let mut outputs = self.fill_backorders(id, now);
@@ -113,7 +117,7 @@ impl PermitTransfers {
         Some(EscrowOutput::Send { peer: donor, frame: Frame::RightsRequest(request) })
     }
 
-    /// Returns a request for no permits to the process with this incarnation.
+    /// Returns a request with `wanted_total` 0, addressed to the peer's process with `donor_incarnation`.
     pub(super) fn empty_request(&self, (key, window): AccountId, limit: u64, donor_incarnation: u64) -> RightsRequest {
         let mut extensions = self.extensions(window);
         extensions.push(family_field::to_extension(self.counters.strict().family(key, window.period)));

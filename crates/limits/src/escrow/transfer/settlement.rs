@@ -1,9 +1,9 @@
 //! Settles the debts that a lowered limit causes, one window of a counter at a time.
 //!
-//! A node that has spent or given more than its share of the new limit has a debt, and its peers have as many permits
-//! too many. So before a node spends a permit under a lowered limit, it sends an *inquiry* to each connected peer. The
-//! peer applies the limit to its window, requests permits for its debt, and answers whether a debt remains. The inquiry
-//! is repeated until none does.
+//! A node that has spent or given more than its share of the new limit has a *debt*, and its peers together hold that
+//! many permits more than the limit allows. So before a node spends a permit under a lowered limit, it sends an
+//! *inquiry* to each connected peer. The peer applies the limit to its window, requests permits for its debt, and
+//! answers whether a debt remains. The inquiry is repeated until none does.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,13 @@ use crate::escrow::transfer::inquiry::{DebtAnswer, Inquiries, answer_extension, 
 use crate::escrow::transfer::{AccountId, PermitTransfers, SKIP_MS};
 use crate::process::Now;
 
-/// Time in ms for which a node that has answered accepts no higher limit for the window. Requests of clients and of
-/// peers that are under way with the old limit end within it.
+/// Time in ms for which a node accepts no higher limit for a window after it has answered an inquiry about a lowered
+/// one. Requests of clients and peers that still carry the old limit end within this time.
 const CEILING_MS: u64 = 10_000;
 
 impl PermitTransfers {
-    /// Returns the inquiries that are due; `None` if the window is settled.
+    /// Returns the frames that are due to ask peers whether they have overspent a lowered limit. `None` if the limit
+    /// was not lowered, or all peers have answered that they have no debt.
     pub(super) fn inquire(&mut self, id: AccountId, now: Now) -> Option<Vec<EscrowOutput>> {
         let (lowering, limit) = self.counters.strict().unsettled(id.0, id.1)?;
         if self.account_mut(id).is_none() {
@@ -58,7 +59,8 @@ impl PermitTransfers {
         Some(asked.into_iter().map(inquiry).collect())
     }
 
-    /// Answers an inquiry. If this node has the same limit, or should have it by now, it collects its debt under it.
+    /// Answers a peer's question whether this node has overspent a lowered limit. If this node's configuration has that
+    /// limit, or should have it after `Lowering::SPREAD_MS`, the node applies it and requests permits for its debt.
     pub(super) fn answer_inquiry(
         &mut self,
         id: AccountId,
@@ -81,7 +83,8 @@ impl PermitTransfers {
         outputs
     }
 
-    /// Records what a grant says about the debt of its sender.
+    /// Records a peer's answer to an inquiry, if `grant` has one, and schedules the next inquiry unless the peer has no
+    /// debt.
     pub(super) fn receive_answer(&mut self, id: AccountId, peer: &str, grant: &RightsGrant, now: Now) {
         let is_current = self.peers.get(peer).is_some_and(|peer| peer.incarnation == grant.donor_incarnation);
         let account = self.accounts.get_mut(&id).filter(|_| is_current);
@@ -89,19 +92,20 @@ impl PermitTransfers {
         let Some(due) = due_ms.get_mut(peer).filter(|due| due.is_some()) else { return };
         match answer_in(grant).filter(|(_, at_ms)| at_ms == lowered_ms).map(|(answer, _)| answer) {
             Some(DebtAnswer::NoDebt) => *due = None,
-            // At the next hit or check.
+            // The debt or the old limit will be gone soon, so ask again at the next hit or periodic check.
             Some(DebtAnswer::Collecting | DebtAnswer::OtherLimit) => *due = Some(now.mono_ms + 1),
             Some(DebtAnswer::Insolvent) => {
                 *due = Some(now.mono_ms + SKIP_MS);
                 self.counters.strict().set_exhausted(id.0, id.1, true);
             }
-            // The release 0.1.0 sends no key, and has no debts because its windows keep their limits.
+            // A grant without `KEY_ID` comes from release 0.1.0. That release never lowers the limit of an open window,
+            // and so has no debts.
             None if extension(&grant.extensions, KEY_ID).is_none() => *due = None,
             None => {}
         }
     }
 
-    /// Removes the ceilings that end before this time.
+    /// Removes the caps on the limits of windows (`Account::ceiling`) that have expired at `mono_ms`.
     pub(super) fn lift_ceilings(&mut self, mono_ms: u64) {
         for (id, account) in &mut self.accounts {
             if account.ceiling.take_if(|(_, until_ms)| *until_ms <= mono_ms).is_some() {
@@ -113,14 +117,16 @@ impl PermitTransfers {
     fn set_ceiling(&mut self, id: AccountId, limit: u64, now: Now) {
         let Some(account) = self.account_mut(id) else { return };
         if account.ceiling.replace((limit, now.mono_ms + CEILING_MS)).is_none() {
-            // Peers give more for a debt than they gave for waiting hits.
+            // For a debt, peers give even the permits that their own hits wait for. So the earlier orders are dropped,
+            // and all peers are asked again.
             account.ordered.clear();
         }
         self.counters.strict().open(id.0, id.1, limit);
         self.counters.strict().set_ceiling(id.0, id.1, Some(limit));
     }
 
-    /// Applies the limit of an inquiry. Returns the answer, and the requests for the debt.
+    /// Lowers the window to the limit in a peer's inquiry. Returns the answer for the peer, and the requests for
+    /// permits that cover what this node has overspent.
     fn collect_debt(&mut self, id: AccountId, request: &RightsRequest, now: Now) -> (DebtAnswer, Vec<EscrowOutput>) {
         let permits = self.counters.strict().set_limit(id.0, id.1, family_in(request), request.limit);
         if permits.is_none_or(|permits| permits.debt() == 0) {

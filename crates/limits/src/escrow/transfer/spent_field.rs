@@ -10,7 +10,7 @@ pub(super) fn to_extension(spent: u64) -> (u16, Vec<u8>) {
     (SPENT, spent.to_le_bytes().to_vec())
 }
 
-/// `None` if the sender's release does not report the number.
+/// Returns the number of permits that the grant's sender has spent; `None` if the grant does not report it.
 pub(super) fn spent_in(grant: &RightsGrant) -> Option<u64> {
     Some(u64::from_le_bytes(*extension(&grant.extensions, SPENT)?.first_chunk()?))
 }

@@ -1,7 +1,8 @@
 //! Recovers the permits that were on the network when their sender or their receiver stopped for a restart.
 //!
-//! The process saves the totals of its latest accounts with its permits. When two nodes connect, each repeats the grants
-//! of which the giver or the receiver has ended. A successor adds what exceeds the total that its predecessor had received.
+//! A stopping process saves its latest *accounts*: how many permits it gave to and received from each peer, by counter
+//! and window. When two nodes connect, each repeats the grants whose sending or receiving process has stopped. The
+//! receiver adds only what exceeds the total that it, or its previous process, had received.
 
 use std::cmp::Reverse;
 
@@ -17,7 +18,8 @@ use crate::process::Now;
 const SAVED_MAX: usize = 4_096;
 
 impl PermitTransfers {
-    /// Returns the accounts of this process and its predecessors, beginning with the latest request or donation.
+    /// Returns the transfer totals of this process and of the node's earlier processes, for windows that have not
+    /// ended. The most recently used come first.
     pub(in crate::escrow) fn latest_accounts(&self, now: Now) -> Vec<SavedAccount> {
         let mut own = Vec::from_iter(self.accounts.iter().filter(|(_, account)| account.last_exchange > 0));
         own.sort_unstable_by_key(|(_, account)| Reverse(account.last_exchange));
@@ -30,7 +32,8 @@ impl PermitTransfers {
         own.chain(self.inherited.iter().cloned()).filter(is_current).take(SAVED_MAX).collect()
     }
 
-    /// Returns the grants to a connected node that no request will cause again, because one of their ends has stopped.
+    /// Returns copies of earlier grants to `peer` whose sending or receiving process has stopped since. They may have
+    /// been lost in transit, and no repeated request would cause them to be sent again.
     pub fn repeat_grants(&self, peer: &str, now: Now) -> Vec<EscrowOutput> {
         let Some(running) = self.peers.get(peer).map(|peer| (self.incarnation, peer.incarnation)) else {
             return Vec::new();
@@ -49,7 +52,8 @@ impl PermitTransfers {
         interrupted.filter_map(repeat).take(GRANTS_PER_PEER_MAX).collect()
     }
 
-    /// Takes a grant that is addressed to an earlier process of this node. Adds only the permits that did not reach it.
+    /// Handles a grant that is addressed to an earlier process of this node. Adds only the permits that the earlier
+    /// process had not received, according to its saved totals.
     pub(super) fn receive_for_predecessor(
         &mut self,
         id: AccountId,

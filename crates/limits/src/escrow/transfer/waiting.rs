@@ -1,15 +1,16 @@
-//! Requests permits for the hits that wait for one, and for a debt.
+//! Requests permits for waiting *hits*, the clients' requests, and for a *debt*, the amount by which this node has
+//! overspent a lowered limit.
 //!
 //! A wait lasts only a few round trips, so the node does not try one peer after the other. It places an *order* for all
 //! that it lacks with several peers at once. A peer gives what it has, keeps the rest as a *backorder*, and fills that
 //! as soon as it gets permits (`donor`). When the node has enough, it withdraws its open orders. If it has received too
 //! much, it fills the backorders of others in turn. So permits that are in transit reach a waiting hit in one more trip.
 //!
-//! For the same reason, answers of "none" from all peers do not prove that the limit is used up. Only the numbers of
-//! spent permits in those answers do, and the counter then refuses its hits at once. Otherwise the missing permits are
-//! in transit, reserved or lost. If none arrives within the timeout of a request, the counter is *exhausted*: hits are
-//! refused provisionally and without a wait, until a peer grants or offers permits. Reservations still wait, because
-//! running requests may return permits, unless a node's share is missing.
+//! Because permits may be in transit, the limit need not be used up when all peers report no spare permits. It is used
+//! up only if the spent permits that they report reach it, and the counter then refuses its hits at once. Otherwise the
+//! missing permits are in transit, reserved or lost. If none arrives within the timeout of a request, the counter is
+//! *exhausted*: hits are refused provisionally and without a wait, until a peer grants or offers permits. Reservations
+//! still wait, because running requests may return permits, unless a node's share is missing.
 
 use std::cmp::Reverse;
 
@@ -19,12 +20,13 @@ use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::{Account, AccountId, Peer, PermitTransfers, REQUEST_MIN_DIVISOR};
 use crate::process::Now;
 
-/// Minimum number of peers that get an order. What they last reported may be outdated, and a second try costs a round
-/// trip. A cluster of up to five nodes needs no second try.
+/// Minimum number of peers that are asked at once for the permits of waiting hits. Their last reports of spare permits
+/// may be outdated, and a second try costs a round trip. With this value, up to five nodes need no second try.
 const DONORS_MIN: usize = 4;
 
 impl PermitTransfers {
-    /// Returns the orders for the hits that wait in an account, and for its debt.
+    /// Returns requests to several peers for the permits that this window lacks: for its waiting hits, and for what it
+    /// has overspent of a lowered limit.
     pub(super) fn request_for_waiting(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         let (key, window) = id;
         let Some(permits) = self.counters.strict().rights(key, window) else { return Vec::new() };
@@ -49,7 +51,8 @@ impl PermitTransfers {
             .collect()
     }
 
-    /// Returns the requests that withdraw the open orders of an account, if it lacks no permits any more.
+    /// If the window lacks no more permits, returns a request for 0 permits to each peer with an unfilled order, which
+    /// cancels that order.
     pub(super) fn withdraw_orders(&mut self, id: AccountId, now: Now) -> Vec<EscrowOutput> {
         let permits = self.counters.strict().rights(id.0, id.1).filter(|permits| self.lacking(id.0, permits) == 0);
         let (Some(permits), Some(account)) = (permits, self.accounts.get(&id)) else { return Vec::new() };
@@ -63,7 +66,8 @@ impl PermitTransfers {
         self.counters.strict().waiting(key, permits.window.period).saturating_sub(permits.spare()) + permits.debt()
     }
 
-    /// Marks a counter that lacks permits as exhausted once no peer has had any for the timeout of a request.
+    /// Marks the counter as exhausted, so that hits are refused without a wait, once all peers have reported no spare
+    /// permits for as long as a request's timeout.
     fn check_exhaustion(&mut self, id: AccountId, now: Now) {
         let Some(account) = self.accounts.get_mut(&id) else { return };
         if !self.peers.keys().all(|peer| account.spare.get(peer) == Some(&0)) {
@@ -82,7 +86,7 @@ impl PermitTransfers {
         }
     }
 
-    /// Returns the peers that should have an order for `lacking` permits: the richest first, then the nearest.
+    /// Returns the peers to ask for `lacking` permits: those that reported most spare permits first, then the nearest.
     fn donors_for(&self, account: &Account, lacking: u64, limit: u64, now: Now) -> Vec<(&String, &Peer)> {
         let spare = |peer: &String| account.spare.get(peer).copied().unwrap_or(0);
         let mut donors: Vec<_> = self.peers.iter().filter(|(peer, _)| !account.is_skipped(peer, now)).collect();
@@ -91,7 +95,7 @@ impl PermitTransfers {
         });
 
         let count = if account.spare.is_empty() {
-            // Before the first answer, as many peers as are expected to have two base permits.
+            // No peer has reported yet. Ask enough peers that their equal shares of the limit add up to two permits.
             (2 * (self.peers.len() as u64 + 1)).div_ceil(limit.max(1)) as usize
         } else {
             let mut reported = 0_u64;
@@ -125,7 +129,8 @@ impl Account {
     fn order_size(&self, name: &str, lacking: u64, limit: u64) -> u64 {
         match self.spare.get(name) {
             Some(0) => lacking,
-            // Hits that arrive during the round trip compete with the waiting ones, which must not lose again and again.
+            // Order twice the shortfall: hits that arrive during the round trip take permits too, and could otherwise
+            // starve the waiting hits.
             Some(_) => (2 * lacking).max(limit / REQUEST_MIN_DIVISOR),
             None => lacking.max(limit / REQUEST_MIN_DIVISOR),
         }

@@ -1,4 +1,7 @@
-//! The regular check of accounts that have unanswered requests, or peers to offer permits to.
+//! The periodic check of accounts that have unanswered requests, or peers to offer permits to.
+//!
+//! An *account* tracks the transfers in one window of one counter. A *denial* is a grant that reported no spare
+//! permits. An *offer* is a later grant, without new permits, that reports spare permits to the denied peer.
 
 use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::demand::available;
@@ -31,7 +34,8 @@ impl PermitTransfers {
             account.ordered.remove(&peer);
             account.skipped.insert(peer, now.mono_ms + SKIP_MS);
         }
-        // A hit that waits at a peer gets even the last permit.
+        // Offer at least one permit if there is any: a client's request that waits at a peer comes before this node's
+        // expected demand.
         let spare = available(permits.spare(), need).max(permits.spare().min(1));
         let is_due = now.mono_ms >= account.offer_after_ms + OFFER_MS;
         let gets_offer = |denial: &Denial| is_due && (spare > 0 || permits.limit < denial.limit);
@@ -46,7 +50,8 @@ impl PermitTransfers {
             }
         }
         if receivers.is_empty() && spare == 0 {
-            // Permits that were in transit or held at the denial are spent now, so the limit may be used up.
+            // Report permits that this node has spent since it denied a peer; they were in transit or reserved then.
+            // With the new number, the peer may find that the limit is used up.
             let spent = self.counters.spent_permits(id.0, id.1);
             for (peer, denial) in account.denied.iter_mut().filter(|(_, denial)| denial.spent < spent) {
                 denial.spent = spent;
