@@ -2,6 +2,10 @@
 //!
 //! A change shrinks shares at once, but they grow only when all listed nodes have promised it. So the share of an absent
 //! node is frozen, and no node waits for it. Where that is not possible, nothing is written until the node is back.
+//!
+//! *Automatic weights* list the nodes that get equal shares, each with its *term*, a number that grows when the node
+//! gets a new disk or rejoins. To *retire* a node is to list it as gone. A *freed share* is the share that a stopped
+//! node has given up. No share grows in windows that start before the *floor*, `floor_s`.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +19,7 @@ pub const LEAD_S: u64 = 20;
 /// Longest time in seconds for which a change waits until the shares of the previous one have grown.
 const GROWTH_S: u64 = 5;
 
-/// What a node knows when it decides about the weights.
+/// A node's view of the cluster's members and of its own promises, from which it computes the next automatic weights.
 #[derive(Clone, Debug, Default)]
 pub struct Roster {
     pub me: String,
@@ -37,7 +41,7 @@ pub struct Roster {
     pub may_begin: bool,
 }
 
-/// A roster, with what the permits of this node add to it.
+/// Computes the next automatic weights from a `Roster` and from the state of this node's `Escrow`.
 #[derive(Clone, Debug, Default)]
 pub struct WeightsWriter {
     pub(super) roster: Roster,
@@ -113,7 +117,8 @@ impl Roster {
         AutomaticWeights { epoch, number, ..next }
     }
 
-    /// Lists the nodes of this node's promises that the weights have lost.
+    /// Adds to `next` the nodes that are in weights this node has promised, but missing from `next`, for example after
+    /// the store was restored.
     fn list_required(&self, next: &mut AutomaticWeights) {
         for (node, term) in &self.required {
             if !next.nodes.contains_key(node) && next.gone.get(node).is_none_or(|gone| gone < term) {
@@ -187,8 +192,9 @@ impl WeightsWriter {
         if !is_first {
             listed.from_s = roster.now_s + LEAD_S;
         }
-        // Weights that were deleted or lost may have had nodes that are gone. Up to the floor, the writer inherits the
-        // freed shares, because those of the remaining nodes do not move earlier.
+        // Raise the floor if a node that is gone may have used earlier windows: a removed node, or one that only
+        // deleted or lost weights listed. Raise it for freed shares too: the remaining nodes' shares change only at
+        // `from_s`, and up to the floor this node inherits the freed shares.
         if has_removed || is_outdated || !freed_shares.is_empty() && !is_vacant {
             listed.floor_s = listed.floor_s.max(listed.from_s);
         }
@@ -205,7 +211,7 @@ impl WeightsWriter {
         Some(WeightsChange { weights: next, freed_shares: Vec::new() })
     }
 
-    /// Whether `without_me` has weights.
+    /// Whether this node can leave the weights now, that is, `without_me` returns `Some`.
     pub fn can_depart(&self, stored: &ClusterWeights) -> bool {
         self.without_me(stored, 0).is_some()
     }
@@ -224,8 +230,8 @@ impl WeightsWriter {
         self.roster.now_s.abs_diff(written_s) < GROWTH_S && stored.listed.nodes.keys().any(lags)
     }
 
-    /// Retires the nodes whose freed shares this node has, and returns the freed shares of the listed ones. The others
-    /// become gone too, because a peer may be about to list them.
+    /// Lists as gone the stopped nodes whose freed shares this node holds. Returns the freed shares of those that
+    /// `next` listed. The unlisted ones are marked as gone too, because a peer may be about to list them.
     fn retire_departed(&self, next: &mut AutomaticWeights) -> Vec<FreedShare> {
         let mut used = Vec::new();
         for freed in &self.freed_shares {
@@ -268,7 +274,8 @@ impl WeightsWriter {
             && self.roster.absent(&weights.listed).all(|node| weights.frozen.contains_key(node))
     }
 
-    /// Lets the absent nodes keep their shares of the stored weights. `None` if one of them may have more than that.
+    /// Freezes the absent nodes at their shares in the stored weights. `None` if freezing is not possible, or an absent
+    /// node may not have promised the stored weights, and so may still use a larger share.
     fn freeze_absent(&self, next: &mut ClusterWeights, stored: Option<&ClusterWeights>) -> Option<()> {
         next.frozen.clear();
         let absent: Vec<String> = self.roster.absent(&next.listed).cloned().collect();

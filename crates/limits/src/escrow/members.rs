@@ -1,4 +1,7 @@
-//! Follows the running peers: their reports, the routes to them, and the shares that they lack together.
+//! Tracks the running peers: their reports, the routes to them, and whether all shares together make up a whole limit.
+//!
+//! Shares are measured in *places*; a whole limit has `SHARE_PLACES`. A *donor* is a peer that can give permits to this
+//! node, directly or through a third node.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +14,10 @@ use crate::process::Now;
 
 /// Round trip in ms that is assumed through a third node: about the longest between regions.
 const RELAYED_RTT_MS: f64 = 300.0;
-/// Maximum number of broken links that a node reports; their names must fit into a fact of the gossip.
+/// Maximum number of broken links that a node reports, so that the names of the peers fit into one gossiped value.
 const CUTS_MAX: usize = 24;
-/// Time in ms for which shares have to be missing before responses show it. Reports of moved shares arrive late.
+/// Time in ms for which shares have to be missing before responses report fewer remaining requests. Shares that have
+/// just moved between nodes also look missing, until the peers' reports arrive.
 const SHORTAGE_MS: u64 = 3_000;
 
 impl Escrow {
@@ -30,7 +34,7 @@ impl Escrow {
         self.update_shortages(now);
     }
 
-    /// Returns what this node publishes besides its `facts`.
+    /// Returns the `EscrowState` that this node gossips to its peers, in addition to its `facts`.
     pub fn standing(&self) -> EscrowState {
         let cut = self.peers.iter().filter(|peer| !peer.is_direct);
         EscrowState {
@@ -45,15 +49,16 @@ impl Escrow {
         self.reachable_peers().map(|peer| (peer.node_id.clone(), peer.facts.clone())).collect()
     }
 
-    /// Whether this node and its `donors` are known to have the whole of every current window.
+    /// Whether the shares of this node and its reachable peers are known to add up to the whole limit in every current
+    /// window.
     pub fn has_all_shares(&self, now: Now) -> bool {
         let is_whole = |(_, own, at_peers): (AnyPeriod, u32, u32)| own.saturating_add(at_peers) >= SHARE_PLACES;
         self.transfers.history.limits.is_some()
             && self.places_by_period(now).is_some_and(|it| it.into_iter().all(is_whole))
     }
 
-    /// Returns for each configured period the places that this node has in the current window, and those of its donors.
-    /// `None` if one of them does not report that.
+    /// Returns, for each configured period, the size in places of this node's shares in the current window, and the sum
+    /// for its reachable peers. `None` if a peer has not reported its shares for a period.
     pub(super) fn places_by_period(&self, now: Now) -> Option<Vec<(AnyPeriod, u32, u32)>> {
         let own = self.facts(now);
         let places = |period: &AnyPeriod| {

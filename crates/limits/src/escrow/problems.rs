@@ -16,9 +16,11 @@ const NAMED_MAX: usize = 5;
 /// What a node reports to its peers about its strict limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StrictFacts {
-    /// Its term in automatic weights; `None` if it cannot follow them, because it does not replicate the configuration.
+    /// The node's term, the number with which automatic weights list it; `None` if it cannot follow them, because it
+    /// does not replicate the configuration.
     pub term: Option<u64>,
-    /// Its share in the current windows, in places of `SHARE_PLACES`, by the code of the period.
+    /// The size of the node's shares in the current window of each period, by `AnyPeriod::code`. A whole limit is
+    /// `SHARE_PLACES`.
     pub held: BTreeMap<u32, u32>,
 }
 
@@ -39,12 +41,13 @@ pub struct StrictCondition {
     pub has_disk_failed: bool,
 }
 
-/// What the node's `Escrow` cannot know.
+/// The information from outside the `Escrow` that the texts of the problems need.
 pub struct Surroundings<'a> {
     pub me: &'a str,
     /// The connected peers, with their facts if they report any.
     pub peers: &'a BTreeMap<String, Option<StrictFacts>>,
-    /// Why there are no automatic weights, and the way out.
+    /// The end of the sentence "strict limits refuse all requests until …", for a node without weights: what is
+    /// missing, and what the operator can do.
     pub without_weights: &'a str,
     pub now_s: u64,
 }
