@@ -1,4 +1,9 @@
 //! Share assignments: which node has which share of every strict limit.
+//!
+//! An assignment is computed from *weights*. These are either an operator's `strict_weights`, or *automatic* weights,
+//! which the nodes write themselves and which give them equal shares. A share is an interval on a cycle of
+//! `SHARE_PLACES` *places*. The share of an absent node may be *frozen*: it stays as it is, and the other nodes divide
+//! the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -12,9 +17,10 @@ use crate::escrow::weights::{AutomaticWeights, ClusterWeights, StrictWeights};
 /// If the weights add up to at least this, they are scaled to a sum of 1. So three equal weights can be written as
 /// 0.333.
 const WHOLE_MIN: f64 = 0.999;
-/// The digest of automatic weights consists of their number and, below it, this many bits of a hash.
+/// Number of low bits in the digest of automatic weights that hold a hash. The high bits hold the sequence number, so
+/// that later weights have a greater version.
 const HASH_BITS: u32 = 40;
-/// Greatest number of automatic weights within one epoch.
+/// The greatest sequence number of automatic weights. The next change after it begins a new epoch.
 pub(super) const NUMBER_MAX: u64 = u64::MAX >> HASH_BITS;
 
 /// Version of an assignment. The greatest one applies. Different assignments of the same epoch differ in the digest.
@@ -50,7 +56,7 @@ pub struct Promise {
 }
 
 impl AssignmentVersion {
-    /// Returns the number of automatic weights with this version.
+    /// Returns the sequence number within the epoch. Meaningful only for a version of automatic weights.
     pub(super) fn number(self) -> u64 {
         self.digest >> HASH_BITS
     }
@@ -82,7 +88,8 @@ impl ShareAssignment {
         ShareAssignment::of_nodes(&weights.clone().into())
     }
 
-    /// Like `automatic`, and keeps the frozen shares.
+    /// Computes the shares of automatic weights: frozen nodes keep their shares, and the other nodes divide the rest
+    /// equally.
     pub fn of_nodes(whole: &ClusterWeights) -> ShareAssignment {
         let weights = &whole.listed;
         let mut hasher = SipHasher13::new();
@@ -105,7 +112,8 @@ impl ShareAssignment {
         }
     }
 
-    /// Returns the assignment that applies: the one with the greater version. `written`: an operator's latest weights.
+    /// Returns whichever has the greater version: `written`, the assignment of an operator's latest weights, or the
+    /// assignment of the `automatic` weights.
     pub fn in_force(written: Option<ShareAssignment>, automatic: Option<&AutomaticWeights>) -> Option<ShareAssignment> {
         ShareAssignment::in_force_with(written, automatic.cloned().map(ClusterWeights::from).as_ref())
     }
@@ -140,12 +148,13 @@ impl ShareAssignment {
         &self.automatic.listed
     }
 
-    /// See `ClusterWeights::reclaimed_s`.
+    /// Returns the Unix time of the latest reclaim of lost permits that the weights record; 0 if there was none.
     pub(super) fn reclaimed_s(&self) -> u64 {
         self.automatic.reclaimed_s
     }
 
-    /// Whether a node keeps its share of earlier weights. No node waits for its promise, and its share does not grow.
+    /// Whether `node` was absent when the weights were written, and keeps its previous share. No node waits for its
+    /// promise, and its share does not grow.
     pub(super) fn is_frozen(&self, node: &str) -> bool {
         self.is_automatic && self.automatic.frozen.contains_key(node)
     }
@@ -161,7 +170,8 @@ impl ShareAssignment {
         self.gone.contains(node) || has_left && !self.has_share(node)
     }
 
-    /// Returns the sum of all shares, in places.
+    /// Returns the end of the last share, in places. For an operator's weights, whose shares are contiguous from 0,
+    /// that is the sum of all shares.
     pub(super) fn places(&self) -> u32 {
         self.shares.values().map(|share| share.bounds().1).max().unwrap_or(0)
     }
@@ -198,7 +208,8 @@ impl Promise {
     }
 }
 
-/// Divides the places between the frozen shares among the other nodes, as equally as one interval for each permits.
+/// Returns the share of every listed node. Frozen nodes keep theirs. The gaps between the frozen shares are divided
+/// among the other nodes, as equally as is possible if each gets one contiguous interval.
 fn equal_shares(weights: &ClusterWeights) -> BTreeMap<String, Share> {
     let frozen = |node: &String| weights.frozen.get(node).copied().map(Share::from_bounds);
     let present = || weights.listed.nodes.keys().filter(|node| frozen(node).is_none());

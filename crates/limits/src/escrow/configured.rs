@@ -1,4 +1,7 @@
 //! The strict limits in the configuration, and those of them that were lowered in the current windows.
+//!
+//! A *family* is the set of counters with the same scope: a plugin's route and service, or its namespace. A *shifted*
+//! period is a billing period whose windows are offset from the UTC calendar, by a time zone or a billing day.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,11 +15,12 @@ const GREATEST_MAX: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct LimitHistory {
-    /// With unshifted periods. `None`: the limits are unknown, and may have any family and period.
+    /// The configured limits, with each shifted period replaced by its UTC calendar period. `None` until they are set;
+    /// limits may then have any family and period.
     pub limits: Option<BTreeSet<ConfiguredLimit>>,
     /// The families of `limits` by period, each with its highest limit.
     pub families: BTreeMap<AnyPeriod, BTreeMap<CounterFamily, u64>>,
-    /// The greatest limit of each family in earlier configurations, by current window.
+    /// For each family and current window, the greatest limit that earlier configurations had during that window.
     greatest: BTreeMap<(CounterFamily, AnyWindow), u64>,
     pub lowerings: Lowerings,
     /// Length in seconds of the longest shifted period; 0 if there is none.
@@ -53,7 +57,8 @@ impl LimitHistory {
                 *greatest = earlier.limit.max(*greatest);
             }
         }
-        // A shifted window may have begun in the previous one of the calendar.
+        // A current shifted window may have begun during the previous calendar window, so lowerings from then are kept
+        // too.
         let earliest = |period| if self.shifted_s > 0 { current(period).previous() } else { current(period) };
         self.lowerings.retain(|_, old| limits.contains(&old.to) && old.applies_to(earliest(old.to.period)));
         for to in limits.difference(&previous).copied() {

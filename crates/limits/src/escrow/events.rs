@@ -52,7 +52,7 @@ pub enum EscrowInput {
     Skewed(bool),
     /// The process shuts down and admits no more hits. Its permits go to peers.
     Leaving,
-    /// The content of the last `Persist` is on the disk.
+    /// The content of the last `EscrowOutput::Persist` is on the disk.
     Persisted,
     /// The content of the last `Persist` could not be written.
     PersistFailed,
@@ -66,8 +66,8 @@ pub enum EscrowOutput {
         peer: String,
         frame: Frame,
     },
-    /// Replace the file on the disk with this, then report `Persisted` or `PersistFailed`. There is at most one write
-    /// at a time.
+    /// Replace the file `strict.json` with this content, then report `Persisted` or `PersistFailed`. There is at most
+    /// one write at a time.
     Persist(PersistedShares),
     /// Send this promise in every heartbeat from now on.
     Promise(Promise),

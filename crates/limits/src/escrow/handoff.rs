@@ -1,4 +1,8 @@
 //! The forms in which permits pass from one process to another: through a disk, a call or the database.
+//!
+//! A *handoff* has all permits of a stopped process. A *rebalance* is a parcel in which a running node gives surplus
+//! shares to a peer. A *reclaim* is an operator's command that cancels the permits of absent nodes and issues them
+//! again.
 
 use std::collections::VecDeque;
 use std::io::Read;
@@ -27,23 +31,24 @@ pub struct Parcel {
     pub(super) key_id: u64,
     #[serde(rename = "rights")]
     pub(super) permits: SavedPermits,
-    /// The latest reclaim that the sender has applied.
+    /// Unix time of the latest reclaim that the sender has applied. A receiver with another value refuses the parcel.
     pub(super) reclaimed_s: Option<u64>,
     #[serde(rename = "seats", default)]
     pub(super) freed_shares: Vec<FreedShare>,
     #[serde(default)]
     pub(super) found: Vec<FoundPermits>,
-    /// Set if the parcel may arrive more than once.
+    /// Set for a rebalance, which may be retransmitted, so that the receiver can detect duplicates.
     pub(super) label: Option<RebalanceLabel>,
-    /// Set by a node without peers: nobody has opened the windows that start at this Unix time or later.
+    /// Set only by a standalone node: no process has opened the windows that start at this Unix time or later.
     pub(super) unused_from_s: Option<u64>,
-    /// `DiskHistory::settled` of a node that stops. Without it, nodes on new disks could not freeze a dead one's share.
+    /// The latest weights that all their nodes have promised, as recorded by the stopping sender. A node on a new disk
+    /// has no such record, and needs it to freeze the share of a dead node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) settled: Option<Promise>,
 }
 
-/// The share that a node has given up by ending its term. Only the process that holds it may either retire the node
-/// from the weights, or return the share to it.
+/// The share in future windows that a node has given up when it stopped. Only the process that holds this value may
+/// remove the node from the weights, or else give the share back to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FreedShare {
     pub node_id: String,
@@ -52,13 +57,14 @@ pub(super) struct FreedShare {
     pub promised: Option<AssignmentVersion>,
     /// The node has no share in windows that start at this Unix time or later.
     pub departure_s: u64,
-    /// The shares that it would have had from then on, the earliest first.
+    /// The shares that the node would have had from `departure_s` on, the earliest first.
     pub shares: Vec<InheritedShare>,
-    /// Whether a write has begun that retires the node. The share is then never returned.
+    /// Whether a write of weights has begun that may list the node as gone. The share is then never given back to the
+    /// node.
     pub is_retiring: bool,
 }
 
-/// The permits that a killed node has left on a disk with which another node has started.
+/// The permits of a crashed node, recovered from its disk by a node with another id that has started with that disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FoundPermits {
     pub node_id: String,
@@ -66,7 +72,8 @@ pub(super) struct FoundPermits {
     pub handoff: Handoff,
 }
 
-/// Identifies a rebalance, and the only file `leases` that may record it.
+/// Identifies a rebalance parcel, its receiver, and the receiver's file `leases`. That file records the ids of accepted
+/// parcels, so a receiver with another file could not detect a duplicate, and refuses the parcel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RebalanceLabel {
     pub id: String,
@@ -74,12 +81,13 @@ pub(super) struct RebalanceLabel {
     pub lease_id: u64,
 }
 
-/// What the file `leases` records besides the permits that the process may spend.
+/// State that the file `leases` keeps besides the spendable permits: the permits of crashed nodes, the rebalance that
+/// is being sent, and the ids of received rebalances.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Custody {
     pub found: Vec<FoundPermits>,
-    /// The rebalance that its receiver has not confirmed.
+    /// The parcel of surplus shares that this node is sending to a peer, until the peer confirms it.
     #[serde(rename = "gift")]
     pub rebalance: Option<Parcel>,
     /// Whether `rebalance` has certainly not arrived, so that it can be taken back.
@@ -93,13 +101,14 @@ pub(super) struct Custody {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
     Taken,
-    /// It has certainly not been taken.
+    /// The receiver has certainly not taken the parcel.
     Refused,
     Unknown,
 }
 
 impl FreedShare {
-    /// Whether weights have neither retired the node, nor listed a later term of it.
+    /// Whether this freed share is still valid under `weights`: they neither list this term of the node as gone, nor
+    /// list the node with a later term.
     pub(super) fn is_open_in(&self, weights: &AutomaticWeights) -> bool {
         match weights.nodes.get(&self.node_id) {
             Some(listed) => *listed <= self.term,
@@ -124,7 +133,8 @@ impl Parcel {
         serde_json::from_slice(&text).ok()
     }
 
-    /// Whether the sender keeps a copy until the receiver confirms that its disk has the permits.
+    /// Whether the parcel is a rebalance. Its sender keeps a copy until the receiver confirms that its disk has the
+    /// permits.
     pub fn is_gift(&self) -> bool {
         self.label.is_some()
     }

@@ -1,4 +1,8 @@
 //! Adds the permits of other processes: from a peer, from the database, or from a disk that another node has used.
+//!
+//! Permits arrive in a `Parcel`. A *deposit* is a parcel that a stopping node has left in the database, for the first
+//! node that claims it. *Found* permits are those that a crashed node has left on the disk with which this node has
+//! started. They are used only after the weights have dropped the crashed node.
 
 use crate::counter::strict::share::{SHARE_PLACES, Share};
 use crate::counter::strict::{InheritedShare, LostWindows, SavedPermits};
@@ -11,9 +15,11 @@ use crate::process::Now;
 
 /// Maximum number of inherited shares. A node that has as many refuses further handoffs.
 pub(super) const INHERITED_MAX: usize = 1_024;
-/// Maximum number of killed nodes whose permits wait for their removal. Those of further ones need a reclaim.
+/// Maximum number of crashed nodes whose permits are kept until the weights drop these nodes. The permits of further
+/// nodes are lost until an operator reclaims them.
 const FOUND_MAX: usize = 32;
-/// Number of received rebalances whose ids are kept. Each peer repeats at most one.
+/// Number of ids of received rebalance parcels that are kept to detect duplicates. Each peer retransmits at most one
+/// parcel at a time.
 const RECEIVED_MAX: usize = 256;
 
 impl Escrow {
@@ -22,7 +28,8 @@ impl Escrow {
         self.can_add(handoff.key_id, &handoff.rights) && self.add(&handoff.rights)
     }
 
-    /// Like `inherit`. A rebalance is added once, however often it arrives.
+    /// Adds the content of a parcel to this node's permits. Returns `false`, and adds nothing, if the node cannot use
+    /// it. A duplicate of a rebalance parcel returns `true`, and is not added again.
     pub fn accept(&mut self, parcel: &Parcel) -> bool {
         if parcel.label.as_ref().is_some_and(|label| self.custody.received.contains(&label.id)) {
             return true;
@@ -31,7 +38,8 @@ impl Escrow {
             return false;
         }
 
-        // The sender may have reported these windows to a reclaim already.
+        // A running reclaim may already have the sender's report of these windows, so this node must not report them
+        // too.
         self.may_report_holdings &= parcel.permits.windows.is_empty();
         self.shares.receive_settled(parcel.settled);
         self.freed_shares.extend_from_slice(&parcel.freed_shares);
@@ -46,10 +54,11 @@ impl Escrow {
         true
     }
 
-    /// Changes a deposit to what this node has to `accept` once it has claimed it. Returns whether it can do that now.
+    /// Reduces a parcel from the database to the permits that this node may use. Returns whether `accept` would take it
+    /// now. The caller claims the parcel in the database only then.
     pub fn prepare_claim(&self, deposit: &mut Parcel) -> bool {
         if deposit.reclaimed_s.is_some_and(|reclaimed_s| reclaimed_s < self.shares.reclaimed_s) {
-            // A reclaim has replaced the permits.
+            // A later reclaim has cancelled these permits and issued them again, so only the freed shares remain valid.
             *deposit = Parcel {
                 freed_shares: std::mem::take(&mut deposit.freed_shares),
                 ..self.parcel_of(SavedPermits::default())
@@ -64,7 +73,9 @@ impl Escrow {
                 .extend(deposit.unused_from_s.take().map(|it| InheritedShare::new(it..u64::MAX, Share::WHOLE)));
             permits.truncate(own.first().map_or(0, |share| share.from_s));
         }
-        // The database has the key of the subject hash only together with counts of long windows.
+        // The database stores the key of the subject hash only along with counts of windows of an hour or longer. A
+        // deposit without such windows may therefore have another key. Its shares in these long windows are unused, and
+        // so valid under any key; the shorter windows are dropped.
         if deposit.key_id != key_id(&self.counters) && !permits.open_windows().any(|it| it.period.is_lasting()) {
             deposit.key_id = key_id(&self.counters);
             permits.windows.clear();
@@ -73,8 +84,9 @@ impl Escrow {
         self.can_accept(deposit)
     }
 
-    /// Drops the permits in the deposit of a node without peers if that node's disk has brought them already. Returns
-    /// whether this is known now.
+    /// Empties a standalone node's `deposit` if this node and its peers already hold as many shares. A standalone node
+    /// leaves its permits both on its disk and in the database, and only one copy may be used. Returns `false` if that
+    /// cannot be decided yet.
     pub fn drop_if_held(&self, deposit: &mut Parcel, now: Now) -> bool {
         if deposit.unused_from_s.is_none() {
             return true;
@@ -96,7 +108,8 @@ impl Escrow {
         true
     }
 
-    /// Whether the permits of this process are in its counters, and it is known not to have been removed.
+    /// Whether this process may take and give shares: its counters are not closed, the previous process's permits are
+    /// restored, and it is confirmed that the node was not removed from the weights.
     pub(super) fn is_holding(&self) -> bool {
         !self.is_closed && !self.shares.has_saved_permits() && self.shares.is_confirmed()
     }
@@ -107,7 +120,8 @@ impl Escrow {
         Parcel { key_id: key_id(&self.counters), permits, reclaimed_s, ..Parcel::default() }
     }
 
-    /// Adds the found permits of a node that has been removed. If that node runs, the disk was a copy.
+    /// Adds the permits that a crashed node has left on this disk, once `may_continue` allows it. If that node is
+    /// connected, this disk is a copy of its disk, and the permits are dropped instead.
     pub(super) fn continue_found(&mut self, now: Now) {
         let is_copy = |found: &FoundPermits| self.peers.iter().any(|it| it.node_id == found.node_id && it.is_direct);
         if let Some(at) = self.custody.found.iter().position(is_copy) {
@@ -151,8 +165,9 @@ impl Escrow {
             && self.counters.strict().inherited().len() + permits.inherited.len() <= INHERITED_MAX
     }
 
-    /// Whether the weights no longer list the node, and the cluster lacks as much as the node has left. It does not if
-    /// the disk is a copy, and the original has passed the permits on.
+    /// Whether the permits of a crashed node may be added now: the weights no longer list that node, and the running
+    /// nodes lack at least its shares. They lack less if this disk is a copy, and the original has passed the permits
+    /// on.
     fn may_continue(&self, found: &FoundPermits, now: Now) -> bool {
         let Some(assignment) = self.shares.assignment() else { return false };
         let is_gone = found.node_id == self.me || !assignment.has_share(&found.node_id);

@@ -1,7 +1,8 @@
 //! The file `leases`, from which a process continues after a crash in windows of an hour and longer.
 //!
-//! It is a log of lines, each with a checksum. The first has all records of `counter::strict` and the inherited shares;
-//! each further one has records that replace earlier ones.
+//! A *record* is an upper bound of the permits spent and given in one window of a counter (`counter::strict::lease`).
+//! After a header, the file is a log of JSON lines with checksums. The first line has all records and the inherited
+//! shares. Each further line has records that replace earlier ones.
 
 use std::sync::Arc;
 
@@ -15,20 +16,22 @@ use crate::escrow::events::EscrowOutput;
 use crate::escrow::handoff::{Custody, Handoff};
 use crate::escrow::persisted::PersistedShares;
 
-/// The beginning of the file, with the version of its format. The stamp follows.
+/// The start of the file's first line, with the version of the format. The `stamp` of `LeaseWrite::to_bytes` follows.
 const HEADER: &str = "tidegate leases 1";
 
-/// The content of the file.
+/// The content of the file `leases`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoredLeases {
-    /// The file is valid while `strict.json` has this number.
+    /// Id of this file. The file is valid only while `DiskHistory::leases` in `strict.json` has the same id.
     pub(super) id: u64,
     pub(super) node_id: String,
-    /// The windows in which the writer had lost the shares of `strict.json`.
+    /// The windows in which the shares in `strict.json` no longer gave the writing process any permits: for all counter
+    /// families, and for some. Recovery does not use these shares there either.
     pub(super) lost: [LostWindows; 2],
     #[serde(rename = "estate")]
     pub(super) handoff: Handoff,
-    /// The latest reclaim that the writer had applied. The file is valid only if `strict.json` has the same.
+    /// Unix time of the latest reclaim that the writing process had applied. The file is valid only if `strict.json`
+    /// has the same time.
     #[serde(default)]
     pub(super) reclaimed_s: u64,
     #[serde(default)]
@@ -46,15 +49,16 @@ pub enum LeaseWrite {
 /// The outcome of a `LeaseWrite`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseOutcome {
-    /// It is durable.
+    /// The write is durable.
     Written,
-    /// It has failed, and the file is durably removed. Permits are then spent without records, and lost in a crash.
+    /// The write has failed, and the file is durably removed. Permits are then spent without being recorded, and a
+    /// crash loses all unspent ones.
     Removed,
-    /// It has failed, and the file may have any part of it. Permits beyond the records are not spent.
+    /// The write has failed, and may be partly in the file. Only permits that earlier writes have recorded are spent.
     Failed,
 }
 
-/// The state of the writes.
+/// The state of the writes to the file `leases`.
 #[derive(Default)]
 pub(super) struct Leases {
     pub id: u64,
@@ -63,16 +67,19 @@ pub(super) struct Leases {
     pub outcome: Option<LeaseOutcome>,
     /// Number of records that may still be appended; with 0, the next write replaces the file.
     pub room: usize,
-    /// The fingerprint of the key and the lost windows in the file.
+    /// The `key_id` and the lost windows with which the file was written. If either changes, the file has to be
+    /// replaced.
     pub basis: (u64, [LostWindows; 2]),
     pub retry_ms: u64,
-    /// Frames that wait for a record, with the key and the window of their counter.
+    /// Outgoing frames that wait until the file records their window, each with the key of its counter and the window.
     pub held: Vec<(u64, AnyWindow, EscrowOutput)>,
     /// During a write, the number of `held` frames that wait for it.
     pub writing: Option<usize>,
-    /// Number of changes that need a new file: all so far, those in the latest write, and those on the disk.
+    /// Number of changes so far that require replacing the file.
     pub changes: u64,
+    /// The value of `changes` when the latest replacement began.
     pub writing_changes: u64,
+    /// The value of `changes` that the disk reflects.
     pub written_changes: u64,
 }
 
@@ -89,8 +96,9 @@ impl LeaseWrite {
 }
 
 impl StoredLeases {
-    /// Reads a file that has this stamp now. An incomplete last line was never confirmed, and is ignored. The error
-    /// says why the file cannot be used.
+    /// Parses the file. `stamp` identifies the file on its disk; if it differs from the stamp in the header, the file
+    /// is a copy and is rejected. An incomplete last line was never confirmed, and is ignored. The error says why the
+    /// file cannot be used.
     pub fn from_bytes(bytes: &[u8], stamp: u64) -> Result<Self, &'static str> {
         const DAMAGED: &str = "it is damaged";
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n').filter_map(|line| line.strip_suffix(b"\n"));
@@ -105,8 +113,9 @@ impl StoredLeases {
         Ok(stored)
     }
 
-    /// Returns the permits that the crashed process has left. Its shares become inherited ones, so they are lost in
-    /// `state`, as after any crash. `None` if the file does not belong to `state` and this key.
+    /// Returns the permits that the crashed process has left, including its shares in windows that may be open. Marks
+    /// these windows as lost in `state`, so that the shares do not count twice. `None` if the file does not match
+    /// `state` or `key_id`, or has an invalid record.
     pub(super) fn recover(self, state: &mut PersistedShares, key_id: u64, now_s: u64) -> Option<SavedPermits> {
         let has_other_key = self.handoff.key_id != key_id && !self.handoff.rights.windows.is_empty();
         let has_other_reclaim = self.reclaimed_s != state.history.reclaimed_s.unwrap_or(0);

@@ -2,6 +2,10 @@
 //!
 //! The caller creates `Escrow::with_leases`. Whenever `leases_due` is notified, it performs the writes of `poll_leases`
 //! one by one, reports each to `leases_written`, and calls `Escrow::poll` after either call.
+//!
+//! The file lets a process continue after a crash in windows of an hour or longer. It has a *record* for each used
+//! window of a counter: an upper bound of the permits spent and given. A permit is spent or granted only after a record
+//! covers it. A record covers some permits in advance, the *lease*, and a crash loses only these.
 
 use std::sync::Arc;
 
@@ -22,9 +26,10 @@ use crate::process::Now;
 
 /// Minimum number of records that are appended before the file is rewritten, so that a small one is seldom rewritten.
 const APPENDED_MIN: usize = 16_384;
-/// Time in ms after which a file that was removed is written again. Requests wait for each attempt.
+/// Time in ms until the next attempt to write the file, after a failed write has removed it. It is long because
+/// requests wait during each attempt.
 const REMOVED_MS: u64 = 10_000;
-/// Maximum number of frames that wait for records. Further ones are lost.
+/// Maximum number of outgoing frames that wait for a write of the file `leases`. Further frames are dropped.
 const HELD_MAX: usize = 8_192;
 
 impl Escrow {
@@ -45,13 +50,13 @@ impl Escrow {
         escrow
     }
 
-    /// Whether the disk has recorded which shares this process has given away and received.
+    /// Whether `strict.json` and `leases` have recorded all shares that this process has given away and received.
     pub fn is_durable(&self) -> bool {
         let has_leases = self.leases.as_ref().is_none_or(|leases| leases.written_changes == leases.changes);
         (has_leases || !self.shares.is_in_use()) && self.shares.is_written()
     }
 
-    /// Returns what is notified when `poll_leases` may have a write.
+    /// Returns the `Notify` that is signalled when `poll_leases` may have a write.
     pub fn leases_due(&self) -> Arc<Notify> {
         self.leases.as_ref().map(|leases| leases.wake.clone()).unwrap_or_default()
     }
@@ -60,7 +65,7 @@ impl Escrow {
     pub fn poll_leases(&mut self, now: Now) -> Option<LeaseWrite> {
         let is_in_use = self.shares.is_in_use() && !self.is_closed;
         let mut leases = self.leases.take_if(|it| is_in_use && it.writing.is_none() && now.mono_ms >= it.retry_ms)?;
-        // A window that was dropped gets no record.
+        // A window that the counters have dropped never gets a record, so the frames that wait for one are discarded.
         leases.held.retain(|(key, window, _)| self.counters.strict().rights(*key, *window).is_some());
         let write = self.next_write(&mut leases, now);
         match write {
@@ -92,20 +97,22 @@ impl Escrow {
         self.unsent.extend(leases.held.drain(..recorded).map(|(.., grant)| grant));
     }
 
-    /// Whether `strict.json` is not written yet, because a crash would then find neither saved permits nor leases.
+    /// Whether writes of `strict.json` have to wait for the first write of `leases`. Writing `strict.json` removes the
+    /// saved permits, so a crash between the two writes would find the permits in neither file.
     pub(super) fn awaits_leases(&self) -> bool {
         self.shares.is_in_use() && !self.is_closed && self.leases.as_ref().is_some_and(|it| it.outcome.is_none())
     }
 
-    /// Returns the outputs without the grants whose permits have no record yet. These are sent when they have one.
-    /// Later frames about their windows wait too: otherwise a peer would report no permits while some are on their way
-    /// to it.
+    /// Returns the outputs that may be sent now. A grant is held back until the file `leases` records its permits as
+    /// given, so that they are not given again after a crash. Later frames about the same window queue behind it:
+    /// otherwise the peer would report that it has no permits while some are on their way to it.
     pub(super) fn hold_unrecorded(&mut self, outputs: Vec<EscrowOutput>) -> Vec<EscrowOutput> {
         let Some(leases) = &mut self.leases else { return outputs };
         let pass = |output: EscrowOutput| {
             let (key, window, total) = match &output {
                 EscrowOutput::Send { frame: Frame::RightsGrant(it), .. } => {
-                    // A predecessor's grant needs no record: its saved permits already lack what it gave away.
+                    // A grant that is repeated for an earlier process needs no record: that process subtracted the
+                    // permits before it saved the rest.
                     let is_own = it.donor_incarnation == self.transfers.incarnation;
                     (it.key, window_in(it.period, it.window, &it.extensions)?, if is_own { it.total } else { 0 })
                 }
@@ -127,7 +134,8 @@ impl Escrow {
         outputs.into_iter().filter_map(pass).collect()
     }
 
-    /// Has the file replaced if that is due. Returns the held grants if saved permits have replaced the leases.
+    /// Wakes the writer of `leases` if the file has to be replaced. Once a stopping process has saved its permits in
+    /// `strict.json`, returns the frames that were held back, because these need no record any more.
     pub(super) fn tend_leases(&mut self, now: Now) -> Vec<EscrowOutput> {
         let Some(leases) = &mut self.leases else { return Vec::new() };
         if self.shares.is_saved() {
@@ -140,7 +148,7 @@ impl Escrow {
         Vec::new()
     }
 
-    /// Has the file replaced by the next write.
+    /// Makes the next write replace the whole file `leases`, instead of appending to it.
     pub(super) fn rewrite_leases(&mut self) {
         if let Some(leases) = &mut self.leases {
             leases.room = 0;
@@ -148,8 +156,9 @@ impl Escrow {
         }
     }
 
-    /// Continues from the leases of a killed process, and returns their id. If that was another node, its permits wait
-    /// for its removal, and its share in later windows remains its own.
+    /// Recovers the permits of a crashed process from its file `leases`, and returns the file's id; `None` if the file
+    /// is not valid. If the process had another node id, its permits are set aside until the weights drop that node,
+    /// and this node does not take over its share in later windows.
     fn recover(&mut self, mut stored: StoredLeases, now: Now) -> Option<u64> {
         let key_id = key_id(&self.counters);
         let state = self.shares.before_first_write();
@@ -176,7 +185,7 @@ impl Escrow {
 
     fn next_write(&self, leases: &mut Leases, now: Now) -> Option<LeaseWrite> {
         let strict = self.counters.strict();
-        // Read after the records, because another thread may replace the key.
+        // Called after `take_records`, because another thread may replace the key of the subject hash meanwhile.
         let basis = || (key_id(&self.counters), self.lost_windows());
         if leases.room > 0 {
             let records = Some(strict.take_records(false).windows).filter(|records| !records.is_empty())?;

@@ -74,71 +74,82 @@ const RETRY_MS: u64 = 1_000;
 /// Time in ms after the start, or after the first strict limit was configured, in which a node without a share expects
 /// one. Requests wait for it meanwhile.
 const SETTLING_MS: u64 = 5_000;
-/// Time in ms for which requests still wait after this node has its share, because those of its peers grow later.
+/// Time in ms for which requests without a permit still wait after this node has got its share. The peers get their
+/// shares slightly later, and have no permits to give before that.
 const PEERS_SETTLING_MS: u64 = 700;
-/// Maximum number of frames of peers that wait for a write to the disk. Further ones may have no effect.
+/// Maximum number of received frames that are deferred until `strict.json` is written. Further frames are applied at
+/// once, and may then move no permits.
 const DEFERRED_MAX: usize = 1_024;
 
-/// Strict limits of this process: its shares, and the transfers of permits.
+/// The state machine for the strict limits of this process. It decides the node's share of every limit, and transfers
+/// permits to and from peers.
 pub struct Escrow {
     me: String,
     counters: Arc<Counters>,
     pub(crate) shares: ShareProtocol,
     transfers: PermitTransfers,
-    /// `None` if the caller keeps no leases.
+    /// State of the writes to the file `leases`; `None` if the caller does not keep that file.
     leases: Option<Leases>,
-    /// Last reported status.
+    /// The status in the last `EscrowOutput::Status`.
     status: Option<StrictStatus>,
-    /// Last reported promise.
+    /// The promise in the last `EscrowOutput::Promise`.
     promise: Option<Promise>,
     /// Whether the configuration contains strict limits.
     in_use: bool,
-    /// Requests of peers whose families are not on the disk yet, and grants while the saved permits still are.
+    /// Received frames that wait for a write of `strict.json`: requests for a counter family that the file does not
+    /// list yet, and grants that arrive while the file still has the previous process's permits.
     deferred: Vec<EscrowInput>,
-    /// Length of the longest window that a hit needed before it could be opened. Strict limits are then in use as well.
+    /// Length in seconds of the longest window that a client's request needed before `strict.json` allowed opening it.
+    /// If it is not 0, strict limits count as in use, even if `in_use` is false.
     early_length_s: u64,
     /// Earliest time of the next write to the disk.
     retry_ms: u64,
     has_disk_failed: bool,
-    /// The permits that are not in the counters: those of the previous process until they are removed from the disk, or
-    /// those of this process while it stops.
+    /// Permits that are kept outside the counters, and so cannot be spent. At the start, these are the previous
+    /// process's permits, until a write has removed them from `strict.json`. During a stop, they are this process's
+    /// own.
     handoff: Option<Handoff>,
     /// Whether the counters were closed, because the process stops.
     is_closed: bool,
-    /// The lost windows when the counters were closed for a recipient.
+    /// The result of `lost_windows` just before `give_up`, which marks all open windows as lost. The peer or database
+    /// that takes this node's shares gets them only for the windows that were not lost already.
     lost_at_close: Option<[LostWindows; 2]>,
     /// Time until which requests without a permit wait for this node's share.
     settling_until_ms: u64,
-    /// The peers whose connection is expected because of a restart, each with the time until which it is.
+    /// Peers that are expected to reconnect after a zero-downtime restart, each with its deadline in monotonic ms.
     returning: BTreeMap<String, u64>,
+    /// Where a request without a permit may get one soon, as last passed to the counters.
     prospect: PermitProspect,
     /// Whether the counters refuse all requests.
     is_suspended: bool,
     /// Frames that the next `poll` returns.
     unsent: Vec<EscrowOutput>,
-    /// Time at which the write of `strict.json` began that is under way.
+    /// Start time of the current write of `strict.json`; `None` if no write is under way.
     writing_since_ms: Option<u64>,
     has_database: bool,
     peers: Vec<EscrowPeer>,
     relays: Relays,
-    /// Time since which the connected nodes lack shares.
+    /// Time since which the shares of this node and its reachable peers add up to less than a whole limit.
     short_since_ms: Option<u64>,
-    /// The freed shares of nodes that have left.
+    /// Shares that stopped nodes have given up. This process keeps each until the weights drop its node, or the node
+    /// returns.
     freed_shares: Vec<FreedShare>,
     custody: Custody,
-    /// Whether no peer needs a rebalance until shares, weights or peers change.
+    /// Whether the last attempt to rebalance found no peer that lacks shares. Reset when shares, weights or peers
+    /// change.
     is_balanced: bool,
     /// Earliest time of the next rebalance.
     rebalance_from_ms: u64,
-    /// The latest reclaim that this process has begun.
+    /// Unix time that identifies the latest reclaim of lost permits that this process has begun; 0 if none.
     own_reclaim_s: u64,
-    /// Whether this process has applied the latest reclaim, and has neither reported nor given away shares since.
+    /// Whether `holdings` may answer the running reclaim. Set when the reclaim is applied. Cleared by the answer, and
+    /// when a parcel moves permits that the reclaim could then count wrongly.
     may_report_holdings: bool,
 }
 
 impl Escrow {
-    /// Creates the state at the start of the process. `persisted`: content of the file on the disk; `None` if there is
-    /// none. A crash loses all permits of such a process; see `with_leases`.
+    /// Creates the state at the start of the process. `persisted` is the content of `strict.json`, if that file exists.
+    /// The process keeps no file `leases`, so a crash loses its permits in all open windows; see `with_leases`.
     pub fn new(
         me: EscrowIdentity,
         counters: Arc<Counters>,
@@ -156,7 +167,8 @@ impl Escrow {
         let mut found = std::mem::take(&mut state.found);
         let mut accounts = std::mem::take(&mut state.accounts);
         if handoff.is_none() {
-            // Only saved permits make the process remove them from the disk first.
+            // These three may be used only after a write has removed them from the file, and only saved permits force
+            // that write. Otherwise a later process could use them again.
             freed_shares.clear();
             found.clear();
             accounts.clear();
@@ -312,8 +324,8 @@ impl Escrow {
         self.transfers.wake_ms().min(write_ms).min(settled_ms)
     }
 
-    /// Sets the configured strict limits. A crash then closes no windows of other families and periods, and lowered
-    /// limits are settled.
+    /// Sets the configured strict limits. Their counter families and periods are recorded in `strict.json`, so that a
+    /// crash loses permits only in these. A limit that was lowered starts the settlement of debts with the peers.
     pub fn set_limits(&mut self, limits: BTreeSet<ConfiguredLimit>, now: Now) {
         for limit in &limits {
             self.shares.record_family(limit.family, limit.period);
@@ -333,13 +345,14 @@ impl Escrow {
         !self.shares.is_verified()
     }
 
-    /// Whether the node opens no further windows until `confirm_assignment` is called or most nodes agree with it.
+    /// Whether the node may have been removed from the weights while it was down. It then opens no further windows
+    /// until `confirm_assignment` is called, or a majority of the nodes have promised the same weights as it has.
     pub fn needs_confirmation(&self) -> bool {
         !self.shares.is_confirmed()
     }
 
-    /// Records that no earlier disk can have had these limits. A node without peers then has the whole of the windows
-    /// that began before its first start.
+    /// Records that the node has not served these limits from an earlier disk, so none of their permits are spent. A
+    /// standalone node then gets the whole limit also in windows that began before its first start.
     pub fn confirm_first_disk(&mut self) {
         self.shares.confirm_first_disk();
     }
@@ -348,7 +361,8 @@ impl Escrow {
         if let Some(assignment) = &assignment {
             if assignment.reclaimed_s() > self.shares.reclaimed_s {
                 if self.is_closed {
-                    // A promise would let the next process keep permits that the reclaim has cancelled.
+                    // The stopping process can no longer apply the reclaim to its permits. If it promised these weights
+                    // anyway, the next process would keep permits that the reclaim has cancelled.
                     return;
                 }
                 self.apply_reclaim(assignment, now);
@@ -362,7 +376,8 @@ impl Escrow {
         self.shares.set_assignment(assignment, now.cluster_ms / 1000);
     }
 
-    /// Answers the request of a peer, or defers it until the family of its counter is on the disk.
+    /// Answers a peer's request for permits. If `strict.json` does not list the counter's family yet, the request is
+    /// deferred until it does, so that a process after a crash does not give the same permits again.
     fn receive_request(&mut self, peer: String, request: RightsRequest, now: Now) -> Vec<EscrowOutput> {
         if self.deferred.len() >= DEFERRED_MAX
             || family_field::with_period(&request)
@@ -375,7 +390,8 @@ impl Escrow {
         Vec::new()
     }
 
-    /// Puts the content that was written into effect.
+    /// Handles a completed write of `strict.json`: restores the previous process's permits if the write has removed
+    /// them from the file, passes the new shares to the counters, and applies the deferred frames.
     fn write_finished(&mut self, now: Now) {
         let had_saved_permits = self.shares.has_saved_permits();
         let shares = self.shares.persisted().shares.clone();
@@ -400,7 +416,7 @@ impl Escrow {
         }
     }
 
-    /// Lets the counters open the windows that the file permits.
+    /// Passes the content of `strict.json` to the counters: this node's shares, and which windows they may open.
     fn apply_schedule(&self) {
         let strict = self.counters.strict();
         let persisted = self.shares.persisted();
@@ -413,12 +429,14 @@ impl Escrow {
         strict.set_schedule(&ShareSchedule { until_s, ..persisted.schedule() });
     }
 
-    /// Returns the windows in which this node's shares are lost: in all families, and in some.
+    /// Returns the windows in which this node's share gives no permits, because they may have been spent or given away.
+    /// The first element applies to all counter families, the second to those that were in use at the last crash.
     fn lost_windows(&self) -> [LostWindows; 2] {
         [self.counters.strict().lost(), self.shares.persisted().history.families.lost()]
     }
 
-    /// Lets requests wait for a share, unless this node has one.
+    /// Lets requests without a permit wait during the next `SETTLING_MS`, if this node has not promised any weights yet
+    /// and so has no share.
     fn expect_share(&mut self, now: Now) {
         if self.shares.persisted().promised.is_none() {
             self.settling_until_ms = now.mono_ms + SETTLING_MS;

@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 use crate::escrow::assignment::Promise;
 use crate::escrow::problems::StrictFacts;
 
-/// The state that a node publishes if it supports frozen shares, freed shares, rebalances and relayed frames.
-/// Release 0.2.0 does not.
+/// The state of its `Escrow` that a node gossips to its peers. Release 0.2.0 publishes none, so its presence also shows
+/// that the node supports frozen shares, freed shares, rebalances and relayed frames.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EscrowState {
-    /// The id of its file `leases`.
+    /// The id of the node's file `leases`, to which a rebalance for the node is addressed.
     pub(super) lease_id: Option<u64>,
-    /// `DiskHistory::settled`.
+    /// The latest automatic weights that, according to the node's disk, all their nodes have promised.
     pub(super) settled: Option<Promise>,
-    /// Running nodes to which it has no connection.
+    /// The running nodes to which the node has no direct connection.
     pub(super) cut_from: BTreeSet<String>,
 }
 
@@ -25,7 +25,7 @@ pub struct EscrowState {
 pub struct EscrowPeer {
     pub node_id: String,
     pub incarnation: u64,
-    /// Whether its frames arrive at this node, and not only at others.
+    /// Whether the peer has a direct link to this node. If not, only other nodes report that it runs.
     pub is_direct: bool,
     pub is_stopping: bool,
     pub facts: Option<StrictFacts>,
@@ -33,7 +33,8 @@ pub struct EscrowPeer {
 }
 
 impl EscrowPeer {
-    /// Whether the peer can be called, and would keep a freed share or a rebalance.
+    /// Whether a parcel of shares can be sent to the peer: it has a direct link, is not stopping, and its release
+    /// supports freed shares and rebalances.
     pub(super) fn takes_parcels(&self) -> bool {
         self.is_direct && !self.is_stopping && self.standing.is_some()
     }

@@ -1,4 +1,9 @@
 //! The content of the file `strict.json`, and what a new process may use of it.
+//!
+//! The file keeps a restarted process from getting the same permits twice. It records this node's shares, and which
+//! windows may have been *opened*, that is, given their permits. After a crash these windows are *lost*: the node's
+//! share gives no permits in them. A *term* numbers the node's membership in the weights; it grows with a new disk, and
+//! when the node rejoins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,22 +21,25 @@ use crate::escrow::saved_account::SavedAccount;
 pub(super) const AHEAD_S: u64 = 15;
 /// Value of `format` in files that have all fields.
 const FORMAT: u8 = 1;
-/// Number of remembered shares from which on old ones are given up, unless a current window may start in their time.
+/// Number of entries in the history of shares above which old entries are dropped. An entry is kept anyway if a current
+/// window may have started while it applied.
 pub(super) const SHARES_MAX: usize = 128;
-/// Number of past days whose first share is kept, for windows of weeks and months.
+/// Number of days for which the share at midnight UTC is kept, because a current week or month may have started then.
 const DAYS_KEPT: u64 = 32;
-/// Shares that have ended within this many seconds are kept, for windows of any shorter length.
+/// A share is kept for this many seconds after its end, because a current window of up to this length may have started
+/// while it applied.
 const RECENT_S: u64 = 3_600;
 
-/// Content of the file `strict.json`. The first five fields are those of release 0.1.0, which ignores the others, and
-/// drops them before it opens a window.
+/// Content of the file `strict.json`. Release 0.1.0 reads only the first five fields. It rewrites the file without the
+/// other fields before it opens a window, so they cannot become stale.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistedShares {
     /// The last promise. The versions of promises only increase.
     pub(super) promised: Option<Promise>,
     /// All nodes listed in promised assignments, except those that are gone.
     pub(super) nodes: BTreeSet<String>,
-    /// This node's share: (first start of a window to which it applies in Unix s, bounds of the share).
+    /// The history of this node's share, oldest first. Each entry has the Unix time in seconds from which newly
+    /// starting windows get the share, and the `Share::bounds`.
     pub(super) shares: Vec<(u64, (u32, u32))>,
     /// Windows that start at this Unix time or later have not been opened.
     pub(super) until_s: u64,
@@ -43,13 +51,14 @@ pub struct PersistedShares {
     /// The permits of a process that has stopped regularly. The next process removes them before it uses them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) saved: Option<Handoff>,
-    /// What that process has kept for other nodes. Written and removed together with `saved`.
+    /// The shares of departed nodes that the stopped process was holding. Written and removed together with `saved`.
     #[serde(rename = "seats", default, skip_serializing_if = "Vec::is_empty")]
     pub(super) freed_shares: Vec<FreedShare>,
+    /// The permits of crashed nodes that the stopped process was holding. Written and removed together with `saved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) found: Vec<FoundPermits>,
-    /// How many permits that process gave to each peer and got from it, for the counters that it used last. Written and
-    /// removed together with `saved`.
+    /// How many permits the stopped process gave to each peer and received from it, for the counters with the latest
+    /// transfers. Written and removed together with `saved`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) accounts: Vec<SavedAccount>,
     /// The nodes that any automatic weights have listed as gone, with their last terms. A restored database lacks the
@@ -61,45 +70,53 @@ pub struct PersistedShares {
     pub(super) is_unverified: bool,
 }
 
-/// What the processes on this disk have done, besides their promises.
+/// The fields of `strict.json` that describe how earlier processes have used this disk: terms, lost windows and leases.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct DiskHistory {
-    /// 0 in a file of release 0.1.0.
+    /// Version of the file format: `FORMAT`, or 0 in a file of release 0.1.0.
     pub format: u8,
-    /// The term of this node in automatic weights.
+    /// This node's term: the number with which automatic weights list it. It grows with a new disk, and when the node
+    /// rejoins.
     pub term: u64,
-    /// The greatest terms with which promised assignments list the `nodes`; 0 if absent.
+    /// For each of `PersistedShares::nodes`, its greatest term in the assignments that this node has promised. A
+    /// missing entry counts as 0.
     pub terms: BTreeMap<String, u64>,
     /// Whether the last promise is about automatic weights.
     pub is_automatic: bool,
     /// Unix time at which the term ends, because the node leaves: it has no share in windows that start then or later.
     pub departure_s: Option<u64>,
-    /// `shares` may lack what was used in windows that start before this Unix time, so no share grows in them.
+    /// This node's share never grows in windows that start before this Unix time, because `shares` may not show all
+    /// that was used in them.
     pub floor_s: u64,
-    /// Whether `floor_s` only stands for an earlier disk, of which nothing is known.
+    /// Whether this disk has had no share yet, so that `floor_s` is only a precaution against an earlier disk of the
+    /// node. The floor is then reset to 0 if it turns out that no earlier disk matters.
     pub is_unused: bool,
-    /// Unix time of the first start on this disk, until the first promise.
+    /// Unix time of the first start on this disk; `None` once the node has made a promise.
     pub new_since_s: Option<u64>,
     /// Epoch of the weights that existed at `new_since_s`; 0 if there were none, and `None` until that is known.
     pub initial_epoch: Option<u64>,
     /// Windows that are longer than this many seconds have not been opened.
     pub longest_s: u64,
-    /// The windows that are lost in all families of counters.
+    /// The windows in which this node's share gives no permits to any counter, because they may have been spent or
+    /// given away.
     pub lost: LostWindows,
+    /// The counter families whose permits may have been used, and the windows that a crash has lost in them.
     #[serde(skip_serializing_if = "RecordedFamilies::is_empty")]
     pub families: RecordedFamilies,
-    /// The id of the file `leases` that is valid. Releases that do not write it drop the id before they spend its
-    /// permits.
+    /// The id that the file `leases` must have to be used after a crash. A release without leases drops this field
+    /// before it spends permits, which invalidates the stale file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leases: Option<u64>,
-    /// The term that the last departure has ended. Only its freed share is taken back.
+    /// The term that ended when this node last left the weights. The node takes a freed share back only if it is of
+    /// this term.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub former_term: Option<u64>,
-    /// The latest automatic weights that all their nodes have promised, with the latest start in these promises.
+    /// The latest automatic weights that all their nodes have promised: their version, and the latest `from_s` of the
+    /// promises.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settled: Option<Promise>,
-    /// The latest reclaim that was applied to the permits on this disk.
+    /// Unix time that identifies the latest reclaim that was applied to the permits on this disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reclaimed_s: Option<u64>,
 }
@@ -109,7 +126,7 @@ impl PersistedShares {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// `None`: the text is damaged.
+    /// Parses the content of the file; `None` if it is damaged.
     pub fn from_text(text: &str) -> Option<PersistedShares> {
         serde_json::from_str(text).ok()
     }
@@ -128,15 +145,16 @@ impl PersistedShares {
         ShareSchedule { shares, until_s: self.until_s }
     }
 
-    /// Returns the state with which a process starts, given the file if there is one. `saved` must be present only if
-    /// the process can use it.
+    /// Returns the state with which a process starts, given the content of `strict.json` if it exists. The caller must
+    /// have cleared `saved` if the process cannot use these permits; the open windows are then lost as after a crash.
     pub(super) fn at_start(file: Option<PersistedShares>, standalone: bool, incarnation: u64, now_s: u64) -> Self {
         let is_new = file.is_none();
         let mut state = file.unwrap_or_else(|| PersistedShares::after_loss(now_s));
         let until_s = state.until_s;
         state.history.is_unused |= is_new;
         if state.history.format == 0 {
-            // Such a file has neither the earlier shares nor the permits that were left.
+            // A file of release 0.1.0 has neither the history of shares nor the unspent permits, so only its shares
+            // from `until_s` on can be used.
             let is_unused = !state.standalone && state.promised.is_none();
             state.history = DiskHistory { format: FORMAT, floor_s: until_s, is_unused, ..DiskHistory::default() };
             let current = (until_s, state.schedule().share(until_s).bounds());
@@ -182,8 +200,8 @@ impl PersistedShares {
         }
     }
 
-    /// Returns the shares that are not empty, oldest first, each with the start of its first window and the start from
-    /// which on it does not apply.
+    /// Returns this node's non-empty shares, oldest first, as `(from_s, end_s, share)`. Each applies to the windows
+    /// that start in `from_s..end_s`.
     pub(super) fn spans(&self) -> impl Iterator<Item = (u64, u64, Share)> {
         let ends = self.shares.iter().skip(1).map(|(from_s, _)| *from_s).chain([u64::MAX]);
         let spans = self.shares.iter().zip(ends);
@@ -191,13 +209,15 @@ impl PersistedShares {
         spans.filter(|(.., share)| *share != Share::EMPTY)
     }
 
-    /// Returns the earliest start of a window from which on this node has used no more than `share`, and will not.
+    /// Returns the earliest Unix time, at least `floor_s`, from which this node's share in all windows lies within
+    /// `share`.
     pub(super) fn within_from_s(&self, share: Share) -> u64 {
         let beyond = self.spans().filter(|(.., own)| !own.is_within(share));
         beyond.map(|(_, end_s, _)| end_s).fold(self.history.floor_s, u64::max)
     }
 
-    /// Returns this node's shares in the windows that start before `until_s` and are not lost, for another process.
+    /// Returns this node's shares in the form in which another process can inherit them. They cover the windows that
+    /// start before `until_s`, except the two sets of lost windows.
     pub(super) fn to_inherited(&self, until_s: u64, [lost, also_lost]: [LostWindows; 2]) -> Vec<InheritedShare> {
         let inherited = |(from_s, end_s, share): (u64, u64, Share)| InheritedShare {
             from_s,
@@ -217,7 +237,8 @@ impl PersistedShares {
         self.spans().any(|(_, end_s, _)| end_s > self.until_s)
     }
 
-    /// Empties the share in the windows that start at `earliest_s` or later and are not open. Returns what was there.
+    /// Gives up this node's share in the windows that start at `earliest_s` or later and cannot be open yet. Returns
+    /// the share that was given up.
     pub(super) fn end_term(&mut self, me: &str, earliest_s: u64) -> FreedShare {
         let departure_s = self.until_s.max(earliest_s);
         let all = self.to_inherited(u64::MAX, [self.history.lost, LostWindows::default()]);
@@ -247,7 +268,8 @@ impl PersistedShares {
         }
     }
 
-    /// Gives up old shares beyond `SHARES_MAX`.
+    /// Drops the oldest shares that no current window needs, while there are more than `SHARES_MAX`. Raises `floor_s`
+    /// past them, so that their windows never get permits again.
     pub(super) fn prune(&mut self, now_s: u64) {
         let surplus = self.spans().count().saturating_sub(SHARES_MAX);
         let unneeded = self.spans().filter(|(from_s, end_s, _)| !is_needed(*from_s, *end_s, now_s));

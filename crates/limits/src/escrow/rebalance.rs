@@ -1,7 +1,9 @@
-//! Evens out the shares in the long windows that have begun, so that a node which has joined or returned has its part.
+//! Evens out the shares in current *long* windows, those of an hour or longer, so that a node which has joined or
+//! returned gets its part of them.
 //!
-//! Weights change only later windows. In the current ones, a node that has more than its weight gives the surplus to a
-//! peer that has less. The caller takes these steps about once a second:
+//! New weights apply only to later windows. In the current ones, a node that has more than its *weight*, the share that
+//! the weights assign to it, sends the surplus to a peer that has less. The parcel with these shares and their unspent
+//! permits is a *rebalance*. The caller takes these steps about once a second:
 //!
 //! 1. If `has_surplus`, it asks the peers for their `held_shares`, and passes the answers to `prepare_gift`.
 //! 2. It sends the `next_delivery`, and reports the outcome to `delivered`. The receiver calls `accept`, and confirms
@@ -22,18 +24,21 @@ use crate::escrow::spans::{cut, places_at, spans};
 use crate::escrow::transfer::key_id;
 use crate::process::Now;
 
-/// No share is cut into parts below the weight of the receiver divided by this.
+/// The smallest piece into which a share is split is the receiver's assigned share divided by this. It limits
+/// fragmentation.
 const REBALANCE_MIN_DIVISOR: u32 = 16;
-/// Time in ms for which the share of a node that has left is kept in one piece, because the node may only restart.
+/// Time in ms without rebalances after a node has left the weights. The node may only be restarting, and its share can
+/// then go back in one piece.
 const RESTART_MS: u64 = 20_000;
-/// Time in ms for which a node with a new id gets no rebalance. A deployment tries its canary for less, and then kills
-/// it.
+/// Time in ms without rebalances after a node with a new id has joined. The node may be the canary of a deployment,
+/// which is killed within this time and would lose the permits.
 pub(super) const TRIAL_MS: u64 = 45_000;
 /// Time in ms after a refused rebalance in which no other is made.
 const REFUSED_MS: u64 = 5_000;
-/// Time in ms for which a rebalance is expected to be on its way, and after which its receiver has offered the permits
-/// to the peers that wait for some.
+/// Time in ms for which a rebalance is assumed to be in transit. Meanwhile, a counter without permits does not count as
+/// exhausted.
 const TRANSIT_MS: u64 = 3_000;
+/// Time in ms that the receiver of a rebalance is given to offer the new permits to the peers that wait for some.
 const OFFERED_MS: u64 = 300;
 /// Time in ms after which a write to the disk counts as hanging.
 const HANGING_MS: u64 = 3_000;
@@ -43,7 +48,8 @@ const HANGING_MS: u64 = 3_000;
 pub struct Delivery {
     pub peer: String,
     pub parcel: Parcel,
-    /// Whether no earlier attempt can have arrived.
+    /// Whether no earlier attempt to send the parcel can have arrived. Only then does a refusal prove that the peer
+    /// lacks it.
     is_first: bool,
 }
 
@@ -55,7 +61,8 @@ impl Escrow {
         (!hangs && !self.has_disk_failed).then(|| self.shares_before(self.shares.persisted().until_s, now))
     }
 
-    /// Whether this node has more than its weight in a long window, and a peer may have less.
+    /// Whether a rebalance should be tried now: this node has more than its assigned share in a current window of an
+    /// hour or longer, a peer may have less, and no other change of shares is under way.
     pub fn has_surplus(&self, now: Now) -> bool {
         let is_idle = self.custody.rebalance.is_none() && self.rebalance_from_ms <= now.mono_ms;
         if self.is_balanced || !is_idle || !self.is_holding() || !self.shares.is_at_rest() || !self.is_durable() {
@@ -66,7 +73,8 @@ impl Escrow {
         self.current_spans(&held, &[], now).iter().any(|span| places_at(&held, span.start) > weight)
     }
 
-    /// Takes a rebalance for the neediest peer out of the counters. `answers`: the `held_shares` of the peers.
+    /// Moves surplus shares and their permits out of the counters, into a parcel for the peer that can take the most.
+    /// `answers` has the `held_shares` of each peer.
     pub fn prepare_gift(&mut self, answers: &BTreeMap<String, Vec<InheritedShare>>, now: Now) {
         if !self.has_surplus(now) {
             return;
@@ -96,8 +104,8 @@ impl Escrow {
         self.transfers.in_transit_until_ms = now.mono_ms + TRANSIT_MS;
     }
 
-    /// Returns the next parcel to send to a peer: first the freed shares of stopped nodes, then a rebalance that is on
-    /// the disk.
+    /// Returns the next parcel to send to a peer. The shares that stopped nodes have given up come first. A rebalance
+    /// is returned only after the disk has recorded that this node no longer has its permits.
     pub fn next_delivery(&mut self) -> Option<Delivery> {
         if !self.is_holding() {
             return None;
@@ -127,6 +135,7 @@ impl Escrow {
         None
     }
 
+    /// Records the outcome of sending the result of `next_delivery`.
     pub fn delivered(&mut self, delivery: Delivery, receipt: Receipt, now: Now) {
         let is_the_rebalance =
             self.custody.rebalance.as_ref().is_some_and(|rebalance| rebalance.label == delivery.parcel.label);
@@ -146,7 +155,8 @@ impl Escrow {
         }
     }
 
-    /// To be called before weights take effect.
+    /// Sets the earliest time of the next rebalance according to the nodes that join or leave with `next`. Must be
+    /// called before `next` replaces the current assignment.
     pub(super) fn reconsider_rebalance(&mut self, next: &ShareAssignment, now: Now) {
         self.is_balanced = false;
         let Some(current) = self.shares.assignment() else { return };
@@ -159,7 +169,8 @@ impl Escrow {
         };
     }
 
-    /// Ends the delivery of the rebalance. Its permits are given up unless it has certainly not arrived.
+    /// Stops sending the pending rebalance. If it has certainly not arrived, its permits return to the counters.
+    /// Otherwise they are dropped, because the peer may have them.
     pub(super) fn take_rebalance_back(&mut self) {
         let Some(rebalance) = self.custody.rebalance.take() else { return };
         self.rewrite_leases();
@@ -168,7 +179,8 @@ impl Escrow {
         }
     }
 
-    /// Returns the inherited shares, and those of the schedule in the windows that start before `until_s`.
+    /// Returns all shares that this node holds: the inherited ones, and its own in the windows that start before
+    /// `until_s`.
     pub(super) fn shares_before(&self, until_s: u64, now: Now) -> Vec<InheritedShare> {
         let mut shares = self.counters.strict().inherited();
         shares.extend(self.shares.persisted().to_inherited(until_s, self.lost_windows()));
@@ -176,14 +188,16 @@ impl Escrow {
         shares
     }
 
-    /// Like `StrictCounters::divide`, and has the result written.
+    /// Replaces this node's shares in the windows before `until_s` with `kept`, and returns the shares `given` with
+    /// their part of the unspent permits. Schedules writes of `strict.json` and `leases`.
     pub(super) fn divide(&mut self, until_s: u64, kept: &[InheritedShare], given: Vec<InheritedShare>) -> SavedPermits {
         self.shares.lost = self.shares.lost.union(LostWindows::before(until_s));
         self.rewrite_leases();
         self.counters.strict().divide(until_s, kept, given)
     }
 
-    /// Takes out of `held` what this node has beyond its weight, as far as a peer with the shares `of_peer` lacks it.
+    /// Removes and returns the shares in `held` that exceed this node's assigned share, up to the amount that `peer`
+    /// lacks of its own. `of_peer` has the shares that the peer holds.
     fn cut_surplus(
         &self,
         held: &mut Vec<InheritedShare>,
@@ -196,7 +210,8 @@ impl Escrow {
             let surplus = places_at(held, span.start).saturating_sub(self.weight_of(&self.me));
             let lack = self.weight_of(peer).saturating_sub(places_at(of_peer, span.start));
             let places_min = self.weight_of(peer) / REBALANCE_MIN_DIVISOR;
-            // A cut may be off by `places_min`, which must not be enough for a rebalance in return.
+            // A cut may be off by `places_min`. Smaller differences than twice that are left alone, so that the error
+            // does not make the peer send shares back.
             if surplus.min(lack) > 2 * places_min {
                 given.extend(cut(held, &span, surplus.min(lack), places_min));
             }
@@ -204,7 +219,8 @@ impl Escrow {
         given
     }
 
-    /// Returns the spans of two lists of shares in which a current long window of a configured limit may start.
+    /// Splits time wherever a share of either list begins or ends. Returns the ranges in which a current window of a
+    /// configured limit of an hour or longer may have started.
     fn current_spans(&self, own: &[InheritedShare], other: &[InheritedShare], now: Now) -> Vec<Range<u64>> {
         let now_s = now.cluster_ms / 1_000;
         let history = &self.transfers.history;

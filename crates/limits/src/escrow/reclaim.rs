@@ -1,12 +1,14 @@
-//! Issues again the permits in long windows that no running node has: those of removed nodes, less what they have
-//! spent.
+//! The *reclaim*: issues the unspent permits of removed nodes again, in *long* windows, those of an hour or longer. A
+//! reclaim is identified by a Unix time, `reclaimed_s`, and applies to the windows that start before it.
 //!
 //! On an operator's command, one node takes these steps:
 //!
 //! 1. It writes the weights of `begin_reclaim`. They cancel the permits of every node
 //!    that they do not list, also those on its disk and in the database.
-//! 2. It collects the `holdings` of all listed nodes. They go on spending and transferring permits meanwhile.
-//! 3. After `REPORT_MS` its counts include all that was spent before, and `reclaim` adds what is neither held nor counted.
+//! 2. It collects the `holdings`, the shares and permits, of all listed nodes. These nodes go on spending and
+//!    transferring permits meanwhile.
+//! 3. It waits for `REPORT_MS`, until its counts include all requests that were admitted before step 2. Then `reclaim`
+//!    adds the permits that are neither held by a node nor counted as spent.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,16 +32,17 @@ use crate::escrow::transfer::key_id;
 use crate::escrow::weights::ClusterWeights;
 use crate::process::Now;
 
-/// Time in ms within which a node reports its counts.
+/// Time in ms within which a node's request counts are assumed to reach its peers.
 pub const REPORT_MS: u64 = 5_000;
 /// Time in ms after the start of a reclaim in which a node starts no rebalance, because that would interrupt the
 /// reclaim.
 const COLLECTION_MS: u64 = 10_000;
-/// Maximum number of counts that are deducted although no strict limit has their number now. Most belong to limits that
-/// are not strict, and each takes a strict counter.
+/// Maximum number of stored counts that a reclaim deducts although their limit matches no configured strict limit. They
+/// may stem from a strict limit that has changed since. But most belong to limits that are not strict, and each
+/// occupies an entry in the table of strict counters.
 const DOUBTFUL_MAX: usize = 4_096;
 
-/// The reclaim, as the Admin API reaches it.
+/// The interface through which the Admin API starts a reclaim of lost permits.
 pub trait Reclaimer: Send + Sync {
     fn reclaim(self: Arc<Self>) -> Pin<Box<dyn Future<Output = Result<Reclaimed, ReclaimError>> + Send>>;
 }
@@ -47,7 +50,8 @@ pub trait Reclaimer: Send + Sync {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Reclaimed {
-    /// For each long period, the part of every limit in the current window that no node had, 0 to 1.
+    /// For each period of an hour or longer, the fraction of every limit, 0 to 1, that no node held in the current
+    /// window.
     pub shares: Vec<(AnyPeriod, f64)>,
     /// For each node that has ended without a last report, the Unix time in seconds from which its requests are unknown.
     pub unknown_since_s: BTreeMap<String, u64>,
@@ -58,7 +62,7 @@ pub struct Reclaimed {
 pub enum ReclaimError {
     /// There are no automatic weights in force.
     NoWeights,
-    /// This node of the weights does not run, or has no connection.
+    /// The weights list the named node, but it does not run or has no direct connection to this node.
     Absent(String),
     OldRelease,
     /// Nodes or weights are changing. The reclaim has not begun.
@@ -70,7 +74,7 @@ pub enum ReclaimError {
     Store(String),
 }
 
-/// The question for a node's holdings.
+/// The request with which the reclaiming node asks each node for its `Holdings`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HoldingsQuery {
     reclaimed_s: u64,
@@ -78,7 +82,7 @@ pub struct HoldingsQuery {
     pub nodes: BTreeMap<String, u64>,
 }
 
-/// The permits of one node in the long windows of a reclaim.
+/// The shares and permits that one node holds in windows of an hour or longer, as reported to the reclaiming node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Holdings {
     key_id: u64,
@@ -92,8 +96,8 @@ struct HeldWindow {
     /// `AnyPeriod::code`, and the number of the window.
     period: u32,
     number: u32,
-    /// Number of permits that the node has less than its shares give it, as if it had made no transfer with another
-    /// node that is asked. So permits that are on their way count once.
+    /// The permits that the node's shares give it, minus its unspent permits. Transfers between the queried nodes are
+    /// left out, so that permits in transit count exactly once.
     deficit: i64,
     admitted: u64,
 }
@@ -108,8 +112,8 @@ struct Consumed {
 type ConsumedWindows = BTreeMap<(u64, AnyWindow), Consumed>;
 
 impl Escrow {
-    /// Returns the weights that begin a reclaim, and the question for the nodes. The caller writes the weights only if
-    /// they replace exactly `stored`.
+    /// Returns the weights that begin a reclaim, and the query to send to all nodes. The caller must write the weights
+    /// only if the store still has exactly `stored`.
     pub fn begin_reclaim(
         &mut self,
         roster: &Roster,
@@ -118,7 +122,8 @@ impl Escrow {
         if !self.shares.persisted().standalone {
             self.check_members(roster, stored)?;
         }
-        // Up to the floor, a removed node may have shares that no other one gets.
+        // A removed node may have had shares in windows up to `floor_s`, and no other node gets these. So the reclaim
+        // has to reach at least that far.
         let after_s = roster.now_s.max(stored.reclaimed_s).max(self.shares.reclaimed_s);
         let reclaimed_s = stored.listed.floor_s.max(after_s + 1);
         let mut listed = roster.numbered(stored.listed.clone(), Some(&stored.listed));
@@ -137,7 +142,8 @@ impl Escrow {
         self.shares.reclaimed_s >= query.reclaimed_s && self.is_durable()
     }
 
-    /// Returns the holdings, once for each reclaim. `None` if a parcel may have left or arrived since it has begun.
+    /// Returns this node's shares and permits for the reclaiming node, at most once per reclaim. `None` if the reclaim
+    /// is not on this node's disk yet, or a parcel may have moved permits since it began.
     pub fn holdings(&mut self, query: &HoldingsQuery) -> Option<Holdings> {
         let is_asked = query.reclaimed_s == self.shares.reclaimed_s
             && query.nodes.get(&self.me) == Some(&self.transfers.incarnation);
@@ -162,7 +168,8 @@ impl Escrow {
         Some(Holdings { key_id: key_id(&self.counters), shares, windows })
     }
 
-    /// Adds the permits that are neither among the `holdings` of all asked nodes, nor spent by the `counts`.
+    /// Completes a reclaim: gives this node the permits that are neither in the `holdings` of the queried nodes, nor
+    /// spent according to `counts`.
     pub fn reclaim(
         &mut self,
         query: &HoldingsQuery,
@@ -187,7 +194,8 @@ impl Escrow {
             let balance = credit.cast_signed() + deficit - admitted.cast_signed();
             let is_current = window.start_s() < query.reclaimed_s.min(now_s + 1) && now_s < window.end_s();
             if is_current && (balance > 0 || balance < 0 && part_of(window) > 0.0) {
-                // Under the limit 0, so that the first request adds the missing shares under its own limit.
+                // The counter's limit is not known here. With the limit 0, the first request raises it to the real
+                // limit, which adds the permits of the reclaimed shares.
                 windows.push(SavedWindow::with_balance(key, window, 0, balance));
             }
         }
@@ -204,8 +212,9 @@ impl Escrow {
         Ok(Reclaimed { shares, unknown_since_s: last_signs_of_life(counts, query) })
     }
 
-    /// Applies a later reclaim than the last one. This node keeps its permits if the weights have listed its present
-    /// term before and after, because the reclaim then needs its holdings.
+    /// Applies the new reclaim that `assignment` records. If both the previous and the new weights list this node's
+    /// current term, the node keeps its permits and will report them. Otherwise its permits are cancelled, because the
+    /// reclaiming node issues them again.
     pub(super) fn apply_reclaim(&mut self, assignment: &ShareAssignment, now: Now) {
         let reclaimed_s = assignment.reclaimed_s();
         let persisted = self.shares.persisted();
@@ -220,19 +229,22 @@ impl Escrow {
         self.custody.found.clear();
         self.shares.reclaimed_s = reclaimed_s;
         self.transfers.reclaimed_s = reclaimed_s;
-        // What was on its way to or from an earlier process counts as lost, and is issued again.
+        // Permits in transit to or from an earlier process of this node count as lost, and the reclaim issues them
+        // again. So those transfers must not be completed any more.
         self.transfers.inherited.clear();
         self.may_report_holdings = is_counted && self.is_holding();
         self.rewrite_leases();
 
         if self.may_report_holdings {
-            // A share that is lost in some long windows is issued again for all of them.
+            // A share that is lost in some windows of an hour or longer is dropped for all of them, because the reclaim
+            // issues it again for all of them.
             let shares = self.shares_before(until_s, now).into_iter();
             let kept: Vec<_> = shares.filter_map(|share| share.within(share.lasting_starts())).collect();
             self.divide(until_s, &kept, Vec::new());
             self.rebalance_from_ms = now.mono_ms + COLLECTION_MS;
         } else if !is_counted {
-            // The saved permits of the previous process say what it has spent of its shares.
+            // Only the saved permits record what the previous process has spent. If they are dropped, every window that
+            // it may have opened has to be cancelled too.
             let saved = self.handoff.as_mut().map(|handoff| std::mem::take(&mut handoff.rights));
             let cancelled_s = if saved.is_some() { until_s } else { reclaimed_s };
             self.shares.lost = self.shares.lost.union(LostWindows::before(cancelled_s));
@@ -240,7 +252,7 @@ impl Escrow {
         }
     }
 
-    /// Checks that the weights list exactly the connected nodes, and that these follow them.
+    /// Checks that the weights list exactly the directly connected nodes, and that each of them has taken its share.
     fn check_members(&self, roster: &Roster, stored: &ClusterWeights) -> Result<(), ReclaimError> {
         let is_leaving = |node: &String| {
             roster.removed.contains_key(node) || self.freed_shares.iter().any(|freed| freed.node_id == *node)
@@ -259,8 +271,10 @@ impl Escrow {
         if have_grown && is_complete { Ok(()) } else { Err(ReclaimError::Changing) }
     }
 
-    /// Raises the admitted requests to the counts of the twins, and adds the windows that no node has open. A count does
-    /// not say whether it is a twin, so these are recognised by their period and their limit.
+    /// Raises `admitted` in `consumed` to the cluster's stored `counts`, and adds the windows that no node has open.
+    ///
+    /// Each request under a strict limit is also counted in an ordinary counter, its *twin*. A stored count does not
+    /// show whether it belongs to a twin, so twins are recognised by their period and their limit.
     fn add_counts(&self, consumed: &mut ConsumedWindows, counts: &Checkpoint) {
         let history = &self.transfers.history;
         let configured: BTreeSet<_> = history.limits.iter().flatten().map(|it| (it.period, it.limit)).collect();
@@ -342,7 +356,8 @@ fn consumed_windows(holdings: &[Holdings]) -> ConsumedWindows {
     consumed
 }
 
-/// Returns the nodes that were not asked and whose end the counts lack, each with the last time at which it surely ran.
+/// Returns the nodes outside the query whose last process has no recorded end in `counts`, and so may have crashed.
+/// Each comes with the Unix time in seconds up to which its requests were certainly reported.
 fn last_signs_of_life(counts: &Checkpoint, query: &HoldingsQuery) -> BTreeMap<String, u64> {
     let mut latest = BTreeMap::new();
     for (_, process) in counts.processes.iter().filter(|(_, process)| !query.nodes.contains_key(&process.node_id)) {

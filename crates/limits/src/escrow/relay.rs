@@ -10,8 +10,9 @@ use tidegate_proto::frame::{Extensions, Frame};
 use crate::escrow::events::{EscrowInput, EscrowOutput};
 use crate::escrow::peers::EscrowPeer;
 
-/// Extension numbers in both frames of a node id: that of the final receiver, and that of the original sender.
+/// Extension number, in requests and grants, of the final receiver's node id. The original sender sets it.
 const RELAY_TO: u16 = 8;
+/// Extension number, in requests and grants, of the original sender's node id. The relaying node sets it.
 const RELAYED_FROM: u16 = 9;
 
 #[derive(Default)]
@@ -25,18 +26,18 @@ pub(super) struct Relays {
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Route {
     pub via: String,
-    /// That of the peer at the end of the route.
+    /// Incarnation of the peer at the end of the route.
     pub incarnation: u64,
 }
 
-/// What a node does with an event.
+/// Whether an event is for this node, or is a frame that this node relays to `peer`.
 pub(super) enum Arrival {
     Apply(EscrowInput),
     Forward { peer: String, frame: Frame },
 }
 
 impl Relays {
-    /// Returns a route to each peer that only other nodes reach.
+    /// Returns a route to each peer without a direct link, through a connected peer that has a link to it.
     pub fn find_routes(&self, peers: &[EscrowPeer]) -> BTreeMap<String, Route> {
         let route = |far: &EscrowPeer| {
             let links_both = |via: &&EscrowPeer| {
@@ -48,7 +49,8 @@ impl Relays {
         peers.iter().filter(|peer| !peer.is_direct).filter_map(route).collect()
     }
 
-    /// Redirects the frames for the peers that have a route, and puts the extensions of all frames in order.
+    /// Readdresses the frames for peers without a direct link to the relaying node. Also sorts the extensions of every
+    /// request and grant, because their numbers must ascend.
     pub fn send(&self, mut outputs: Vec<EscrowOutput>) -> Vec<EscrowOutput> {
         for output in &mut outputs {
             let (peer, extensions) = match output {
@@ -66,7 +68,8 @@ impl Relays {
     }
 }
 
-/// Forwards a frame for another node, and gives a relayed one its original sender.
+/// Returns `Forward` for a frame that this node has to relay, and `Apply` for any other event. In a frame that was
+/// relayed to this node, `peer` becomes the original sender.
 pub(super) fn receive(mut input: EscrowInput) -> Arrival {
     let is_for_other = match &mut input {
         EscrowInput::RightsRequest { peer, request } => readdress(peer, &mut request.extensions),
@@ -81,7 +84,8 @@ pub(super) fn receive(mut input: EscrowInput) -> Arrival {
     Arrival::Forward { peer, frame }
 }
 
-/// Replaces `peer` with the node that the extensions name, if any. Returns whether that is the receiver.
+/// Replaces `peer` with the node in the frame's relay extension, if there is one. Returns `true` if that node is the
+/// final receiver, so that the frame has to be forwarded.
 fn readdress(peer: &mut String, extensions: &mut Extensions) -> bool {
     let mut names = extensions.extract_if(.., |(number, _)| [RELAY_TO, RELAYED_FROM].contains(number));
     let Some((number, name)) = names.next() else { return false };

@@ -1,4 +1,4 @@
-//! What peers and operators see of the permits of this process.
+//! Reports about this process's shares and permits, for peers, metrics and the Admin API.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ use crate::process::Now;
 use crate::report::{CounterSummary, MostUsed};
 
 impl Escrow {
-    /// Returns the part of a roster that follows from the promises. This node is its only member.
+    /// Returns a `Roster` with the fields that follow from this node's promises, and with this node as the only member.
+    /// The caller adds the peers.
     pub fn roster(&self, now: Now) -> Roster {
         let persisted = self.shares.persisted();
         let with_term = |node: &String| (node.clone(), persisted.history.terms.get(node).copied().unwrap_or(0));
@@ -44,7 +45,8 @@ impl Escrow {
         self.transfers.stats
     }
 
-    /// Returns what peers need to know about this node.
+    /// Returns the report for the peers: this node's term, and the size of its shares in the current window of each
+    /// period.
     pub fn facts(&self, now: Now) -> StrictFacts {
         let lost = self.counters.strict().lost();
         let inherited = self.counters.strict().inherited();
@@ -60,7 +62,7 @@ impl Escrow {
         StrictFacts { term, held: self.transfers.history.families.iter().map(held).collect() }
     }
 
-    /// Returns the state from which the problems follow.
+    /// Returns the state from which `StrictCondition::problems` derives the warnings for operators.
     pub fn condition(&self, now: Now) -> StrictCondition {
         let assignment = self.shares.assignment();
         let persisted = self.shares.persisted();
@@ -86,7 +88,8 @@ impl Escrow {
         let mut rows = strict_usage(&self.counters, max, now.cluster_ms);
         for row in &mut rows {
             let window = Window::at(row.period, row.window_start_s);
-            // After a limit was lowered, a node may have permits that the debts of its peers need.
+            // After a limit was lowered, this node's unspent permits may be needed to cover what peers have overspent.
+            // So `remaining` is capped by what the cluster's counts leave of the limit.
             row.remaining = row.remaining.min(self.counters.strict().left(row.key, window, row.limit, now.cluster_ms));
             row.sources = u32::try_from(self.transfers.partners(row.key, window)).unwrap_or(u32::MAX);
         }

@@ -1,16 +1,18 @@
-//! Bridges the moment in which a node passes to another process, and the connections to it are closed.
+//! Keeps requests waiting while a zero-downtime restart interrupts the connections between a node and its peers.
 //!
-//! No permit moves for that. Requests that lack one wait for the new connection, instead of being refused.
-//! `transfer::succession` completes the transfers that were under way.
+//! The restart moves no permits between nodes. A request without a permit waits for the new connection, instead of
+//! being refused. `transfer::succession` completes the transfers that were under way.
 
 use crate::escrow::Escrow;
 use crate::process::Now;
 
-/// Time in ms for which a connection is expected. After that, the peer is suspected anyway.
+/// Time in ms for which requests wait for a restarting peer to reconnect. After that, the peer is suspected of having
+/// failed anyway.
 const RETURN_MS: u64 = 5_000;
 
 impl Escrow {
-    /// Records that a peer has closed its connection for a successor.
+    /// Records that a peer has closed its connection for a zero-downtime restart, and will reconnect from its new
+    /// process.
     pub fn expect_return(&mut self, peer: &str, now: Now) {
         self.returning.retain(|_, until_ms| now.mono_ms < *until_ms);
         self.returning.insert(peer.to_owned(), now.mono_ms + RETURN_MS);
@@ -18,7 +20,8 @@ impl Escrow {
         self.update_prospect(now);
     }
 
-    /// Records that this process is a successor, to which the nodes that have shares will connect.
+    /// Records that this process has taken over in a zero-downtime restart, so the other nodes with shares will
+    /// reconnect to it.
     pub fn expect_peers(&mut self, now: Now) {
         self.shares.verify_successor();
         self.update_suspension();
@@ -29,14 +32,16 @@ impl Escrow {
         }
     }
 
-    /// Wakes the waiting requests if `peer` was expected, so that they ask it at once, even if they could wait longer.
+    /// Ends the wait for `peer` to reconnect, if there was one. Wakes the waiting requests, so that permits are
+    /// requested from the peer at once.
     pub(super) fn end_return(&mut self, peer: &str) {
         if self.returning.remove(peer).is_some() {
             self.counters.strict().set_prospect(self.prospect);
         }
     }
 
-    /// Returns the time until which requests without a permit wait, whatever the connected peers have.
+    /// Returns the time until which requests without a permit wait even if no connected peer has permits, because this
+    /// node's share or a restarting peer is still expected.
     pub(super) fn waits_until_ms(&self) -> u64 {
         self.returning.values().copied().fold(self.settling_until_ms, u64::max)
     }

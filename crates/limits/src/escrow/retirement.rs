@@ -1,7 +1,8 @@
-//! Retires the nodes that have left without taking themselves out of the weights, or returns their shares.
+//! Removes stopped nodes from the weights when they could not do so themselves, or gives them their shares back.
 //!
-//! A node that stops ends its term on its disk, and its `FreedShare` travels with its permits. The holder retires the
-//! node as soon as weights can be written. If the node is back before that, it gets its share back.
+//! A node that stops records on its disk that it has no share in future windows. This *freed share* goes with its
+//! permits to another process, the *holder*. The holder *retires* the node, that is, lists it as gone in the weights,
+//! as soon as weights can be written. If the node restarts before that, the holder returns the freed share to it.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +18,15 @@ impl Escrow {
         self.has_database = true;
     }
 
-    /// Whether any recipient would keep the freed share of this node, and any peer follows frozen shares.
+    /// Whether all peers publish an `EscrowState`, and so run a release that supports freed and frozen shares.
     pub fn are_peers_current(&self) -> bool {
         self.peers.iter().all(|peer| peer.standing.is_some())
     }
 
-    /// Returns a writer that shows whether a change is due. One from `begin_write` has to decide what is written.
+    /// Returns a `WeightsWriter` for checking whether the weights need a change. Weights that are really written must
+    /// come from the writer of `begin_write`.
     pub fn writer(&self, mut roster: Roster) -> WeightsWriter {
-        // Such a peer might end before it has promised the weights that list it.
+        // A stopping peer is not added to the weights: it might exit before it has promised them, and so block them.
         let is_unlisted = |node: &str| self.shares.assignment().is_some_and(|assignment| !assignment.has_share(node));
         for peer in self.peers.iter().filter(|peer| peer.is_stopping && is_unlisted(&peer.node_id)) {
             roster.members.remove(&peer.node_id);
@@ -57,7 +59,8 @@ impl Escrow {
         }
     }
 
-    /// Returns the writer for a write that begins now. The nodes that it may retire no longer get their shares back.
+    /// Returns the `WeightsWriter` for a write that begins now. Marks the freed shares of the nodes that have not come
+    /// back as retiring: the write may remove these nodes from the weights, so the shares must never be returned.
     pub fn begin_write(&mut self, roster: Roster) -> WeightsWriter {
         for freed in self.freed_shares.iter_mut().chain(&mut self.shares.own_freed_share) {
             freed.is_retiring |= has_left(freed, &roster);
@@ -65,8 +68,9 @@ impl Escrow {
         self.writer(roster)
     }
 
-    /// Applies a change that the store has confirmed: this node gets the shares of the retired nodes up to the floor.
-    /// Not with the embedded store, where a concurrent change with an earlier floor may win.
+    /// Records that the store has accepted `change`. This node inherits the shares of the nodes that the change
+    /// retires, in the windows before `floor_s`, in which no other node's share grows. It does not with the embedded
+    /// store, where a concurrent change with an earlier `floor_s` may win.
     pub fn weights_written(&mut self, change: &WeightsChange) {
         let shares = change.freed_shares.iter().flat_map(|freed| &freed.shares);
         let unused = self.shares.reclaimed_s..change.weights.listed.floor_s;
@@ -76,7 +80,8 @@ impl Escrow {
         }
     }
 
-    /// Takes out the freed share of a peer that runs again, and returns it with the id of that peer.
+    /// Removes the freed share of a peer that has restarted. Returns the peer's id, and a parcel that gives the share
+    /// back.
     pub(super) fn freed_share_to_return(&mut self) -> Option<(String, Parcel)> {
         let is_owner =
             |peer: &EscrowPeer, freed: &FreedShare| peer.node_id == freed.node_id && peer.term() > Some(freed.term);
@@ -87,8 +92,10 @@ impl Escrow {
         Some((freed.node_id.clone(), Parcel { freed_shares: vec![freed], ..self.parcel_of(SavedPermits::default()) }))
     }
 
-    /// Takes out the freed shares of absent nodes for the peer with the lowest id, if another absent node cannot be
-    /// frozen. Then one change has to retire them all, and holders of single freed shares would wait for each other.
+    /// Removes the freed shares of absent nodes, and returns them in a parcel for the peer with the lowest id.
+    ///
+    /// This happens only if the weights list a further absent node whose share cannot be frozen. One change must then
+    /// retire all absent nodes together, so one node needs all their freed shares.
     pub(super) fn freed_shares_to_gather(&mut self) -> Option<(String, Parcel)> {
         let assignment = self.shares.assignment().filter(|_| !self.freed_shares.is_empty())?;
         let writers = self.peers.iter().filter(|peer| peer.takes_parcels() && peer.term().is_some());
@@ -107,8 +114,9 @@ impl Escrow {
         (!freed_shares.is_empty()).then(|| (first, Parcel { freed_shares, ..self.parcel_of(SavedPermits::default()) }))
     }
 
-    /// Drops the freed shares that the weights no longer have, and resumes this node's own. That waits for
-    /// a peer or the database, from which a removal would be known.
+    /// Drops the freed shares whose nodes the weights have retired or list with a later term. If this node's own freed
+    /// share has come back, resumes it, but only once a peer or the database is reachable: before that, the node could
+    /// have been removed without noticing.
     pub(super) fn take_own_freed_share(&mut self) {
         let Some(assignment) = self.shares.assignment().filter(|_| self.is_holding()) else { return };
         self.freed_shares.retain(|freed| assignment.is_automatic() && freed.is_open_in(assignment.automatic_weights()));

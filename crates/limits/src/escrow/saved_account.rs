@@ -1,4 +1,5 @@
-//! The transfers of one counter in one window, in the form in which a process leaves them to the next.
+//! The stored form of an *account*: the permits that a process has given to and received from each peer, in one window
+//! of one counter. The next process uses it to complete the transfers that the restart has interrupted.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use crate::counter::{AnyPeriod, AnyWindow};
 /// For each process of a peer, as (node id, incarnation): the number of permits given to it, or received from it.
 type Totals = BTreeMap<(String, u64), u64>;
 
-/// The totals of an account of one process, as `strict.json` has them.
+/// The permits that one process has given and received in one window of one counter, as stored in `strict.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedAccount {
     pub incarnation: u64,
@@ -46,7 +47,8 @@ impl SavedAccount {
         Some((self.key, AnyWindow { period: AnyPeriod::from_code(self.period)?, number: self.window }))
     }
 
-    /// Returns the total that was received from a process. `None` if it would be one more than `len_max`.
+    /// Returns the total received from a peer's process, and adds an entry of 0 if there is none. `None` if the entry
+    /// is missing and the list already has `len_max` entries.
     pub fn received_from(&mut self, peer: &str, incarnation: u64, len_max: usize) -> Option<&mut u64> {
         let is_donor = |partner: &PartnerTotal| partner.node_id == peer && partner.incarnation == incarnation;
         if !self.received.iter().any(is_donor) && self.received.len() < len_max {

@@ -1,4 +1,7 @@
-//! Arithmetic on lists of shares, each of which applies to the long windows that start within a span of time.
+//! Arithmetic on lists of shares in *long* windows, which are those of an hour or longer.
+//!
+//! Each share applies to the windows that start within a range of time. A *span* is a range of start times in which no
+//! share of a list begins or ends. The size of a share is measured in *places*; a whole limit has 2^20.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,12 +22,13 @@ pub(super) fn shares_at(shares: &[InheritedShare], start_s: u64) -> impl Iterato
     applying.map(|share| Share::from_bounds(share.bounds))
 }
 
+/// Returns the total size, in places, of the shares in the long windows that start at `start_s`.
 pub(super) fn places_at(shares: &[InheritedShare], start_s: u64) -> u32 {
     shares_at(shares, start_s).map(Share::places).fold(0, u32::saturating_add)
 }
 
-/// Takes about `places` out of the shares in one of their `spans`. No part becomes smaller than `places_min`, so that
-/// repeated cuts do not leave ever more parts.
+/// Removes shares with a total size of about `places` from `shares`, only within `span`, and returns them. A share is
+/// split only into pieces of at least `places_min`, so that repeated cuts do not fragment the list without bound.
 pub(super) fn cut(
     shares: &mut Vec<InheritedShare>,
     span: &Range<u64>,

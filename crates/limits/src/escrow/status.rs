@@ -1,7 +1,7 @@
 //! The state of strict limits on a node.
 
-/// State of strict limits on this node, for logs and metrics. `epoch` is that of the configured weights; it increases
-/// with each change of them.
+/// State of strict limits on this node, for logs and metrics. `epoch` is that of the weights in force. An operator
+/// increases it with each change of `strict_weights`; automatic weights normally keep theirs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StrictStatus {
     /// The node runs without peers and has the whole of every limit.
@@ -10,13 +10,14 @@ pub enum StrictStatus {
     Skewed,
     /// The configuration contains no weights, so this node has no share.
     NoWeights,
-    /// The disk of this node is new, and the assignment may be older. A greater epoch is needed.
+    /// An operator's weights may be older than this node's new disk, so the node may have promised later ones on its
+    /// old disk. It has no share until the operator increases the epoch.
     NewDisk { epoch: u64 },
-    /// The assignment does not list `node`, which an earlier one lists. It is not applied.
+    /// The new weights omit `node`, which earlier weights list and which may still use its share. They are not applied.
     MissingNode { epoch: u64, node: String },
-    /// `nodes` have not promised the assignment yet.
+    /// `nodes` have not yet promised to stay within their new shares, so no share can grow.
     Waiting { epoch: u64, nodes: Vec<String> },
-    /// All nodes have promised the assignment.
+    /// All nodes, apart from frozen ones, have promised to stay within their shares of the current weights.
     Active { epoch: u64 },
 }
 

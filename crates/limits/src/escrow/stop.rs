@@ -3,11 +3,11 @@
 //! The caller takes these steps in order, and polls between them:
 //!
 //! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
-//!    without the node. If it cannot, whoever gets the permits does that (`retirement`).
+//!    without the node. If it cannot, the node that gets the permits writes these weights (`retirement`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
-//!    then returns all permits for the first recipient that takes them, or else for the database. So they remain if the
-//!    node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to peers. A node without
-//!    a cluster keeps its permits, and leaves `copy_for_new_disk` in the database.
+//!    then returns all permits for the first recipient that takes them, or else for the database. So the permits stay
+//!    usable even if this node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to
+//!    peers. A node without a cluster keeps its permits, and leaves `copy_for_new_disk` in the database.
 //! 3. `save` writes the remaining permits, and the totals of the latest transfers, to the disk for the next process.
 
 use crate::counter::strict::InheritedShare;
@@ -20,14 +20,16 @@ use crate::escrow::transfer::key_id;
 use crate::process::Now;
 
 impl Escrow {
-    /// Ends the term of this node, so that it has no share in windows that start after `LEAD_S`; with `has_recipient`, also
-    /// calls `give_up`. Returns `false`, and changes nothing, unless the node follows automatic weights.
+    /// Begins to leave the weights: the node gives up its share in windows that start `LEAD_S` or more from now. With
+    /// `has_recipient`, also calls `give_up`. Returns `false`, and changes nothing, if the node cannot leave, for
+    /// example because the weights are not automatic.
     pub fn depart(&mut self, has_recipient: bool) -> bool {
         !self.is_closed && self.shares.depart() && (!has_recipient || self.give_up())
     }
 
-    /// Closes the counters, and gives up the shares in all windows that may be open. Returns `false`, and changes
-    /// nothing, if they are closed, or the permits are still those on the disk.
+    /// Closes the counters, and gives up the shares in all windows that may be open, so that a peer or the database can
+    /// take them. Returns `false`, and changes nothing, if the counters are closed already, or `strict.json` still has
+    /// the previous process's permits.
     pub fn give_up(&mut self) -> bool {
         let has_permits = !self.is_closed && !self.shares.has_saved_permits();
         if has_permits {
@@ -42,8 +44,9 @@ impl Escrow {
         self.shares.persisted().history.departure_s
     }
 
-    /// Takes all permits for a recipient, once the disk has recorded `give_up`. If it is known that no recipient has
-    /// taken them, they may be passed to `keep`.
+    /// Removes and returns all permits of this process, to be sent to a peer or the database; `None` until
+    /// `strict.json` has recorded `give_up`. If it is certain that nobody has taken the permits, the caller may pass
+    /// them to `keep`.
     pub fn bequest(&mut self, now: Now) -> Option<Handoff> {
         let until_s = self.shares.given_up_s()?;
         let lost = self.lost_at_close.take()?;
@@ -53,12 +56,13 @@ impl Escrow {
         Some(handoff)
     }
 
-    /// Takes a handoff back, so that `save` writes it.
+    /// Takes back the result of `bequest` that nobody has accepted, so that `save` writes it to the disk.
     pub fn keep(&mut self, handoff: Handoff) {
         self.handoff = Some(handoff);
     }
 
-    /// Like `bequest`, with the freed share of this node and all that it keeps for others.
+    /// Like `bequest`, but the parcel also has the future share that this node has given up, and the shares and permits
+    /// that it holds for departed or crashed nodes.
     pub fn last_parcel(&mut self, now: Now) -> Option<Parcel> {
         let handoff = self.bequest(now)?;
         let persisted = self.shares.persisted();
@@ -66,8 +70,9 @@ impl Escrow {
         Some(Parcel { unused_from_s, settled: self.shares.settled(), ..self.with_custody(handoff) })
     }
 
-    /// Closes the counters of a node without peers, and returns a copy of all that `save` will write. `None` if the
-    /// permits are still those on the disk, or the disk fails.
+    /// Closes the counters of a standalone node, and returns a copy of its permits for the database, in case the next
+    /// process starts with a new disk. `None` if the node is not standalone, its counters are closed, its disk fails,
+    /// or `strict.json` still has the previous process's permits.
     pub fn copy_for_new_disk(&mut self, now: Now) -> Option<Parcel> {
         let has_permits = !self.is_closed && !self.shares.has_saved_permits() && self.held_shares(now).is_some();
         if !has_permits || !self.shares.persisted().standalone {
@@ -87,7 +92,7 @@ impl Escrow {
         })
     }
 
-    /// Takes the `last_parcel` back, so that `save` writes it.
+    /// Takes back the result of `last_parcel` that nobody has accepted, so that `save` writes it to the disk.
     pub fn keep_parcel(&mut self, parcel: Parcel) {
         self.freed_shares = parcel.freed_shares;
         self.custody.found = parcel.found;
@@ -116,8 +121,9 @@ impl Escrow {
         self.shares.is_saved()
     }
 
-    /// Drops the inherited shares in which no current window of a usual or a configured length starts. Shifted windows
-    /// may start at any quarter of an hour; their shares are kept while there is room.
+    /// Drops the shares that apply to no current window of a calendar period or a configured period. A billing period
+    /// that is shifted from the UTC calendar may start at any quarter of an hour, so shares that cover a possible start
+    /// are kept too, unless there are too many.
     pub(super) fn drop_unneeded(&self, shares: &mut Vec<InheritedShare>, now: Now) {
         let history = &self.transfers.history;
         let now_s = now.cluster_ms / 1000;
@@ -133,7 +139,8 @@ impl Escrow {
         });
     }
 
-    /// Returns a parcel with this handoff, and takes the freed shares and the found permits out for it.
+    /// Returns a parcel with `handoff`, and moves into it the freed shares and the permits of crashed nodes that this
+    /// process holds.
     fn with_custody(&mut self, handoff: Handoff) -> Parcel {
         let has_departed = self.departure_s().is_some();
         let mut freed_shares = std::mem::take(&mut self.freed_shares);
@@ -142,7 +149,8 @@ impl Escrow {
         Parcel { key_id: handoff.key_id, freed_shares, found, ..self.parcel_of(handoff.rights) }
     }
 
-    /// Moves the permits from the counters to `handoff`, unless that still has those of the previous process.
+    /// Closes the counters, and moves their permits to `self.handoff`. If that field still has the previous process's
+    /// permits, it keeps them: the counters have opened no window then.
     fn close(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
             self.take_rebalance_back();

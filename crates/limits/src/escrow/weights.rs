@@ -14,7 +14,8 @@ pub struct ClusterWeights {
     /// The listed nodes that are absent, with the bounds of the shares that they keep. The others divide the rest.
     #[serde(default, deserialize_with = "null_as_empty")]
     pub(super) frozen: BTreeMap<String, (u32, u32)>,
-    /// The latest reclaim applies to the windows that start before this Unix time in seconds; 0 if there was none.
+    /// Unix time in seconds of the latest reclaim of lost permits, which applies to the windows that start before it; 0
+    /// if there was none.
     #[serde(default, deserialize_with = "null_as_empty")]
     pub(super) reclaimed_s: u64,
 }

@@ -3,6 +3,11 @@
 //! A share is a part of every limit, which the node may use without asking its peers. The *base permits* of a window
 //! are the requests that this part permits in it. The module page of `escrow` has the rules and the proof. Each
 //! decision is written to the disk before it takes effect.
+//!
+//! The shares follow from an *assignment*, which is computed from the *weights* in the configuration. A node *promises*
+//! an assignment by shrinking its share to fit it, and grows its share once all listed nodes have promised. A window is
+//! *opened* when a counter gets its base permits for it. It is *lost* if these permits may already have been spent or
+//! given away. "The file" is `strict.json`.
 
 mod promises;
 mod removals;
@@ -19,11 +24,12 @@ use crate::escrow::persisted::{AHEAD_S, PersistedShares};
 use crate::escrow::saved_account::SavedAccount;
 use crate::escrow::status::StrictStatus;
 
-/// The file is written again when less than this many seconds of the permitted time remain: every 10 s while strict
-/// limits are in use.
+/// `strict.json` is rewritten with a later `until_s` when that time is less than this many seconds away. So it is
+/// written every 10 s while strict limits are in use.
 const RENEWAL_S: u64 = 5;
-/// An assignment that is found within this many seconds after the start of the process counts as older than the
-/// process. For as long, a node that is the only one in its weights waits for news of its removal.
+/// Time in seconds after the start of the process that is allowed for loading existing weights. An assignment that
+/// arrives within it counts as older than the process. A node that is alone in its weights also waits this long, in
+/// case a peer reports that the node was removed.
 const DISCOVERY_S: u64 = 3;
 /// Maximum number of peers whose promises are remembered.
 const PROMISES_MAX: usize = 2_000;
@@ -37,9 +43,10 @@ pub struct ShareProtocol {
     started_s: u64,
     /// Whether the configuration has been loaded.
     is_config_loaded: bool,
-    /// `DiskHistory::initial_epoch`, also before it is written.
+    /// Epoch of the weights that existed when this disk was new. It is stored in `DiskHistory::initial_epoch`.
     initial_epoch: Option<u64>,
-    /// Content of the file, without saved permits. Until the first write, as `PersistedShares::at_start` changed it.
+    /// Content of `strict.json`, without the saved permits. Before the first write, it is the result of
+    /// `PersistedShares::at_start`, which may differ from the file.
     persisted: PersistedShares,
     has_file: bool,
     /// Whether the file still contains the saved permits of the previous process.
@@ -52,7 +59,7 @@ pub struct ShareProtocol {
     promises: BTreeMap<String, Promise>,
     /// Length in seconds of the longest window of a strict limit; 0 if there is none.
     longest_s: u64,
-    /// The families that the next write has to record.
+    /// Counter families and periods that the next write adds to `strict.json`. Their permits are not used before that.
     unrecorded: BTreeSet<(CounterFamily, AnyPeriod)>,
     skewed: bool,
     /// Whether it is known that no operator removed this node before the process started.
@@ -67,26 +74,30 @@ pub struct ShareProtocol {
     is_first_disk: bool,
     /// Whether the node leaves the weights.
     departs: bool,
-    /// Whether the node gives up its shares in all windows that may be open, for a recipient.
+    /// Whether the stopping node gives up its shares in all windows that may be open, to pass them to a peer or the
+    /// database.
     pub(super) gives_up: bool,
     /// The id of the file `leases` that this process writes.
     pub(super) lease_id: Option<u64>,
     /// Set when the process stops.
     stop: Option<LastContent>,
-    /// The latest weights of which a peer reports that all their nodes have promised them.
+    /// The latest *settled* weights that a peer has reported: weights that all their nodes have promised.
     settled_by_report: Option<Promise>,
-    /// Whether weights were read from the database after the start, and whether they did not list this node.
+    /// Whether the weights were read from the database after the start of the process.
     pub(super) has_read_database: bool,
+    /// Whether automatic weights that were read from the database did not list this node.
     was_unlisted: bool,
-    /// The share that the departure of this process has freed, and that of its predecessor if it has come back.
+    /// The share in future windows that this process has given up by leaving the weights.
     pub(super) own_freed_share: Option<FreedShare>,
+    /// The share that the previous process gave up when it left, if that share was handed back to this node.
     pub(super) returned_share: Option<FreedShare>,
-    /// The windows in which the schedule no longer gives permits, and the latest reclaim; also before they are written.
+    /// Windows in which this node's own share gives no more permits. The next write adds them to `strict.json`.
     pub(super) lost: LostWindows,
+    /// Unix time of the latest reclaim that this process has applied; 0 if none. The file may not have it yet.
     pub(super) reclaimed_s: u64,
 }
 
-/// What a process that stops adds to the file.
+/// The permits and transfer totals that a stopping process adds to `strict.json` in its last write.
 #[derive(Debug)]
 struct LastContent {
     parcel: Parcel,
@@ -160,7 +171,7 @@ impl ShareProtocol {
         }
     }
 
-    /// Records weights of which other nodes report that all their nodes have promised them.
+    /// Records the latest of the weights that other nodes report as settled, that is, promised by all their nodes.
     pub(super) fn receive_settled(&mut self, reported: impl IntoIterator<Item = Promise>) {
         self.settled_by_report = reported.into_iter().chain(self.settled_by_report).max_by_key(|it| it.version);
     }
@@ -170,7 +181,7 @@ impl ShareProtocol {
         self.longest_s = longest_s;
     }
 
-    /// Has a family written to the disk. Returns whether it is there already.
+    /// Returns whether `strict.json` lists this counter family and period. If not, the next write adds them.
     pub fn record_family(&mut self, family: CounterFamily, period: AnyPeriod) -> bool {
         let is_recorded = self.persisted.history.families.contains(family, period);
         if !is_recorded {
@@ -197,19 +208,22 @@ impl ShareProtocol {
         self.is_confirmed
     }
 
-    /// Whether the counters cannot open a window of a peer yet, because the limits or the next write are missing.
+    /// Whether a window that was received from another process cannot be opened here yet, because the limits are not
+    /// loaded or `strict.json` does not cover the window's start or length yet.
     pub(super) fn is_too_early_for(&self, window: AnyWindow) -> bool {
         let length_s = window.period.length_s();
         let may_be_configured = self.longest_s == 0 || length_s <= self.longest_s;
         window.start_s() >= self.persisted.until_s || may_be_configured && length_s > self.persisted.history.longest_s
     }
 
-    /// Records that the limits were created together with this disk.
+    /// Records that this node has not served the limits from an earlier disk, so none of their permits are spent.
     pub fn confirm_first_disk(&mut self) {
         self.is_first_disk = true;
     }
 
-    /// Ends the term of this node. Returns `false`, and changes nothing, unless it follows automatic weights.
+    /// Makes the next write end this node's term, so that it has no share in future windows. Returns `false`, and
+    /// changes nothing, if the weights are not automatic or not confirmed, the clock is skewed, or the file still has
+    /// the previous process's permits.
     pub fn depart(&mut self) -> bool {
         let is_automatic = self.assignment.as_ref().is_some_and(ShareAssignment::is_automatic);
         let may_depart = is_automatic && self.is_confirmed && !self.skewed && !self.has_saved_permits;
@@ -217,7 +231,8 @@ impl ShareProtocol {
         may_depart
     }
 
-    /// Returns the time before which the shares are given up, once that is on the disk.
+    /// Returns the Unix time before which this node has given up its shares in all windows; `None` until `strict.json`
+    /// records that.
     pub fn given_up_s(&self) -> Option<u64> {
         let PersistedShares { until_s, history, .. } = &self.persisted;
         let is_lost = history.lost.length_s == u64::MAX && history.lost.until_s >= *until_s;
@@ -225,22 +240,24 @@ impl ShareProtocol {
         (self.gives_up && is_written && is_lost && history.leases.is_none()).then_some(*until_s)
     }
 
-    /// Whether windows may be opened, or may have been.
+    /// Whether strict limits are configured now, or were in use earlier on this disk.
     pub fn is_in_use(&self) -> bool {
         self.longest_s.max(self.persisted.history.longest_s) > 0
     }
 
-    /// Returns the state of `new`, for changes that follow from the other files on the disk.
+    /// Returns the initial content of `strict.json`, so that recovery from the file `leases` can change it before the
+    /// first write.
     pub(super) fn before_first_write(&mut self) -> &mut PersistedShares {
         &mut self.persisted
     }
 
-    /// Writes the permits of the process, which has closed its counters, with the last content of the file.
+    /// Schedules the last write of `strict.json`, which saves the permits for the next process. The counters must be
+    /// closed.
     pub(super) fn save(&mut self, parcel: Parcel, accounts: Vec<SavedAccount>, lost: LostWindows) {
         self.stop.get_or_insert(LastContent { parcel, accounts, lost, is_written: false });
     }
 
-    /// Whether the file has its last content.
+    /// Whether the last write, which `save` has scheduled, is complete.
     pub fn is_saved(&self) -> bool {
         self.stop.as_ref().is_some_and(|stop| stop.is_written) && self.pending.is_none()
     }
@@ -269,8 +286,9 @@ impl ShareProtocol {
         self.promises.values().any(|promise| Some(promise.version) > own)
     }
 
-    /// Returns the promise to send to all peers. It is on the disk. That of an earlier term is not sent, because it would
-    /// confirm a peer in weights that this node has left.
+    /// Returns the promise to send to all peers, which is always on the disk already. A promise from before this node
+    /// left the weights is withheld: a restarted peer would count it as evidence that those old weights are still
+    /// current.
     pub fn promise(&self) -> Option<Promise> {
         let history = &self.persisted.history;
         let has_left = history.is_automatic && history.terms.get(&self.me).is_some_and(|term| *term != history.term);
@@ -284,13 +302,14 @@ impl ShareProtocol {
         [seen, self.settled_by_report, self.persisted.history.settled].into_iter().flatten().max_by_key(|it| it.version)
     }
 
-    /// Whether the file has `lost` and `reclaimed_s`.
+    /// Whether the current values of `self.lost` and `self.reclaimed_s` have been written to `strict.json`.
     pub(super) fn is_written(&self) -> bool {
         let history = &self.persisted.history;
         history.lost.union(self.lost) == history.lost && history.reclaimed_s.unwrap_or(0) == self.reclaimed_s
     }
 
-    /// Whether all nodes follow the assignment, and the file has this node's whole share of it.
+    /// Whether no change of shares is under way: all nodes have promised the assignment, this node's share has grown to
+    /// its assigned size, and no write is pending.
     pub(super) fn is_at_rest(&self) -> bool {
         let has_grown = self.assignment.as_ref().is_some_and(|it| it.share(&self.me) == self.share(u64::MAX));
         has_grown && self.pending.is_none() && matches!(self.status(), StrictStatus::Active { .. })
@@ -396,8 +415,9 @@ impl ShareProtocol {
         self.persisted.schedule().share(start_s)
     }
 
-    /// Returns the content with the permits of the stopped process, once. Without a file, no window was opened, and
-    /// with the permits of the previous process in it, the file is correct as it is.
+    /// Returns the content for the last write, with the permits of the stopping process; `None` on later calls. No
+    /// write is needed if there is no file, because then no window was opened, or if the file still has the previous
+    /// process's permits, because then none of them was used.
     fn last_content(&mut self) -> Option<PersistedShares> {
         let LastContent { parcel, accounts, lost, is_written } = self.stop.as_mut()?;
         if std::mem::replace(is_written, true) || !self.has_file || self.has_saved_permits {
@@ -428,7 +448,9 @@ impl ShareProtocol {
         }
     }
 
-    /// Whether this node has no share in further windows, or most nodes of its weights have promised no later ones.
+    /// Whether this restarted node may open further windows without reading the weights from the database. It may if it
+    /// has no share in these windows anyway, or if a majority of the listed nodes have promised the same weights as it
+    /// has.
     fn is_confirmed_by_peers(&self, now_s: u64) -> bool {
         if !self.persisted.has_future_share() {
             return true;
@@ -440,7 +462,8 @@ impl ShareProtocol {
         is_latest && agreeing * 2 > nodes.len() && (agreeing > 1 || now_s >= self.started_s + DISCOVERY_S)
     }
 
-    /// Gives a node without peers the whole limit in the windows that began before its disk, if they are unused.
+    /// Gives a standalone node the whole limit also in windows that began before its first start, once it is certain
+    /// that no earlier disk has used them.
     fn take_whole_limit(&self, next: &mut PersistedShares) {
         if self.is_first_disk && self.longest_s > 0 && std::mem::take(&mut next.history.is_unused) {
             next.history.floor_s = 0;

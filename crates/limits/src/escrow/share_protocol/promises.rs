@@ -1,4 +1,7 @@
 //! The two steps of a change of the weights: a node promises to shrink its share, and grows it when all have promised.
+//!
+//! A *promise* states that, from some window on, the node uses no more than its share of an assignment. No share grows
+//! in windows that start before the *floor* (`floor_s`), because another node or an earlier disk may have used them.
 
 use crate::escrow::assignment::{AssignmentVersion, Promise, ShareAssignment};
 use crate::escrow::persisted::PersistedShares;
@@ -23,13 +26,16 @@ impl ShareProtocol {
         let shrink_s = if is_listed && assignment.is_automatic() { automatic.from_s } else { 0 };
         next.change_share(shrink_s.max(next.until_s), |current| current.intersection(share));
         let history = &mut next.history;
-        // The floor of weights without this node covers whatever an earlier disk of it has had.
+        // A new disk starts with a floor, in case an earlier disk of this node has spent permits. That floor is not
+        // needed if these are the cluster's first weights, or if the database had weights without this node: their own
+        // floor is later than all windows of an earlier disk.
         let has_no_predecessor = self.is_founder(assignment) || self.was_unlisted && assignment.is_automatic();
         if history.is_unused && has_no_predecessor {
             history.floor_s = 0;
         }
         history.is_unused &= assignment.is_automatic() && !is_listed && !has_no_predecessor;
-        // An operator does not say until when the nodes that are gone have run.
+        // An operator's weights do not record when their gone nodes stopped. These may have run until now, so no share
+        // may grow in the windows that have begun or may be open.
         let gone_s = if assignment.is_automatic() { 0 } else { next.until_s.max(now_s) };
         history.floor_s = history.floor_s.max(automatic.floor_s).max(gone_s);
         history.is_automatic = assignment.is_automatic();
@@ -61,7 +67,8 @@ impl ShareProtocol {
         next.history.settled = Some(settled).filter(|_| assignment.is_automatic());
     }
 
-    /// Returns the promise with the latest start, if all nodes of an assignment that are not frozen have sent theirs.
+    /// Returns the assignment's version with the latest `from_s` of all promises for it; `None` until every listed node
+    /// has promised it. Frozen nodes, which are absent and keep their shares, need not promise.
     pub(super) fn promised_by_all(&self, assignment: &ShareAssignment) -> Option<Promise> {
         let version = assignment.version();
         let mut awaited = assignment.nodes().filter(|node| !assignment.is_frozen(node));
@@ -80,21 +87,25 @@ impl ShareProtocol {
         assignment.automatic_weights().nodes.get(&self.me) == Some(&self.persisted.history.term)
     }
 
-    /// Whether these are the first weights of the cluster, and this disk is one of those that they were written for.
+    /// Whether these are the cluster's first automatic weights, and they list this node with the term of its current
+    /// disk.
     pub(super) fn is_founder(&self, assignment: &ShareAssignment) -> bool {
         assignment.is_automatic() && assignment.automatic_weights().from_s == 0 && self.has_my_term(assignment)
     }
 
-    /// Whether this node may have promised an operator's assignment, or a later one, before its old disk was lost.
+    /// Whether an operator's assignment is older than this node's disk. The node must not promise it then, because it
+    /// may have promised a later one on the disk that it has lost.
     pub(super) fn may_predate_disk(&self, assignment: &ShareAssignment) -> bool {
         let is_initial = self.initial_epoch.is_some_and(|epoch| assignment.version().epoch <= epoch);
         let is_older = self.persisted.history.new_since_s.is_some_and(|since_s| assignment.written_s() < since_s);
         is_initial && is_older && !assignment.is_automatic()
     }
 
-    /// Returns the start of the windows from which on the nodes that earlier assignments list and this one omits have
-    /// no share. The error is one that has not promised this assignment. A node that the assignment omits itself need
-    /// not wait for any, because no share grows by its promise.
+    /// Checks the nodes that earlier assignments list, and that `assignment` neither lists nor marks as gone. Returns
+    /// the window start from which all of them have promised to have no share, or as the error one that has not
+    /// promised.
+    ///
+    /// Returns `Ok(0)` if `assignment` omits this node too, because no share depends on this node's promise then.
     pub(super) fn omitted_from_s<'a>(&'a self, assignment: &'a ShareAssignment) -> Result<u64, &'a String> {
         if !assignment.has_share(&self.me) {
             return Ok(0);
