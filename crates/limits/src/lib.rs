@@ -1,7 +1,8 @@
 //! Rate limits, quotas and usage that hold for a whole cluster, although each node decides its requests alone.
 //!
 //! Nothing here uses a socket or a file. Each part is a state machine: frames and the time go in, and frames and writes
-//! come out. `tidegate-cluster` and the binary drive the machines, and `tests/sim` runs the same code on a virtual network.
+//! come out. `tidegate-cluster` and the binary drive the machines, and `tests/sim` runs the same code on a virtual
+//! network.
 //!
 //! ```text
 //!                              request
@@ -31,8 +32,8 @@
 //! | [`in_flight`] | Shares amounts that can shrink: concurrency slots, and units whose price is still open |
 //! | [`usage`] | Keeps what is invoiced |
 //!
-//! `counter`, and the parts of `in_flight` and `usage` that requests touch, are compiled in `tidegate-counters`, so that no
-//! plugin depends on the protocols.
+//! `counter`, and the parts of `in_flight` and `usage` that requests touch, are compiled in `tidegate-counters`, so
+//! that no plugin depends on the protocols.
 //!
 //! # Nouns
 //!
@@ -74,7 +75,7 @@
 //! | `quota` | `decide_quota` | the plugin's `Bill`, which settles the `QuotaHold` and the usage at one price |
 //! | `metering` | nothing: it never refuses | the same `Bill`, in the usage only |
 //! | AI budgets | `decide_budgets` | `Reservation::settle`, with the tokens or the cost, when the call ends |
-//! | Lua's `tidegate.counters` | `hit_any`; while draining, `decide_rate` | that call; its method `add` calls `charge` |
+//! | Lua's `tidegate.counters` | `hit_any`; while draining, `decide_rate` | that call; Lua's `add` calls `charge` |
 //!
 //! After a zero-downtime restart, the new process owns the counts and permits, so the draining process forwards each
 //! call of `counter::decision` to it and waits for the answer. The holds of admitted requests stay in the draining
@@ -85,12 +86,12 @@
 //! Ann has a quota of 1,000 requests a day, and her request arrives in Frankfurt.
 //!
 //! 1. The plugin hashes her id into a *subject*. A subject and a period identify a *counter*, which is one cache line.
-//! 2. `counter` adds the node's own count, the counts that peers have reported, and a forecast of what they have admitted
-//!    since. If the sum is below 1,000, it admits the request. Most requests end here.
-//! 3. If the counts alone have reached 1,000, it refuses the request. If only the forecast is in the way, the request waits
-//!    for about one round trip, until `sync` has the answers of the peers.
-//! 4. If the response decides the price, the request *holds* its unit until then. Near the limit, `in_flight` shows the held
-//!    units to the peers.
+//! 2. `counter` adds the node's own count, the counts that peers have reported, and a forecast of what they have
+//!    admitted since. If the sum is below 1,000, it admits the request. Most requests end here.
+//! 3. If the counts alone have reached 1,000, it refuses the request. If only the forecast is in the way, the request
+//!    waits for about one round trip, until `sync` has the answers of the peers.
+//! 4. If the response decides the price, the request *holds* its unit until then. Near the limit, `in_flight` shows the
+//!    held units to the peers.
 //! 5. The price is added to the counter and to `usage`, both in the window that admitted the request.
 //!
 //! Under a strict limit, step 2 takes a *permit* instead. `escrow` makes sure that only one node has each permit, and
@@ -101,11 +102,12 @@
 //! Frankfurt's total for Ann is now 42. A total belongs to one process and one window, and only grows. Every copy of it
 //! therefore merges by taking the maximum, and a lost, late or repeated message does no harm.
 //!
-//! 1. Ann is far below her limit, so her counter is *cold*: the request has only set a bit. Within 3 seconds, `sync` sends
-//!    42 to all peers in its next *round*. Near the limit the counter is *hot*, and `sync` sends each change at once.
+//! 1. Ann is far below her limit, so her counter is *cold*: the request has only set a bit. Within 3 seconds, `sync`
+//!    sends 42 to all peers in its next *round*. Near the limit the counter is *hot*, and `sync` sends each change at
+//!    once.
 //! 2. Sydney keeps 42 as the total of Frankfurt's process, and writes the sum of all such totals into its own counter.
-//! 3. On both nodes, `checkpoint` appends the total to a file. It compares digests with the peers and with PostgreSQL, and
-//!    passes on what they lack, whichever node has counted it.
+//! 3. On both nodes, `checkpoint` appends the total to a file. It compares digests with the peers and with PostgreSQL,
+//!    and passes on what they lack, whichever node has counted it.
 //! 4. After a restart, Frankfurt's new process counts from 0, and the 42 of the old one still use up Ann's limit.
 //!
 //! # Released names

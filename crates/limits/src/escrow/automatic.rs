@@ -1,7 +1,8 @@
 //! Decides the next automatic weights from the stored ones and the members of the cluster.
 //!
-//! A change shrinks shares at once, but they grow only when all listed nodes have promised it. So the share of an absent
-//! node is frozen, and no node waits for it. Where that is not possible, nothing is written until the node is back.
+//! A change shrinks shares at once, but they grow only when all listed nodes have promised it. So the share of an
+//! absent node is frozen, and no node waits for it. Where that is not possible, nothing is written until the node is
+//! back.
 //!
 //! *Automatic weights* list the nodes that get equal shares, each with its *term*, a number that grows when the node
 //! gets a new disk or rejoins. To *retire* a node is to list it as gone. A *freed share* is the share that a stopped
@@ -59,8 +60,9 @@ pub struct WeightsWriter {
     pub(super) freshness: StoreFreshness,
 }
 
-/// Whether the stored weights are known to be the latest. The embedded store of a restarted node may lack those that have
-/// removed it. Weights derived from it would list its old term again, and it would keep a share that its peers have taken.
+/// Whether the stored weights are known to be the latest. The embedded store of a restarted node may lack those that
+/// have removed it. Weights derived from it would list its old term again, and it would keep a share that its peers
+/// have taken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum StoreFreshness {
     #[default]

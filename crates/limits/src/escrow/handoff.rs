@@ -24,8 +24,8 @@ pub struct Handoff {
     pub rights: SavedPermits,
 }
 
-/// Permits that a node hands over, either to a peer or to the database. The first two fields are those of a `Handoff`, so
-/// that nodes of release 0.2.0 can read a parcel.
+/// Permits that a node hands over, either to a peer or to the database. The first two fields are those of a `Handoff`,
+/// so that nodes of release 0.2.0 can read a parcel.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Parcel {
     pub(super) key_id: u64,

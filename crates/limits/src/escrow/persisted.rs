@@ -16,8 +16,8 @@ use crate::escrow::assignment::Promise;
 use crate::escrow::handoff::{FoundPermits, FreedShare, Handoff};
 use crate::escrow::saved_account::SavedAccount;
 
-/// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the next
-/// process has base permits only in later windows.
+/// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the
+/// next process has base permits only in later windows.
 pub(super) const AHEAD_S: u64 = 15;
 /// Value of `format` in files that have all fields.
 const FORMAT: u8 = 1;
@@ -133,7 +133,8 @@ impl PersistedShares {
 
     /// Returns the content that replaces a file which cannot be read. Any window that has started may have been opened.
     pub fn after_loss(now_s: u64) -> PersistedShares {
-        // An earlier process may have opened the window that starts in the current second, and later ones for its peers.
+        // An earlier process may have opened the window that starts in the current second, and later ones for its
+        // peers.
         let until_s = now_s + 1;
         let floor_s = now_s + AHEAD_S;
         let history = DiskHistory { format: FORMAT, floor_s, new_since_s: Some(now_s), ..Default::default() };

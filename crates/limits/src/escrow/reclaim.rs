@@ -53,7 +53,8 @@ pub struct Reclaimed {
     /// For each period of an hour or longer, the fraction of every limit, 0 to 1, that no node held in the current
     /// window.
     pub shares: Vec<(AnyPeriod, f64)>,
-    /// For each node that has ended without a last report, the Unix time in seconds from which its requests are unknown.
+    /// For each node that has ended without a last report, the Unix time in seconds from which its requests are
+    /// unknown.
     pub unknown_since_s: BTreeMap<String, u64>,
 }
 

@@ -76,8 +76,8 @@ impl PermitTransfers {
     fn answer_request(&mut self, id: AccountId, peer: &str, request: &RightsRequest, now: Now) -> Option<EscrowOutput> {
         let limit = self.apply_limit(id, request)?;
 
-        // Permits go first to a peer that has overspent a lowered limit, then to the hits that wait on this node, then to
-        // the hits that wait at the peer, and last to expected demand.
+        // Permits go first to a peer that has overspent a lowered limit, then to the hits that wait on this node, then
+        // to the hits that wait at the peer, and last to expected demand.
         let is_debt = extension(&request.extensions, DEBT).is_some();
         let is_urgent = extension(&request.extensions, WAITING).is_some();
         let surplus = if is_debt { u64::MAX } else { self.surplus(id, is_urgent && peer < self.me.as_str()) };

@@ -4,8 +4,8 @@ use tidegate_proto::frame::{RightsGrant, extension};
 
 use crate::counter::strict::STRICT_LIMIT_MAX;
 
-/// Extension number in `RightsGrant::extensions` of the limit of the sender's window, 8 bytes little-endian. The release
-/// 0.1.0 sends it only when it shuts down.
+/// Extension number in `RightsGrant::extensions` of the limit of the sender's window, 8 bytes little-endian. The
+/// release 0.1.0 sends it only when it shuts down.
 const LIMIT: u16 = 0;
 
 /// Returns the extension that contains the limit.

@@ -57,8 +57,8 @@ const ACCOUNTS_MAX: usize = 65_536;
 const CHANGES_MAX: usize = 4_096;
 /// Maximum number of processes per account that receive permits from this one, and of those that give permits to it.
 const PARTNERS_MAX: usize = 2_000;
-/// Maximum number of grants that a peer gets at once without a request. A grant takes about 60 bytes, so this many fit into
-/// the receiver's queue.
+/// Maximum number of grants that a peer gets at once without a request. A grant takes about 60 bytes, so this many fit
+/// into the receiver's queue.
 const GRANTS_PER_PEER_MAX: usize = 400;
 /// Time in ms, in addition to two round trips, after which a request without an answer has failed.
 const REQUEST_TIMEOUT_MS: u64 = 200;

@@ -2,8 +2,8 @@
 
 use tidegate_proto::frame::{RightsGrant, extension};
 
-/// Extension number in `RightsGrant::extensions`, 8 bytes little-endian. It is below those of `relay`, because a relaying
-/// node appends its extension and the numbers must ascend.
+/// Extension number in `RightsGrant::extensions`, 8 bytes little-endian. It is below those of `relay`, because a
+/// relaying node appends its extension and the numbers must ascend.
 const SPENT: u16 = 2;
 
 pub(super) fn to_extension(spent: u64) -> (u16, Vec<u8>) {

@@ -4,7 +4,7 @@
 //! A wait lasts only a few round trips, so the node does not try one peer after the other. It places an *order* for all
 //! that it lacks with several peers at once. A peer gives what it has, keeps the rest as a *backorder*, and fills that
 //! as soon as it gets permits (`donor`). When the node has enough, it withdraws its open orders. If it has received too
-//! much, it fills the backorders of others in turn. So permits that are in transit reach a waiting hit in one more trip.
+//! much, it fills the backorders of others in turn. So permits in transit reach a waiting hit in one more trip.
 //!
 //! Because permits may be in transit, the limit need not be used up when all peers report no spare permits. It is used
 //! up only if the spent permits that they report reach it, and the counter then refuses its hits at once. Otherwise the
