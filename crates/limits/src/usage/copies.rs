@@ -1,4 +1,7 @@
 //! The state of the exchange with one other copy of the usage: a process of a peer, or the database.
+//!
+//! An *offer* pushes new usage to the copy, a *survey* asks which versions of the parts it has, and a *fetch* downloads
+//! parts from it. A survey divides the days into *spans*, and a peer lists only the spans whose digests differ.
 
 use std::collections::BTreeMap;
 
@@ -13,39 +16,42 @@ use crate::usage::segments::SegmentStore;
 pub(super) const PARTS_MAX: usize = 64;
 /// Maximum number of parts that are wanted from one copy. The next survey finds the others.
 const WANTED_MAX: usize = 200_000;
-/// Number of the last days that each have a span of their own in a survey, and of the days in the earlier spans.
+/// A survey compares each of the last `SINGLE_DAYS` days separately, and earlier days in spans of `SPAN_DAYS`.
 const SINGLE_DAYS: u32 = 3;
 const SPAN_DAYS: usize = 32;
 
-/// The three kinds of calls. One of each runs at a time. Times are monotonic.
+/// The state of the exchange with one peer or with the database. At most one offer, one survey and one fetch run at a
+/// time. Times in ms are monotonic.
 #[derive(Default)]
 pub(super) struct UsageCopy {
-    /// 0 for the database.
+    /// The incarnation of the peer's process; 0 for the database.
     pub incarnation: u64,
     pub offer: CallLane,
     pub survey: CallLane,
     pub fetch: CallLane,
-    /// The higher ranks that it has.
+    /// The parts to fetch, because the peer or database has a newer version than this node, with that version's rank.
     pub wanted: BTreeMap<PartId, PartRank>,
-    /// The parts whose files are damaged there, as of the last survey.
+    /// The parts that the peer reported as damaged or lost in the last survey.
     pub damaged: Vec<PartId>,
-    /// The first day of the survey that is due.
+    /// The first day that the next survey must cover; `None` if no survey is due.
     pub survey_from: Option<u32>,
     pub surveyed_ms: u64,
-    /// Whether it has answered a survey.
+    /// Whether the peer or database has answered at least one survey.
     pub is_surveyed: bool,
-    /// The last refresh for a report that it has answered, and the last one during which a call failed.
+    /// Numbers of the last refresh (the survey before a report) that was answered, and of the last one during which a
+    /// call failed.
     pub answered_refresh: u64,
     pub failed_refresh: u64,
-    /// As of the last survey.
+    /// Unix time in seconds before which the peer adds no more usage, as of the last survey.
     pub closed_s: u64,
-    /// Number of the last collection that it has received.
+    /// Sequence number of the last batch of this process's increments that the peer was offered successfully.
     pub offered: u64,
-    /// Whether the next offer asks it for a survey.
+    /// Whether the next offer asks the peer to survey this node. For the database: whether it may still lack parts when
+    /// this node stops.
     pub is_invited: bool,
-    /// Whether it has answered that it lacks something of this node.
+    /// Whether the peer answered the last offer with `is_behind`: it still has to survey this node or fetch from it.
     pub is_behind: bool,
-    /// Whether it runs a release without this exchange.
+    /// Whether the peer runs an older release that does not support usage calls.
     pub is_older: bool,
 }
 
@@ -54,7 +60,7 @@ impl UsageCopy {
         self.survey_from = Some(self.survey_from.map_or(from_day, |earlier| earlier.min(from_day)));
     }
 
-    /// Whether a survey is due or runs.
+    /// Whether a survey is due, running, or waiting for a retry.
     pub(super) fn is_surveying(&self, now_ms: u64) -> bool {
         self.survey_from.is_some() || !self.survey.is_free(now_ms)
     }
@@ -68,7 +74,7 @@ impl UsageCopy {
         self.damaged = damaged.map(PartVersion::id).take(WANTED_MAX).collect();
     }
 
-    /// Records that the copy has sent all that it has of these parts.
+    /// Records that a fetch of these parts was answered, and plans a survey if a wanted version did not arrive.
     pub(super) fn on_fetched(&mut self, ids: &[PartId], segments: &SegmentStore, now_ms: u64) {
         let mut is_lacking = false;
         for id in ids {
@@ -76,7 +82,8 @@ impl UsageCopy {
             is_lacking |= wanted.is_some_and(|rank| segments.wants(*id, rank));
         }
 
-        // Only a new survey shows whether the copy has lost such a part, or has a later version by now.
+        // The wanted version did not arrive. Only a new survey shows whether the copy has lost the part, or has a later
+        // version by now.
         if is_lacking {
             self.answered_refresh = 0;
             self.request_survey(0);
@@ -84,7 +91,7 @@ impl UsageCopy {
         }
     }
 
-    /// Records the versions that the copy has, from `first_day` on.
+    /// Adds to `wanted` the listed parts, from `first_day` on, that are newer than the stored ones.
     pub(super) fn learn(&mut self, versions: &[PartVersion], segments: &SegmentStore, first_day: u32) {
         for theirs in versions.iter().filter(|it| it.day >= first_day && segments.wants(it.id(), it.rank())) {
             if self.wanted.len() < WANTED_MAX {
@@ -104,13 +111,14 @@ impl UsageCopy {
     }
 }
 
-/// Returns the first days of the spans of a survey.
+/// Divides the days from `first_day` to `today` into the spans that a survey compares, and returns the first day of
+/// each.
 pub(super) fn spans(first_day: u32, today: u32) -> Vec<u32> {
     let recent = today.saturating_sub(SINGLE_DAYS - 1).max(first_day);
     (first_day..recent).step_by(SPAN_DAYS).chain(recent..=today.max(recent)).collect()
 }
 
-/// Returns the versions in each span.
+/// Groups `versions` into spans of days. `days` has the first day of each span.
 pub(super) fn by_span<'a>(
     days: &'a [u32],
     versions: &'a BTreeMap<PartId, PartRank>,

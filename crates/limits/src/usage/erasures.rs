@@ -1,7 +1,8 @@
-//! The customers whose names are erased, and the parts that may still have them.
+//! Tracks the customers whose names are erased from the usage, and the files that may still contain these names.
 //!
-//! An erasure is a note in the part of its day. So it reaches every copy that has the names, and expires after them. Each
-//! node removes the names from its own files, and from whatever it receives later. That changes no version.
+//! An erasure is recorded as a note (a line without usage) in the part of the day on which it was requested. So it is
+//! replicated like the usage, and expires later than the usage that had the names. Each node removes the names from its
+//! own files, and from all parts that it receives later. Removing names does not change the version of a part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,17 +15,17 @@ use tidegate_counters::usage::context::UsageContext;
 use tidegate_counters::usage::entry::{UsageKey, UsageNames};
 use tidegate_counters::usage::line::UsageLine;
 
-/// The ids, each with the day of its latest erasure. Clones are cheap.
+/// The ids of the erased customers, each with the day of its latest erasure. Clones are cheap.
 #[derive(Clone, Default)]
 pub(super) struct ErasedCustomers(Arc<BTreeMap<Uuid, u32>>);
 
 #[derive(Default)]
 pub(super) struct Erasures {
     pub all: ErasedCustomers,
-    /// The customers whose names the parts from `next_part` on may still have.
+    /// The erased customers whose names may still be in the files from `next_part` on.
     pub pending: BTreeSet<Uuid>,
     pub next_part: PartId,
-    /// Of `all`.
+    /// XOR of the hashes of all ids in `all`.
     digest: u64,
 }
 
@@ -61,12 +62,13 @@ impl Erasures {
         *latest = day.max(*latest);
     }
 
-    /// Returns a digest of all erasures if no file has their names, and else 0.
+    /// Returns the digest of all erased customers, or 0 while a file may still contain their names.
     pub(super) fn applied(&self) -> u64 {
         if self.pending.is_empty() { self.digest } else { 0 }
     }
 
-    /// Saves the search of all files after a start, if the last process of the node has returned this from `applied`.
+    /// Skips the search of all files at startup if the node's previous process had completed the same erasures.
+    /// `applied` is the last value that the previous process got from `Self::applied`.
     pub(super) fn resume(&mut self, applied: u64) {
         if applied == self.digest {
             self.pending.clear();

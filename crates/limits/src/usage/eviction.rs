@@ -1,9 +1,9 @@
 //! Evicts the oldest parts from the disk once the database has them, and reads them from there.
 //!
-//! An *evicted* part leaves a *stub* in the segment store: a part with the same head and periods, whose only lines are
-//! the notes that still apply. So the node still compares equal with its peers and the database, and neither sends the
-//! part again. The stub also records which version a report needs, which reveals a restore of the database that has
-//! lost that version.
+//! An *evicted* part leaves a *stub* in the segment store: a small file with the part's head and quota periods, and the
+//! notes that still apply, but no usage. Because the stub has the part's version, the node's digests still match those
+//! of its peers, and nobody sends the part again. The version also lets a report detect that the database was restored
+//! from a backup that lacks it.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ use crate::usage::files::UsageFiles;
 use crate::usage::head::{PartDetails, PartHead, PartId};
 use tidegate_counters::usage::line::UsageLine;
 
-/// The disk budget of the parts, and the database that keeps those beyond it.
+/// Options of eviction: the disk budget for usage, and the database that keeps the parts that exceed it.
 pub struct UsageEviction {
     /// Maximum number of bytes of all parts and stubs. The last days, and the parts that the database lacks, may exceed it.
     pub files_len_max: u64,
@@ -24,10 +24,10 @@ pub struct UsageEviction {
     pub database: Option<Arc<dyn UsageDatabase>>,
 }
 
-/// The database, as reports read it.
+/// Read access to the usage in the database, for reports that cover evicted parts.
 pub trait UsageDatabase: Send + Sync {
-    /// Passes on at least the selected lines of a part, a few thousand at a time. Returns the head that they belong to;
-    /// `None` if the database lacks the part. Blocks.
+    /// Calls `visit` with the lines of a part that match `filter`, and possibly others, a few thousand at a time.
+    /// Returns the head of the version that was read; `None` if the database lacks the part. Blocks.
     fn read(&self, id: PartId, filter: &LineFilter, visit: LineVisitor<'_>) -> Result<Option<StoredHead>, String>;
 }
 

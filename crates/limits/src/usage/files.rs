@@ -1,6 +1,7 @@
 //! The files of the parts. A file that cannot be written stays in memory until the disk works again.
 //!
-//! So a node with a full disk is still a copy: it has the usage of a peer that stops or loses its disk, and passes it on.
+//! So a node with a full disk still works as a replica: it keeps the usage of a peer that stops or loses its disk, and
+//! passes that usage on.
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read, Seek};
@@ -10,32 +11,32 @@ use tidegate_base::lock::Lock;
 
 use crate::usage::part::PartId;
 
-/// Maximum number of bytes in memory. Beyond it, writes fail.
+/// Maximum total bytes of the files that are kept in memory because the disk fails. Beyond it, writes fail.
 const UNSAVED_LEN_MAX: usize = 32 << 20;
 
-/// The disk. Calls block.
+/// The storage of the usage files, one for each part. Calls block.
 pub trait UsageFiles: Send + Sync {
     fn list(&self) -> io::Result<Vec<PartId>>;
-    /// The reader continues with the old content if the file is replaced.
+    /// Opens the file of a part. The reader keeps seeing the old content if the file is replaced meanwhile.
     fn open(&self, id: PartId) -> io::Result<Box<dyn PartSource>>;
     /// Adds bytes to an existing file. With `is_durable`, waits for the disk.
     fn append(&self, id: PartId, bytes: &[u8], is_durable: bool) -> io::Result<()>;
     /// Creates or replaces a file, atomically and durably.
     fn replace(&self, id: PartId, bytes: &[u8]) -> io::Result<()>;
-    /// Removes a file, and what `keep_damaged` has kept of it.
+    /// Removes a file, and its backup from `keep_damaged`.
     fn remove(&self, id: PartId) -> io::Result<()>;
 
-    /// Keeps the bytes of a damaged file apart, or the fact that it is gone, for the operator and for later processes.
+    /// Backs up a damaged file, or records that it is missing, for the operator and for later processes.
     fn keep_damaged(&self, _id: PartId) -> io::Result<()> {
         Ok(())
     }
 
-    /// Returns the parts of which `keep_damaged` has kept something. Their files may be intact by now.
+    /// Returns the parts for which `keep_damaged` has left a backup or a record. Their files may be intact by now.
     fn list_damaged(&self) -> io::Result<Vec<PartId>> {
         Ok(Vec::new())
     }
 
-    /// Removes what `keep_damaged` has kept of a file.
+    /// Removes the backup or record that `keep_damaged` has left for a part.
     fn remove_damaged(&self, _id: PartId) -> io::Result<()> {
         Ok(())
     }
@@ -45,7 +46,8 @@ pub trait PartSource: Read + Seek {}
 
 impl<T: Read + Seek> PartSource for T {}
 
-/// One thread writes, and any may read. The lock is not held while the disk works.
+/// Usage files that fall back to memory when the disk rejects a write. One thread writes, and any thread may read. The
+/// lock is not held during disk I/O.
 pub(super) struct BufferedFiles {
     disk: Arc<dyn UsageFiles>,
     unsaved: Mutex<BTreeMap<PartId, UnsavedFile>>,
@@ -54,7 +56,7 @@ pub(super) struct BufferedFiles {
 #[derive(Clone)]
 struct UnsavedFile {
     bytes: Arc<[u8]>,
-    /// Why the disk has refused it.
+    /// The error of the failed write.
     failure: String,
 }
 
@@ -103,7 +105,8 @@ impl UsageFiles for BufferedFiles {
         }
     }
 
-    /// Fails if the disk does, because the file may then end with some of the bytes. The caller replaces it.
+    /// A failed append is not buffered in memory, because the file may now end with some of the bytes. The caller then
+    /// replaces the whole file.
     fn append(&self, id: PartId, bytes: &[u8], is_durable: bool) -> io::Result<()> {
         match self.unsaved(id) {
             Some(file) => self.keep(id, UnsavedFile { bytes: [&file.bytes, bytes].concat().into(), ..file }),

@@ -1,8 +1,9 @@
 //! Decides whether the usage of a period is final, and lists the processes whose last requests are missing from it.
 //!
-//! A period is final if every node that may have counted in it has closed its hours, and this node has all that the
-//! other copies have of it. A node that does not answer may be cut off and counting, or have more on its disk, so it
-//! keeps the period open until it returns, is removed, or has been silent for a week.
+//! A process *closes* an hour when it will add no more usage to it. A period is final if every node that may have
+//! counted in it has closed the period's hours, and this node has fetched all of the period's usage from its peers and
+//! the database. A node that does not answer may be cut off and still counting, or may have more usage on its disk. So
+//! it keeps the period open until it returns, is removed, or has been silent for a week.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,7 +15,7 @@ use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 
 /// Time in seconds without a sign of life after which a node counts as ended. Checkpoints use the same time.
 const SILENT_S: u64 = 7 * DAY_S;
-/// Maximum time in seconds for which a running process keeps an hour open.
+/// Maximum time in seconds from the start of an hour until a running process closes it.
 const OPEN_MAX_S: u64 = HOUR_S + PATIENCE_S;
 
 /// How complete the usage of a period is.
@@ -26,7 +27,7 @@ pub struct UsageStanding {
     pub pending: Vec<String>,
 }
 
-/// A process that has ended without handing on its last requests.
+/// A process that ended before it had saved or sent the usage of its last requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostProcess {
     pub node_id: String,
@@ -37,12 +38,12 @@ pub struct LostProcess {
     pub hour_s: u64,
 }
 
-/// The inputs of the decision, after the other copies were asked.
+/// The inputs for deciding whether a period is final, gathered after the peers and the database were asked.
 pub(super) struct Evidence<'a> {
     pub me: &'a PartHead,
-    /// All parts, in the order of their days.
+    /// The heads of all stored parts, in the order of their days.
     pub heads: Vec<&'a PartHead>,
-    /// Each member, with the time up to which it has closed its hours if it has answered.
+    /// Each peer, with the Unix time in seconds before which it adds no more usage; `None` if it has not answered.
     pub peers: Vec<(&'a PersisterPeer, Option<u64>)>,
     pub now_s: u64,
 }
@@ -56,7 +57,8 @@ struct Processes<'a> {
 }
 
 impl Evidence<'_> {
-    /// `pending` has the sentences about the stores.
+    /// Decides whether `period` is final. `pending` has the problem texts about disks, files and the database; texts
+    /// about nodes are added to it.
     pub(super) fn standing(&self, period: &Range<u64>, mut pending: Vec<String>) -> UsageStanding {
         let processes = Processes::of(self.heads.iter().copied().chain([self.me]));
         let mut missing = Vec::new();
@@ -80,7 +82,8 @@ impl Evidence<'_> {
                 missing.push(LostProcess { node_id, region, started_ms: head.incarnation, hour_s: head.closed_s });
             }
             is_closed &= is_over;
-            // A node that shares only the database with this one closes each hour there.
+            // A node outside this cluster's mesh reports its closed hours through the database. It counts as absent
+            // only when such a report is overdue or the period has ended.
             let is_punctual = member.is_none() && self.now_s < period.end.min(head.closed_s + OPEN_MAX_S);
             absent.extend((!is_over && !is_punctual).then_some(&head.node_id));
         }
@@ -91,7 +94,8 @@ impl Evidence<'_> {
             if may_run(peer) && closed_s.is_none() {
                 pending.push(format!("the node {} has not answered: ask again", peer.node_id));
             } else if is_dead && (is_unknown || !missing.is_empty()) {
-                // It may also have the only copy of a lost process's last increments.
+                // The dead peer may have counted in the period, or may have the only copy of a lost process's last
+                // increments.
                 absent.push(&peer.node_id);
             }
         }
@@ -140,7 +144,7 @@ impl<'a> Processes<'a> {
         self.latest.get(&(head.node_id.as_str(), head.incarnation)).is_some_and(|latest| latest.day <= head.day)
     }
 
-    /// Whether this or a later process of the node has a part.
+    /// Whether a stored part belongs to this incarnation of the node or to a later one.
     fn has(&self, node_id: &str, incarnation: u64) -> bool {
         self.latest.range((node_id, incarnation)..=(node_id, u64::MAX)).next().is_some()
     }

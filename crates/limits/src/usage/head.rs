@@ -1,4 +1,4 @@
-//! The head of a part: its process, its version and its state.
+//! The head of a part: the header that names its process, its day, its version and its state.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,10 +10,10 @@ use crate::node_name;
 use tidegate_counters::usage::cuts::{DayCuts, QUARTER_S};
 use tidegate_counters::usage::entry::DAY_S;
 
-/// The last day of the year 9999.
+/// The greatest valid day, in days since 1970: the last day of the year 9999.
 const DAY_MAX: u32 = 2_932_896;
 
-/// Parts are ordered by day.
+/// Identifies a part: the usage of one process on one day. Ids sort by day first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartId {
     /// Days since 1970, in UTC.
@@ -32,7 +32,7 @@ pub struct PartHead {
     pub incarnation: u64,
     #[prost(string, tag = "4")]
     pub region: String,
-    /// Number of increments that the process had made.
+    /// Number of increments that the process has added to the part so far.
     #[prost(uint64, tag = "5")]
     pub version: u64,
     /// The process adds nothing more to the hours before this Unix time in seconds.
@@ -41,24 +41,30 @@ pub struct PartHead {
     /// Whether the process has stopped regularly, and this is its last version.
     #[prost(bool, tag = "7")]
     pub has_ended: bool,
-    /// The nodes that an operator has removed at this process, each with the Unix time in ms.
+    /// The nodes whose removal this process has recorded, each with a Unix time in ms. Their processes that started up
+    /// to that time count as ended.
     #[prost(btree_map = "string, uint64", tag = "8")]
     pub removed: BTreeMap<String, u64>,
-    /// Whether this copy has the sums between its cuts in place of the hours.
+    /// Whether the hourly totals in this copy were summed up, to one sum for each interval between two
+    /// `PartDetails::cuts`.
     #[prost(bool, tag = "9")]
     pub is_folded: bool,
 }
 
-/// The rest of a head. Nodes of 0.2.0 drop it from their copies, and the contexts and doubts of all lines too.
+/// Further fields of a part's head. Nodes of 0.2.0 do not support them: they drop these fields, and the `context` and
+/// `doubts` of every line, from the parts that they store.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PartDetails {
-    /// Whether no such node has recorded or copied any of the lines.
+    /// Whether the part has all its details and contexts, because no node of 0.2.0 has recorded or copied any of its
+    /// lines.
     #[prost(bool, tag = "1")]
     pub are_complete: bool,
-    /// The quarters of the day at which usage is kept apart, besides the hours of a part that is not folded.
+    /// The times of day, in quarters of an hour since midnight UTC, at which totals are split so that a quota period
+    /// can begin there. A part that is not folded is also split at every hour.
     #[prost(bytes = "vec", tag = "2")]
     pub cuts: Vec<u8>,
-    /// The first day on which the process knew any usage, even if that has expired.
+    /// The earliest day with usage, expired or not, on record at the process; `None` unless it is before this part's
+    /// day.
     #[prost(uint32, optional, tag = "3")]
     pub(super) first_day: Option<u32>,
     /// The digest of the erasures that the process had applied to all files of its node.
@@ -66,14 +72,15 @@ pub struct PartDetails {
     pub(super) erasures: u64,
 }
 
-/// Of two copies of a part, that of the higher rank replaces the other.
+/// Orders the copies of one part: the higher rank replaces the lower. The version decides, and at equal versions the
+/// copy with complete details wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PartRank {
     pub version: u64,
     pub has_details: bool,
 }
 
-/// Its field follows those of `PartHead`.
+/// Encodes `PartDetails` as field 10, after the fields of `PartHead`, so that both can share one protobuf message.
 #[derive(Clone, PartialEq, Message)]
 struct HeadExtension {
     #[prost(message, required, tag = "10")]
@@ -139,7 +146,8 @@ impl PartHead {
 }
 
 impl PartDetails {
-    /// Returns bytes that both `PartHead::from_bytes` and `from_bytes` read.
+    /// Encodes `head` and these details as one message, which both `PartHead::from_bytes` and `PartDetails::from_bytes`
+    /// can decode.
     pub fn to_bytes(&self, head: &PartHead) -> Vec<u8> {
         [head.to_bytes(), HeadExtension { details: self.clone() }.encode_to_vec()].concat()
     }
@@ -156,7 +164,7 @@ impl PartDetails {
         self.cuts = (self.day_cuts() | cuts).times().map(|time_s| (time_s / QUARTER_S) as u8).collect();
     }
 
-    /// Rounds a Unix time in seconds down to one at which the process has kept usage apart.
+    /// Rounds a Unix time in seconds down to a whole hour or to one of `cuts`, whichever is later.
     pub(super) fn floor(&self, unix_s: u64) -> u64 {
         (self.day_cuts() | DayCuts::HOURS).floor(unix_s)
     }
@@ -173,7 +181,7 @@ impl PartDetails {
     }
 }
 
-/// Whether an error means that the bytes are no part, and not that they could not be read.
+/// Whether an error means that the data is corrupt or truncated, as opposed to an I/O failure.
 pub(super) fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }

@@ -1,4 +1,5 @@
-//! The in-memory index of the segment store: the periods of all parts, and the notes that still apply.
+//! The in-memory index of the segment store: the quota periods that the parts mention, the latest plan of each
+//! customer, and the erased customers.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Seek};
@@ -14,14 +15,14 @@ use tidegate_counters::usage::day_of;
 use tidegate_counters::usage::entry::DAY_S;
 use tidegate_counters::usage::line::UsageLine;
 
-/// Maximum number of periods. A limit has about 400 in each time zone.
+/// Maximum number of quota periods in the index. One limit has about 400 in each time zone.
 const PERIODS_MAX: usize = 200_000;
 
 #[derive(Default)]
 pub(super) struct SegmentIndex {
-    /// In the order of their starts.
+    /// The quota periods that the stored parts mention, in the order of their starts.
     pub periods: BTreeSet<LimitPeriod>,
-    /// The times of day at which any of them begins or ends.
+    /// The times of day at which one of `periods` begins or ends.
     pub cuts: DayCuts,
     pub terms: NotedTerms,
     pub erasures: Erasures,
@@ -30,7 +31,8 @@ pub(super) struct SegmentIndex {
 }
 
 impl SegmentIndex {
-    /// Adds a part. Returns the result of `PartReader::increments`.
+    /// Adds the periods and notes of a part to the index. Returns the length in bytes of the part's appended
+    /// increments; `None` if an incomplete write follows them.
     pub(super) fn read(&mut self, reader: &mut PartReader<impl Read + Seek>) -> io::Result<Option<usize>> {
         let day = reader.head.day;
         for period in &reader.periods {
@@ -73,8 +75,8 @@ impl SegmentIndex {
         }
     }
 
-    /// Returns the first day that has not expired. A period is kept whole for `retention_days` after its end, unless it is
-    /// longer than these.
+    /// Returns the first day that has not expired. All days of a quota period are kept for `retention_days` after the
+    /// period ends, unless the period itself is longer than `retention_days`.
     pub(super) fn first_kept_day(&self, today: u32, retention_days: u32) -> u32 {
         let first_day = today.saturating_sub(retention_days);
         let is_kept = |period: &&LimitPeriod| {
@@ -84,7 +86,7 @@ impl SegmentIndex {
         earlier.find(is_kept).map_or(first_day, |period| day_of(period.start_s))
     }
 
-    /// Drops what has ended before the oldest day that has a file.
+    /// Drops the periods and erasures from before `oldest_day`, the oldest day that still has a file.
     pub(super) fn expire(&mut self, oldest_day: u32) {
         self.periods.retain(|period| day_of(period.end_s) >= oldest_day);
         self.terms.outdate(self.erasures.expire(oldest_day));

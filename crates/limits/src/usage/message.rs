@@ -1,5 +1,4 @@
-//! The requests that a persister sends to another copy of the usage, and their responses. Peers and the database get
-//! the same requests.
+//! The requests that a persister sends to a peer or to the database, and their responses. Both get the same requests.
 
 use prost::{Message, Oneof};
 
@@ -7,13 +6,13 @@ use crate::usage::head::{PartId, PartRank};
 
 #[derive(Clone, PartialEq, Oneof)]
 pub enum UsageQuestion {
-    /// Take these pieces. The database answers with its versions of their parts.
+    /// Pushes new usage to the receiver. The database answers with the versions that it then has of the offered parts.
     #[prost(message, tag = "1")]
     Offer(UsageOffer),
-    /// List the versions of the parts in the spans that differ.
+    /// Asks for the versions of the receiver's parts, in the spans of days whose digests differ from the sender's.
     #[prost(message, tag = "2")]
     Survey(UsageSurvey),
-    /// Send what follows these versions.
+    /// Asks for the increments or whole parts that bring the sender's versions up to date.
     #[prost(message, tag = "3")]
     Fetch(UsageFetch),
 }
@@ -22,23 +21,24 @@ pub enum UsageQuestion {
 pub struct UsageOffer {
     #[prost(message, repeated, tag = "1")]
     pub pieces: Vec<UsagePiece>,
-    /// The latest parts of the sender's process. A peer fetches what the pieces do not give it.
+    /// The versions of the latest parts of the sending process. If `pieces` do not bring the peer up to these versions,
+    /// it fetches the rest.
     #[prost(message, repeated, tag = "2")]
     pub versions: Vec<PartVersion>,
-    /// Whether the peer should survey the sender.
+    /// Whether the receiver should compare its parts with the sender's, by sending a survey back.
     #[prost(bool, tag = "3")]
     pub invites: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub struct UsageSurvey {
-    /// The first day of each span, ascending. The last span has no end.
+    /// The first day of each span of days to compare, ascending. The last span has no end.
     #[prost(uint32, repeated, tag = "1")]
     pub days: Vec<u32>,
-    /// The digest of the sender's versions in each span. A span without one differs.
+    /// The digest of the sender's versions in each span. A span without a digest counts as different.
     #[prost(fixed64, repeated, tag = "2")]
     pub digests: Vec<u64>,
-    /// Whether a report waits, so that the peer first collects its meter.
+    /// Whether a report waits for the answer. The peer then first adds the latest counts of its meter to its parts.
     #[prost(bool, tag = "3")]
     pub is_for_report: bool,
     /// For the database: remove the parts that are older than this many days. 0: none.
@@ -48,7 +48,8 @@ pub struct UsageSurvey {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct UsageFetch {
-    /// The versions that the sender has; 0 for a part that it lacks. One `with_details` asks for the whole part.
+    /// The parts to fetch, each with the version that the sender has, or 0. An entry with `has_details` set asks for
+    /// the whole part instead of increments.
     #[prost(message, repeated, tag = "1")]
     pub versions: Vec<PartVersion>,
 }
@@ -59,18 +60,18 @@ pub struct UsageAnswer {
     pub versions: Vec<PartVersion>,
     #[prost(message, repeated, tag = "2")]
     pub pieces: Vec<UsagePiece>,
-    /// Number of the parts of a fetch that were looked at. The others did not fit.
+    /// For a fetch: how many of the requested parts, from the first on, the answer covers. The others did not fit.
     #[prost(uint32, tag = "3")]
     pub served: u32,
     /// The peer adds nothing more to the hours before this Unix time in seconds.
     #[prost(uint64, tag = "4")]
     pub closed_s: u64,
-    /// Whether the peer has still to survey the sender, or to fetch from it.
+    /// For an offer: whether the answering peer still has to survey the sender, or to fetch parts from it.
     #[prost(bool, tag = "5")]
     pub is_behind: bool,
 }
 
-/// An encoded `Increment`, or an encoded part without increments.
+/// The unit in which usage is transferred: an encoded `PartIncrement`, or with `is_whole` an encoded whole part.
 #[derive(Clone, PartialEq, Message)]
 pub struct UsagePiece {
     #[prost(bytes = "vec", tag = "1")]
@@ -79,7 +80,7 @@ pub struct UsagePiece {
     pub is_whole: bool,
 }
 
-/// The state of one copy of a part.
+/// The id of a part, and the version of it that one node or the database has.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct PartVersion {
     #[prost(uint32, tag = "1")]
@@ -88,20 +89,22 @@ pub struct PartVersion {
     pub process: u64,
     #[prost(uint64, tag = "3")]
     pub version: u64,
-    /// From the database: whether its copy is folded, and how many increments it has added to the whole part.
+    /// Set only by the database: whether the hourly totals of its copy were summed up (folded).
     #[prost(bool, tag = "4")]
     pub is_folded: bool,
-    /// The highest bit is that of `with_details`, also between nodes. The next is that of `asks_for_stub`.
+    /// Bits 0 to 29, set only by the database: the number of increments that it stores on top of the whole part. Bit 31
+    /// is the flag `has_details`, and bit 30 is the flag `asks_for_stub`.
     #[prost(uint32, tag = "5")]
     pub increments: u32,
 }
 
-/// Not a field of its own, because programs construct `PartVersion` with all its fields.
+/// The flag `has_details` in `PartVersion::increments`. Not a field of its own, because a new field would break
+/// programs that construct `PartVersion` with a struct literal.
 const DETAILS_BIT: u32 = 1 << 31;
 const STUB_BIT: u32 = 1 << 30;
 /// The version with which the answer to a survey lists a part whose file is damaged.
 pub(super) const DAMAGED_VERSION: u64 = 0;
-/// Length in bytes of the pieces of an answer, or of an offer to the database, after which no further part is added.
+/// Size limit in bytes of an answer, or of an offer to the database. No further part is added once the pieces reach it.
 pub const PIECES_LEN: usize = 4 << 20;
 
 #[derive(Clone, PartialEq, Message)]
@@ -118,7 +121,7 @@ impl UsageQuestion {
         QuestionMessage { question: Some(self), sender: sender.to_owned() }.encode_to_vec()
     }
 
-    /// Returns the id of the node that asks, and its question; `None` if the bytes are no question of this version.
+    /// Returns the id of the asking node, and its question; `None` if this release cannot decode the bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<(String, Self)> {
         let QuestionMessage { question, sender } = QuestionMessage::decode(bytes).ok()?;
         Some((sender, question?))
@@ -144,7 +147,7 @@ impl PartVersion {
         PartId { day: self.day, process: self.process }
     }
 
-    /// States whether the copy has all details; see `PartDetails::are_complete`.
+    /// Sets the flag `has_details`: whether the copy of the part has all details (`PartDetails::are_complete`).
     #[must_use]
     pub fn with_details(self, has_details: bool) -> Self {
         Self { increments: self.added_increments() | if has_details { DETAILS_BIT } else { 0 }, ..self }

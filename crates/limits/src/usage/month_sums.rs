@@ -1,7 +1,7 @@
-//! The sums of whole days by day and by consumer, which the overview of a month needs.
+//! A cache of the sums by day and by consumer that the overview of a month needs.
 //!
-//! A month has millions of lines, and those of past days seldom change. So a node keeps the sums of the past days of the
-//! period that was asked for last, with the versions of their parts.
+//! A month has millions of lines, and the lines of past days seldom change. So a node caches the sums of the past days
+//! of the month that was requested last. It keeps the versions of the summed parts, to detect when the cache is stale.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -14,17 +14,18 @@ use crate::usage::head::{PartId, PartRank};
 use tidegate_counters::usage::entry::add_to;
 use tidegate_counters::usage::line::{UsageLine, UsageTotals};
 
-/// Maximum number of consumers with sums. 100,000 take about 4 MB, and this number takes twice as much.
+/// Maximum number of consumers whose sums are cached. They take about 8 MB.
 const CONSUMERS_MAX: usize = 200_000;
 
-/// The lock is held while parts are added, so that simultaneous reports read them once. Only reports take it.
+/// The shared cache of sums. Only reports lock it. They hold the lock while they add parts, so that concurrent reports
+/// read each part only once.
 pub(super) type KeptSums = Arc<Mutex<MonthSums>>;
 
 #[derive(Clone, Default)]
 pub(super) struct MonthSums {
     /// The parts whose lines were added.
     pub parts: BTreeMap<PartId, PartRank>,
-    /// Has only the days with usage.
+    /// The sums by day since 1970. Days without usage have no entry.
     pub days: BTreeMap<u32, UsageTotals>,
     /// The units and the requests of each consumer. Empty if `has_overflowed`.
     consumers: HashMap<Uuid, [u64; 2], FixedState>,

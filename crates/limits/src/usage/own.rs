@@ -15,9 +15,9 @@ use tidegate_counters::usage::{UsageMeter, day_of, hour_of};
 
 /// Maximum number of lines in an increment.
 const INCREMENT_LINES: usize = 2_000;
-/// Number of bytes that wait for a failing disk, above which the counts stay in the meter.
+/// Maximum bytes of increments that wait in memory for a failing disk. Above it, new counts stay in the meter.
 const UNWRITTEN_LEN_MAX: usize = 32 << 20;
-/// Number of the latest parts that offers name.
+/// Number of this process's latest parts whose versions are listed in each offer to a peer.
 const OFFERED_PARTS: usize = 3;
 /// Maximum number of removed nodes in a head.
 const REMOVED_MAX: usize = 1_000;
@@ -36,7 +36,8 @@ pub(super) struct OwnParts {
     fresh: Vec<UsagePiece>,
     /// Unix time in seconds of the last collection that had usage.
     counted_s: u64,
-    /// Whether a request was collected whose customer needs a note.
+    /// Whether usage was collected for a customer who is not in the configuration and whose credits are not recorded
+    /// yet, so that a review (`usage::terms`) is needed.
     pub needs_review: bool,
 }
 
@@ -49,7 +50,8 @@ impl OwnParts {
         !self.notes.is_empty()
     }
 
-    /// Adds a note to the part of the day with this Unix time in seconds. `collect` has to follow.
+    /// Queues a note for the part of the day that contains `at_s` (Unix seconds), or of the first open hour if that is
+    /// later. Call `collect` afterwards.
     pub(super) fn add_note(&mut self, note: UsageLine, at_s: u64) {
         let day = day_of(at_s.max(self.next.closed_s));
         let notes = self.notes.entry(day).or_default();
@@ -68,8 +70,8 @@ impl OwnParts {
         self.unwritten.is_empty()
     }
 
-    /// Returns the new increments. `is_announced`: whether the process has parts even without requests, so that other
-    /// nodes wait for it.
+    /// Takes the new counts from the meter, and returns them and the queued notes as increments. With `is_announced`,
+    /// the process creates a part even without requests, so that reports on other nodes wait for it.
     pub(super) fn collect(
         &mut self,
         meter: &UsageMeter,
@@ -81,7 +83,8 @@ impl OwnParts {
         if unwritten_len > UNWRITTEN_LEN_MAX && !self.next.has_ended {
             return Vec::new();
         }
-        // Otherwise all usage would count in the future after a clock that was far ahead is corrected.
+        // The clock was far ahead and has been corrected. Reopen the current hour, or all new usage would be booked in
+        // the future.
         if self.next.closed_s > now_s + HOUR_S {
             self.next.closed_s = hour_of(now_s);
         }
@@ -116,7 +119,8 @@ impl OwnParts {
                 return;
             }
             if segments.version(increment.id) < increment.version {
-                // The file is lost. Other copies of the part may have any version, so it cannot begin again.
+                // The file is lost. The part cannot restart at version 1, because peers may have any later version. So
+                // continue in new parts, under a new incarnation.
                 self.next.incarnation += 1;
                 self.heads.clear();
                 return self.unwritten.clear();
@@ -132,7 +136,7 @@ impl OwnParts {
         pieces
     }
 
-    /// Returns the whole part, and the increments that wait for the disk.
+    /// Returns the stored part as one piece, followed by its increments that are not on the disk yet.
     pub(super) fn whole(&self, segments: &mut SegmentStore, id: PartId) -> Vec<UsagePiece> {
         let mut pieces = Vec::from_iter(segments.whole(id));
         pieces.extend(follow(&self.unwritten, id, segments.version(id)).0);
@@ -162,8 +166,8 @@ impl OwnParts {
         self.heads.retain(|day, (head, _)| *day >= first_day || head.closed_s < head.end_s());
     }
 
-    /// Splits the new lines of a day into increments. Only the last one announces newly closed hours, so that a copy
-    /// which has only the first ones does not take these hours for complete.
+    /// Splits the new lines of a day into increments. Only the last increment announces newly closed hours, so that a
+    /// peer that has received only the earlier ones does not treat these hours as complete.
     fn add(&mut self, day: u32, mut lines: Vec<UsageLine>, index: &SegmentIndex) {
         UsageLine::sort_and_merge(&mut lines);
         while lines.len() > INCREMENT_LINES {
@@ -172,7 +176,8 @@ impl OwnParts {
 
         let (before, mut details) = self.head(day).clone();
         let head = PartHead { day, version: before.version, ..self.next.clone() };
-        // Usage that was collected before a cut was known may lie on both sides of it.
+        // Record a cut within an hour only if it is later than the last collected usage. Usage collected before the cut
+        // was known may lie on both sides of it.
         let is_kept = |time_s: &u64| DayCuts::HOURS.has(*time_s) || u64::from(day) * DAY_S + time_s > self.counted_s;
         details.add_cuts(index.cuts.times().filter(is_kept).collect());
         details.first_day = index.first_day.filter(|first| *first < day);

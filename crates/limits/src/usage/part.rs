@@ -1,7 +1,8 @@
 //! Reads and writes a part: the usage of one process on one day.
 //!
-//! A part is a front with an index, blocks of sorted lines, and the increments that were appended since. So a report
-//! reads only the blocks of the consumers on its page, and a change is one short write.
+//! The file of a part has three sections: the *front*, with the head and an index of the blocks; *blocks* of lines,
+//! sorted by consumer; and the increments that were appended since the last rewrite. So a report reads only the blocks
+//! of the consumers on its page, and a change is one short append.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,7 @@ use tidegate_counters::usage::line::{LineKey, UsageLine};
 const HEADER: &[u8] = b"tidegate usage 1\n";
 /// Number of lines in a block.
 const BLOCK_LINES: usize = 128;
-/// Maximum number of checksums that the search for an intact increment behind an unreadable one computes.
+/// Maximum number of candidate records that `has_later_increment` tries to decode. Each costs a checksum.
 const SEARCHED_RECORDS_MAX: usize = 256;
 
 /// Reads an encoded part.
@@ -50,7 +51,7 @@ struct BlockPlace {
 /// Encodes a part.
 #[derive(Default)]
 pub struct PartWriter {
-    /// The lines of increments that no block has yet.
+    /// The lines from `add_unsorted` that are not yet merged into a block.
     later: BTreeMap<LineKey, UsageLine>,
     folds_at: Option<DayCuts>,
     stub_at_s: Option<u64>,
@@ -65,9 +66,10 @@ pub struct PartWriter {
 #[derive(Default)]
 pub(super) struct PartChange {
     pub next: Option<PartIncrement>,
-    /// Folds the hours, and keeps the usage before and after these times apart.
+    /// If set, the hourly totals are summed up, to one sum for each interval between these times of day.
     pub folds_at: Option<DayCuts>,
-    /// Drops all lines but the notes that apply after this Unix time in seconds.
+    /// If set, the part becomes a stub: all lines are dropped, except the notes that still apply after this Unix time
+    /// in seconds.
     pub stub_at_s: Option<u64>,
 }
 
@@ -78,7 +80,7 @@ pub(super) struct WholePart {
     pub bytes: Vec<u8>,
 }
 
-/// The counts of a `PartIncrement`.
+/// An increment with plain counts only. `PartIncrement` is the full form.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Increment {
@@ -88,7 +90,7 @@ pub struct Increment {
 }
 
 impl<R: Read + Seek> PartReader<R> {
-    /// Reads the front.
+    /// Reads and validates the start of the file: the head and the index of the blocks.
     pub fn new(mut source: R) -> io::Result<Self> {
         let mut start = [0; HEADER.len() + record::PREFIX_LEN];
         source.read_exact(&mut start)?;
@@ -133,18 +135,20 @@ impl<R: Read + Seek> PartReader<R> {
         numbers.into_iter().map(|number| self.block(number, ""))
     }
 
-    /// Returns the first Unix time in seconds at which a block has no note that applies.
+    /// Returns the earliest Unix time in seconds at which all notes of some block are obsolete; `u64::MAX` without
+    /// blocks.
     pub(super) fn first_notes_end_s(&self) -> u64 {
         self.blocks.iter().map(|block| block.notes_until_s).min().unwrap_or(u64::MAX)
     }
 
-    /// Returns all blocks; those without this text are empty, because they are not decoded.
+    /// Returns the lines of each block whose bytes contain `text`. Other blocks are not decoded, and yield an empty
+    /// list.
     pub(super) fn blocks_with_text(&mut self, text: &str) -> impl Iterator<Item = io::Result<Vec<UsageLine>>> {
         (0..self.blocks.len()).map(|number| self.block(number, text))
     }
 
-    /// Passes on the lines of each appended increment, and updates `head`. Returns the number of their bytes; `None` if
-    /// an incomplete write follows them. Call it once.
+    /// Calls `visit` with the lines of each appended increment, and updates `head`. Returns the total length of the
+    /// increments in bytes; `None` if an incomplete write follows them. Call it only once.
     pub(super) fn increments(&mut self, mut visit: impl FnMut(Vec<UsageLine>)) -> io::Result<Option<usize>> {
         let tail = self.read(self.sorted_len, u64::MAX)?;
         let mut rest = &tail[..];
@@ -165,8 +169,8 @@ impl<R: Read + Seek> PartReader<R> {
         Ok(Some(tail.len()))
     }
 
-    /// Returns the part with all its increments merged into the blocks, and without the names of erased customers. That
-    /// reads and checks everything that it keeps.
+    /// Returns the part with `change` applied, all increments merged into the blocks, and the names of erased customers
+    /// removed. Every line that is kept is decoded and validated on the way.
     pub(super) fn rewritten(mut self, change: PartChange, erased: &ErasedCustomers) -> io::Result<WholePart> {
         let mut writer = PartWriter { erased: erased.clone(), stub_at_s: change.stub_at_s, ..PartWriter::default() };
         writer.add_periods(std::mem::take(&mut self.periods));
@@ -207,8 +211,8 @@ impl<R: Read + Seek> PartReader<R> {
         }
     }
 
-    /// Whether an intact increment begins anywhere in `bytes`. A crash cuts only the last one short, so this tells
-    /// damage from an incomplete write.
+    /// Whether an intact later increment of this part begins anywhere in `bytes`. A crash can truncate only the last
+    /// increment, so an intact one after an unreadable one means that the file is damaged.
     fn has_later_increment(&self, bytes: &[u8]) -> bool {
         let ends = (0..bytes.len()).map(|start| &bytes[start..]);
         let records = ends.filter(|end| (1..end.len() as u64).contains(&record::message_len(end)));
@@ -237,7 +241,7 @@ impl PartWriter {
         }
     }
 
-    /// Adds lines in the order of their keys, which continues that of earlier calls.
+    /// Adds lines that are sorted by key. Their keys must follow the keys of earlier calls.
     pub fn add_sorted(&mut self, lines: impl IntoIterator<Item = UsageLine>) {
         for mut line in lines {
             let key = line.sort_key();
@@ -249,7 +253,7 @@ impl PartWriter {
         }
     }
 
-    /// Adds the periods of lines that the part leaves out.
+    /// Lists quota periods in the part's index even if no written line mentions them, as a stub requires.
     pub fn add_periods(&mut self, periods: impl IntoIterator<Item = LimitPeriod>) {
         self.periods.extend(periods);
     }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use tidegate_counters::usage::context::LimitPeriod;
 use tidegate_counters::usage::line::UsageLine;
 
-/// Takes a new line out of the periods that have closed by a Unix time in seconds, because their statements may be final.
-/// Its units count in the periods that follow.
+/// Moves a new line from the quota periods that ended by `closed_s` (Unix seconds) to the periods that contain
+/// `closed_s`, because the statements of the ended periods may be final. A line without units only loses the ended
+/// periods.
 pub(super) fn leave_closed(line: &mut UsageLine, closed_s: u64) {
     let has_closed = |period: &LimitPeriod| period.end_s <= closed_s;
     let Some(context) = line.context.as_mut().filter(|it| it.limits.iter().any(|terms| has_closed(&terms.period)))

@@ -1,8 +1,8 @@
-//! Reads the lines of a period that one page of rows needs.
+//! Reads the lines of usage that one page of a report needs.
 //!
-//! A page keeps the smallest rows after a given one, so its memory does not depend on the period. Rows and blocks are both
-//! sorted by consumer, so all pages together read each block about once. The lines of an evicted part come from the
-//! database, which sends only those of the consumers that the page may have.
+//! A page keeps only the first rows after the previous page's last row, so its memory does not grow with the period.
+//! Rows and blocks are both sorted by consumer, so all pages together read each block about once. The lines of an
+//! evicted part come from the database, which sends only the lines of the consumers that may be on the page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -24,21 +24,23 @@ use crate::usage::segments::{SegmentStore, Suspects};
 use tidegate_counters::usage::entry::UsageNames;
 use tidegate_counters::usage::line::UsageLine;
 
-/// The parts of a period. Reading them needs no lock. It blocks, so it must not run in an asynchronous task.
+/// The parts of a period, from which a report is read. Reading does not lock the persister, but it blocks, so it must
+/// not run in an asynchronous task.
 pub struct UsagePeriod {
-    /// Whole hours or the bounds of a quota's periods, in Unix seconds, without the days that have expired.
+    /// The range that is reported, in Unix seconds. Its bounds are whole hours or bounds of quota periods, and it
+    /// excludes expired days.
     pub range: Range<u64>,
     pub standing: UsageStanding,
     /// Whether usage of the period that was asked for may have expired.
     pub has_expired: bool,
-    /// In ascending order.
+    /// The parts of the period's days, sorted by id.
     pub(super) parts: Vec<ListedPart>,
     pub(super) files: Arc<dyn UsageFiles>,
     pub(super) database: Option<Arc<dyn UsageDatabase>>,
     pub(super) suspects: Suspects,
     pub(super) erased: ErasedCustomers,
     pub(super) month_sums: KeptSums,
-    /// The parts of earlier days seldom change.
+    /// The first day whose parts may still grow. The parts of earlier days seldom change, so their sums are cached.
     pub(super) first_open_day: u32,
 }
 
@@ -52,7 +54,7 @@ pub(super) struct ListedPart {
     pub details: PartDetails,
 }
 
-/// A page that is being summed.
+/// A page of a report or of statements, to which lines of usage are still being added.
 pub(super) trait OpenPage: Send {
     /// Returns the consumer ids to which a filter restricts the page, if any, and the least id that the page accepts.
     fn consumers(&self) -> (Option<&BTreeSet<Uuid>>, Uuid);
@@ -62,13 +64,14 @@ pub(super) trait OpenPage: Send {
 
     fn add(&mut self, line: &UsageLine);
 
-    /// Receives the rank of a file after its lines. The file may have changed since its part was listed.
+    /// Called after the last line of a file, with the rank of the version that was read. That version may be newer than
+    /// the one in `ListedPart`.
     fn end_file(&mut self, _rank: PartRank) {}
 }
 
 type FileReader = PartReader<Box<dyn PartSource>>;
 
-/// The details of the copy that was read, if that copy is folded.
+/// The details of the part that was read if its hourly totals were summed up (folded); otherwise `None`.
 pub(super) type FoldedDetails = Option<PartDetails>;
 
 enum LineSource<'a> {
@@ -94,7 +97,8 @@ impl ListedPart {
         PartRank { version: self.version, has_details: self.details.are_complete }
     }
 
-    /// Reads lines from the database. Fails unless that has the listed version, because the sums would be too small.
+    /// Reads the lines of this part from the database. Fails if the database has an older version or none, because the
+    /// sums would be too small.
     fn read_from(
         &self,
         database: &dyn UsageDatabase,
@@ -116,7 +120,8 @@ impl ListedPart {
 }
 
 impl UsagePeriod {
-    /// Returns the customers that had this username or `custom_id`, each with its last such names.
+    /// Returns the customers that had `name` as their username or `custom_id`, each with the names in its last matching
+    /// line.
     pub fn customers_named(&self, name: &str) -> Result<BTreeMap<Uuid, UsageNames>, String> {
         let mut found = BTreeMap::new();
         let mut search = |lines: Vec<UsageLine>| {
@@ -140,12 +145,13 @@ impl UsagePeriod {
         Ok(found)
     }
 
-    /// Returns the versions that another copy needs in order to have the same usage.
+    /// Returns the version of each part of the period.
     pub fn versions(&self) -> Vec<PartVersion> {
         self.parts.iter().map(|it| PartVersion::new(it.id, it.version).with_details(it.details.are_complete)).collect()
     }
 
-    /// Adds the lines of a part that may belong to a page.
+    /// Adds to `page` the lines of `part` that may belong on it, from the file or, if the part is evicted, from the
+    /// database.
     pub(super) fn fill(&self, part: &ListedPart, page: &mut impl OpenPage) -> Result<FoldedDetails, String> {
         let (only, first) = page.consumers();
         let only = only.cloned();
@@ -213,7 +219,7 @@ impl UsagePeriod {
     }
 }
 
-/// Passes on the lines of a file that may have a name.
+/// Calls `visit` with the lines of the blocks that contain `name`, and with the lines of all appended increments.
 fn search_file(reader: &mut FileReader, name: &str, visit: LineVisitor<'_>) -> io::Result<()> {
     for block in reader.blocks_with_text(name) {
         visit(block?);

@@ -1,4 +1,5 @@
-//! The records of which parts consist: fronts, blocks and increments. `proto/README.md` specifies them.
+//! The checksummed records that make up the file of a part: the *front* (head and index), the *blocks* of sorted lines,
+//! and the appended increments. `proto/README.md` specifies them.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,22 +23,22 @@ const MESSAGE_LEN_MAX: usize = 64 << 20;
 /// What a process has added between two versions of a part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartIncrement {
-    /// The version to which it applies.
+    /// The version of the part to which this increment applies.
     pub after: u64,
-    /// The head that results.
+    /// The head of the part after this increment.
     pub head: PartHead,
     pub details: PartDetails,
     pub lines: Vec<UsageLine>,
 }
 
-/// Numbers the contexts of some lines from 1, so that each is stored once.
+/// Numbers the distinct contexts (route and limits) of a set of lines from 1, so that each context is stored once.
 #[derive(Default)]
 pub struct ContextTable {
     contexts: Vec<UsageContext>,
     numbers: BTreeMap<Arc<UsageContext>, u32>,
 }
 
-/// A front, a block or an increment.
+/// The protobuf message of any record in a part's file: the front (head and index), a block of lines, or an increment.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct PartMessage {
     #[prost(message, optional, tag = "1")]
@@ -52,7 +53,7 @@ pub(super) struct PartMessage {
     pub details: Option<PartDetails>,
     #[prost(message, repeated, tag = "6")]
     pub contexts: Vec<UsageContext>,
-    /// In a front: the periods that the blocks mention.
+    /// Only in the first record of a file: the quota periods that the blocks mention.
     #[prost(message, repeated, tag = "7")]
     pub periods: Vec<LimitPeriod>,
 }
@@ -80,12 +81,12 @@ pub(super) struct LineMessage {
     hours: u32,
     #[prost(message, repeated, tag = "4")]
     counts: Vec<UsageCounts>,
-    /// As in a `ContextTable`.
+    /// Position of the line's context in `PartMessage::contexts`, counted from 1; 0 if the line has no context.
     #[prost(uint32, tag = "5")]
     context: u32,
     #[prost(fixed64, tag = "6")]
     as_of_ms: u64,
-    /// Those of the first hours. The others have none.
+    /// The failed and estimated usage of each entry of `counts`. Trailing entries that are all zero are omitted.
     #[prost(message, repeated, tag = "7")]
     doubts: Vec<UsageDoubts>,
 }
@@ -140,7 +141,8 @@ impl PartMessage {
             .collect()
     }
 
-    /// The record begins with a byte that tells whether the rest is compressed.
+    /// Encodes the message as a checksummed record. The first byte of the payload is 1 if the rest is compressed, and
+    /// else 0.
     pub(super) fn to_record(&self) -> Vec<u8> {
         let plain = self.encode_to_vec();
         let compressed = (plain.len() >= COMPRESSED_MIN).then(|| zstd::bulk::compress(&plain, 1).ok()).flatten();

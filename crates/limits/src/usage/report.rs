@@ -1,4 +1,4 @@
-//! Sums the parts of a period by groups, one page at a time.
+//! Builds usage reports: sums the lines of a period into rows, grouped as the query asks, one page at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
@@ -18,10 +18,10 @@ use tidegate_counters::usage::day_of;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S, UsageCounts, UsageNames};
 use tidegate_counters::usage::line::{UsageDoubts, UsageLine, UsageTotals};
 
-/// The usage of the cluster, as the Admin API reaches it.
+/// The interface through which the Admin API reads and manages the cluster's usage.
 pub trait UsageArchive: Send + Sync {
-    /// Asks the other copies for news, and returns the usage between two Unix times in seconds; `None` if the node
-    /// stops, or its disk hangs.
+    /// Fetches new usage from the peers and the database, and returns the usage between two Unix times in seconds.
+    /// `None` if the node is stopping, or its disk hangs.
     fn period(self: Arc<Self>, period: Range<u64>) -> Awaited<Option<UsagePeriod>>;
 
     /// Like `period`, for the statements of the periods that contain any of these Unix times in seconds.
@@ -29,7 +29,8 @@ pub trait UsageArchive: Send + Sync {
         Box::pin(async { None })
     }
 
-    /// Erases the names of customers from all copies of the usage. Returns whether this node's disk has the erasure.
+    /// Erases the names of customers from the usage on all nodes and in the database. Returns whether the erasure is
+    /// recorded on this node's disk.
     fn erase(self: Arc<Self>, _customers: Vec<Uuid>) -> Awaited<bool> {
         Box::pin(async { false })
     }
@@ -39,7 +40,7 @@ pub trait UsageArchive: Send + Sync {
         Box::pin(async { Vec::new() })
     }
 
-    /// Whether a node has parts.
+    /// Whether the stored usage has a part from a process of this node id.
     fn has_node(self: Arc<Self>, node_id: String) -> Awaited<bool>;
 
     /// Records that an operator has removed a node, so that no period waits for it.
@@ -62,14 +63,14 @@ pub struct ReportQuery {
     pub service: Option<Uuid>,
 }
 
-/// A `ReportQuery` with routes, and with several consumers.
+/// A `ReportQuery`, extended with grouping and filtering by route, a filter for several consumers, and a team's scope.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReportSelection {
     pub query: ReportQuery,
     pub by_route: bool,
     pub route: Option<Uuid>,
-    /// In place of `query.consumer`.
+    /// If set, only these consumers are included. `query.consumer` is ignored in favour of this field.
     pub consumers: Option<BTreeSet<Uuid>>,
     /// `None`: the usage of all routes and services.
     pub scope: Option<UsageScope>,
@@ -78,13 +79,13 @@ pub struct ReportSelection {
 /// The usage that one team may read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsageScope {
-    /// For each present route, whether it is the team's.
+    /// For each route that currently exists, whether it belongs to the team.
     pub routes: BTreeMap<Uuid, bool>,
-    /// The services of the team. They decide about the usage of deleted routes.
+    /// The services of the team. Usage of a route that is not in `routes` is visible if its service is listed here.
     pub services: BTreeSet<Uuid>,
 }
 
-/// A `UsageGroup` with its route.
+/// The key by which the rows of a report are grouped and sorted: a `UsageGroup` and a route.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ReportPlace {
@@ -94,7 +95,7 @@ pub struct ReportPlace {
     pub route: Uuid,
 }
 
-/// A row's place in a report. What the query does not group by is nil, 0 or empty.
+/// The values by which a report groups and sorts a row. Fields that the query does not group by are nil, 0 or empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct UsageGroup {
     pub consumer: Uuid,
@@ -106,7 +107,8 @@ pub struct UsageGroup {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UsageSum {
-    /// Those of the last hour with requests, as far as the query groups by their entities.
+    /// The consumer and service names from the row's last hour with requests. Only set if the query groups by that
+    /// entity.
     pub names: UsageNames,
     pub counts: UsageCounts,
     pub doubts: UsageDoubts,
@@ -119,10 +121,11 @@ struct ReportPage<'a> {
     after: Option<&'a ReportPlace>,
     size: usize,
     sums: BTreeMap<ReportPlace, UsageSum>,
-    /// The start of the day that is being read, and the period as its part can tell it apart.
+    /// The start of the day that is being read, and the report's range rounded down to the times at which that day's
+    /// part splits its totals. Unix seconds.
     day_s: u64,
     range: Range<u64>,
-    /// Has the region of that part, and saves an allocation for each line.
+    /// The row key of the current line. It is reused, so that the region is not cloned for each line.
     place: ReportPlace,
 }
 
@@ -130,7 +133,7 @@ struct ReportPage<'a> {
 struct MonthPage<'a> {
     sums: &'a mut MonthSums,
     day: u32,
-    /// Of the copy that was read.
+    /// The rank of the version of the part that was actually read.
     rank: PartRank,
 }
 
@@ -147,13 +150,14 @@ impl From<ReportQuery> for ReportSelection {
 }
 
 impl UsagePeriod {
-    /// Returns the start of a folded day whose hours a query would need.
+    /// Returns the start, in Unix seconds, of the last day for which the query needs hourly totals that were already
+    /// summed up (folded); `None` if the query can be answered.
     pub fn folded_day(&self, query: &ReportQuery) -> Option<u64> {
         let mut folded = self.parts.iter().filter(|part| part.is_folded);
         folded.rfind(|part| self.needs_hours(query, part.id, &part.details)).map(|part| part.id.start_s())
     }
 
-    /// Returns the first `size` rows after a place.
+    /// Returns the first `size` rows whose keys follow `after`.
     pub fn rows(
         &self,
         selection: &ReportSelection,
@@ -197,7 +201,8 @@ impl UsagePeriod {
         Ok(narrowed)
     }
 
-    /// Whether the period has whole days, as many as a month. Other periods would displace the sums that are kept.
+    /// Whether the cache of month sums is used: the period must consist of 28 to 31 whole days. Other periods would
+    /// only displace the cached month.
     fn has_month_sums(&self) -> bool {
         let Range { start, end } = self.range;
         start.is_multiple_of(DAY_S)
@@ -205,13 +210,13 @@ impl UsagePeriod {
             && (28..=31).contains(&(end.saturating_sub(start) / DAY_S))
     }
 
-    /// Returns the sums of all parts. Reads those that may still grow, and those that the kept sums lack.
+    /// Returns the sums of all parts. Reads only the parts that may still grow, and the parts that the cache lacks.
     fn sum_month(&self) -> Result<MonthSums, String> {
         let (past, open) = self.parts.split_at(self.parts.partition_point(|part| part.id.day < self.first_open_day));
         let ranks = BTreeMap::from_iter(past.iter().map(|part| (part.id, part.rank())));
 
         let mut kept = self.month_sums.locked();
-        // An error leaves no sums, because they would have a fraction of a part.
+        // Take the sums out of the cache, so that an error leaves it empty, and not with a half-added part.
         let mut sums = std::mem::take(&mut *kept);
         if sums.parts.iter().any(|(id, rank)| ranks.get(id) != Some(rank)) {
             sums = MonthSums::default();
@@ -307,7 +312,8 @@ impl ReportPage<'_> {
         self.sums.last_key_value().filter(|_| self.sums.len() >= self.size).map(|(place, _)| place)
     }
 
-    /// Rows that do not differ in their consumer are sorted by time.
+    /// Whether usage of `day` can fall on this page. Unless rows are grouped by consumer, they are sorted by time
+    /// first, so days outside the page can be skipped.
     fn may_have_day(&self, day: u32) -> bool {
         let query = &self.selection.query;
         let day_at = |place: &ReportPlace| day_of(place.group.start_s);

@@ -1,7 +1,11 @@
 //! Statements: for each customer and each limit of a day and longer, what a period included and what was used of it.
 //!
-//! A row depends only on the parts of its period, and not on their order. So it is the same on all nodes, and never changes
-//! once those parts are final. The view `usage_statements` in PostgreSQL follows the same rules, but has no earlier plans.
+//! A row depends only on the parts of its period, and not on their order. So it is the same on all nodes, and never
+//! changes once those parts are final. The view `usage_statements` in PostgreSQL follows the same rules, but lacks
+//! `earlier_plans`.
+//!
+//! Two kinds of lines contribute. Lines of requests have the units used and the *terms* (plan and included units) under
+//! which they were admitted. *Notes* have no usage, and record the configured terms and the credits (`usage::terms`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,18 +18,18 @@ use tidegate_counters::usage::entry::{HOUR_S, add_to};
 use tidegate_counters::usage::line::UsageLine;
 use tidegate_counters::usage::{day_of, hour_of};
 
-/// Length in seconds of the day on which the clocks go back.
+/// Length in seconds of the longest calendar day: the one on which daylight saving time ends.
 const LONGEST_DAY_S: u64 = 25 * HOUR_S;
 
 /// The periods for which statements are requested, and the usage recorded in them.
 #[non_exhaustive]
 pub struct StatementSheet {
-    /// Only the periods that stay in this map get rows.
+    /// The periods that get rows, each with its finality. A caller may remove periods to filter the rows.
     pub periods: BTreeMap<LimitPeriod, UsageStanding>,
     pub usage: UsagePeriod,
 }
 
-/// Rows are sorted by their customer and their period.
+/// The sort key of a statement: its customer and its period.
 pub type StatementPlace = (Uuid, LimitPeriod);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,19 +54,22 @@ struct StatementPage<'a> {
     after: Option<(Uuid, &'a LimitPeriod)>,
     size: usize,
     rows: BTreeMap<(Uuid, &'a LimitPeriod), OpenStatement>,
-    /// The part whose lines without a context are being added. They belong to each row of their customer and time.
+    /// Set during the second pass, to the part being read. That pass adds the lines that a release without statements
+    /// has recorded or copied. They name no limit, so they count in every row of their customer whose period covers
+    /// their hour.
     earlier_release: Option<&'a ListedPart>,
 }
 
-/// A row whose lines are still being added. Each dated field begins with the time of its line, so the greater value is
-/// the later one.
+/// A row whose lines are still being added. Each field that keeps a latest value begins with the time of that value's
+/// line, so that `max` picks the later one.
 #[derive(Default)]
 struct OpenStatement {
     names: (u64, Option<String>, Option<String>),
-    /// The terms of the last request, and of the last note by which the configuration had the limit.
+    /// The terms of the latest request, and of the latest note in which the customer had this limit in the
+    /// configuration.
     requested: Option<DatedTerms>,
     configured: Option<DatedTerms>,
-    /// Of the last note: the credits, and whether the configuration had the limit.
+    /// From the latest note: its time, the credits, and whether the customer had this limit in the configuration.
     noted: (u64, u64, bool),
     plans: PlanHistory,
     used: u64,
@@ -71,8 +78,8 @@ struct OpenStatement {
 /// The plans that the lines of one row name.
 #[derive(Default)]
 struct PlanHistory {
-    /// The time and the plan of the last note from before the period. A node with an outdated configuration can have
-    /// written an older note, about a plan that had ended by then.
+    /// The time and the plan of the latest note dated before the period. Older notes are ignored: a node with an
+    /// outdated configuration may have written one about a plan that had already ended.
     at_start: (u64, Option<String>),
     /// For each plan, the time of its last line within the period.
     last_ms: BTreeMap<String, u64>,
@@ -115,8 +122,8 @@ impl StatementSheet {
         self.parts().any(|part| !part.details.are_complete)
     }
 
-    /// Returns the start of the first process that has recorded usage, in Unix milliseconds, if the cluster has no usage
-    /// from before the periods, and one of them began earlier.
+    /// Returns the time at which recording began (Unix ms) if that is after the start of one of the periods, whose
+    /// statements are then incomplete. `None` if recording began earlier, or the cluster has older usage.
     pub fn recorded_since_ms(&self) -> Option<u64> {
         let first_day = self.parts().map(|part| part.id.day).min()?;
         let has_older_usage = self.parts().any(|part| part.details.first_day.is_some_and(|day| day < first_day));
@@ -210,8 +217,8 @@ impl OpenStatement {
         }
     }
 
-    /// Returns the row; `None` for a day without use, and for an unused limit that the customer has lost and that belonged
-    /// to no plan.
+    /// Returns the finished row. A row without requests or credits is dropped (`None`) if its period is a day, or if
+    /// the customer no longer has the limit and had it through no plan.
     fn finish(self, customer: Uuid, period: &LimitPeriod) -> Option<Statement> {
         let Self { names: (_, username, custom_id), noted: (_, credited, is_listed), used, .. } = self;
         let mut earlier_plans = self.plans.into_names();

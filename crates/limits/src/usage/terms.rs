@@ -1,11 +1,15 @@
 //! Records the plan and the credits of each customer among the usage, so that statements outlast the configuration.
 //!
-//! A *review* compares the configuration and the credits with the latest notes of the running periods, and writes a note
-//! for each difference. A note has the time at which its node got that state, and the latest one counts. So a node that
-//! is behind overrules nobody, and any node may review. No process writes a note for a period that it has closed.
+//! The *terms* of a customer under one limit are the plan, the included units and the credits in one period. A *note*
+//! is a line without usage that records terms. A *review* compares the configuration and the credits with the latest
+//! notes of the running periods, and writes a note for each difference.
 //!
-//! A review visits only the *outdated* customers, whose configuration or notes have changed since the last one, and writes
-//! what a review of all would write. All are outdated when a period begins or ends.
+//! A note is dated with the time at which its node received that configuration, and the latest note wins. So a node
+//! with an old configuration cannot override newer notes, and any node may review. No process writes a note for a
+//! period that it has closed.
+//!
+//! A review visits only the *outdated* customers, whose configuration or notes have changed since the last review. The
+//! result is the same as if it visited all customers. All customers become outdated when a period begins or ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
@@ -23,20 +27,22 @@ use tidegate_counters::usage::context::{LimitPeriod, LimitTerms, UsageContext};
 use tidegate_counters::usage::entry::{DAY_S, TOTAL_MAX, UsageKey, UsageNames};
 use tidegate_counters::usage::line::UsageLine;
 
-/// Maximum number of customers in one period, at 28 bytes each. Further ones have the terms of their requests.
+/// Maximum number of customers whose notes are tracked in one period, at 28 bytes each. Further customers get no notes;
+/// their statements use the terms recorded with their requests.
 const CUSTOMERS_MAX: usize = 2_000_000;
 /// Maximum number of outdated customers that are kept by id. With more, all count as outdated.
 const OUTDATED_MAX: usize = 8_192;
-/// The digest of terms that have to be written again.
+/// A digest that matches no terms, so that the next review writes a note.
 const UNKNOWN: TermsDigest = [0; 5];
 
 /// The plans of one configuration.
 pub trait PlanSource: Send + Sync {
-    /// Equal for two sources that exist at the same time only if they have the same configuration.
+    /// Returns an id of the configuration. Two sources that exist at the same time have equal ids only if their
+    /// configurations are the same.
     fn identity(&self) -> usize;
 
-    /// Passes on the limits of a day and longer that each consumer has at a Unix time in seconds. Of several with the same
-    /// name and period, the first counts.
+    /// Calls `visit` for each limit of a day or longer that a consumer has at `unix_s`. If a consumer has several
+    /// limits with the same name and period, the first one is used.
     fn list(&self, counters: &Counters, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms));
 
     /// As `list`, for some consumers.
@@ -54,12 +60,14 @@ pub trait PlanSource: Send + Sync {
         });
     }
 
-    /// Returns the argument for `changed_since` of later sources; `None` if they cannot compare themselves with this one.
+    /// Returns this configuration's position in the history of changes, to be passed to `changed_since` of a later
+    /// source; `None` if changes are not tracked.
     fn position(&self) -> Option<u64> {
         None
     }
 
-    /// Returns at least the consumers for which `list` differs from that of an earlier source. `None` stands for all.
+    /// Returns the consumers whose limits may have changed since the source with this `position`; `None` if any may
+    /// have.
     fn changed_since(&self, _position: u64) -> Option<Vec<Uuid>> {
         None
     }
@@ -75,7 +83,7 @@ pub(super) struct NotedTerms {
     closed_s: u64,
     /// The customers whose terms may differ from their latest notes. `None` stands for all.
     outdated: Option<BTreeSet<Uuid>>,
-    /// The Unix times in seconds from the last review until a period begins or ends.
+    /// The range of Unix seconds in which the last review stays valid: from its time until a period begins or ends.
     reviewed_s: Range<u64>,
 }
 
@@ -85,14 +93,15 @@ struct PeriodNotes {
     credits: NotedCredits,
 }
 
-/// The first four bytes of a customer's id are the tag, and the others are beside the note.
+/// Notes by customer id. The first 4 bytes of the id are the tag in the index, and the other 12 are stored with the
+/// note.
 type NotesById = SortedIndex<([u8; 12], LatestNote)>;
 
 /// The credits in the latest notes. Not in `LatestNote`, because few customers have any.
 #[derive(Default)]
 struct NotedCredits(BTreeMap<Uuid, u64>);
 
-/// Five bytes, so that a `LatestNote` has 12.
+/// A hash of a customer's names and terms. Five bytes long, so that a `LatestNote` takes 12 bytes.
 type TermsDigest = [u8; 5];
 
 #[derive(Clone, Default)]
@@ -111,7 +120,7 @@ pub(super) struct TermsReview<'a> {
     pub erased: &'a ErasedCustomers,
     /// The periods that contain this Unix time in seconds are reviewed.
     pub at_s: u64,
-    /// Since when the node has this state, in Unix ms.
+    /// Unix time in ms at which the node received these plans and credits. New notes are dated with it.
     pub as_of_ms: u64,
     pub now_ms: u64,
 }
@@ -168,8 +177,8 @@ impl NotedTerms {
         }
     }
 
-    /// Adds the customer of a request if no configuration lists it, so that reviews find its credits. Returns whether
-    /// it still needs a note.
+    /// Starts to track the customer of a request if the configuration does not list that customer, so that reviews
+    /// record the customer's credits. Returns whether a note still has to be written.
     pub(super) fn add_unlisted(&mut self, line: &UsageLine) -> bool {
         let mut needs_note = false;
         for terms in line.limits().iter().filter(|terms| terms.is_unlisted) {
@@ -179,7 +188,8 @@ impl NotedTerms {
         needs_note
     }
 
-    /// Passes on a note for each difference.
+    /// Compares the outdated customers' current terms with their latest notes, and calls `write` with a new note for
+    /// each difference.
     pub(super) fn review(&mut self, review: &TermsReview<'_>, mut write: impl FnMut(UsageLine)) {
         let outdated = self.outdated.take().filter(|_| self.reviewed_s.contains(&review.at_s));
         let mut overruled = BTreeSet::new();
@@ -216,7 +226,7 @@ impl NotedTerms {
 
     /// Returns the first Unix time in seconds after `at_s` at which a period may begin or end.
     fn next_boundary_s(&self, at_s: u64) -> u64 {
-        // `periods` lacks the closed ones.
+        // `periods` no longer has the closed periods, so their boundaries are unknown. Assume one in the next second.
         if at_s < self.closed_s {
             return at_s + 1;
         }
@@ -224,7 +234,8 @@ impl NotedTerms {
         boundaries.filter(|boundary_s| *boundary_s > at_s).min().unwrap_or(u64::MAX)
     }
 
-    /// `None` if the period has closed, or is full.
+    /// Returns the customer's latest note in a period, and the period's credits. Inserts an empty note for a new
+    /// customer. `None` if the period has closed, or has no room for another customer.
     fn latest(&mut self, customer: Uuid, period: &LimitPeriod) -> Option<(&mut LatestNote, &mut NotedCredits)> {
         if period.end_s > self.closed_s && !self.periods.contains_key(period) {
             self.periods.insert(period.clone(), PeriodNotes::default());
@@ -264,7 +275,8 @@ impl NotedCredits {
 }
 
 impl TermsReview<'_> {
-    /// Writes a note if the terms differ from the latest one. Returns false if that one overrules them.
+    /// Writes a note if `terms` differ from the customer's latest note. Returns false if they differ, but nothing is
+    /// written because that note is newer than this node's configuration.
     fn compare(
         &self,
         latest: &mut LatestNote,
@@ -278,7 +290,8 @@ impl TermsReview<'_> {
             let key = Counters::key(self.source.subject(self.counters, customer.id, &terms.period.name), window.period);
             terms.credited = self.counters.credits().in_window(key, window).on_node(None).min(TOTAL_MAX);
         }
-        // A node that was suspended reviews a window whose credits may be gone.
+        // After a suspension, the reviewed window may have expired and its credits may be deleted. Keep the recorded
+        // credits then.
         if window.expires_s() <= self.now_ms / 1_000 {
             terms.credited = terms.credited.max(credits.of(customer.id));
         }
@@ -286,14 +299,16 @@ impl TermsReview<'_> {
             customer = PlanCustomer { id: customer.id, ..PlanCustomer::default() };
         }
 
-        // A note from the future is that of a wrong clock, and would otherwise overrule all changes until then.
+        // A newer note wins, unless it is dated in the future. That comes from a wrong clock, and would block all
+        // changes until that time.
         let is_overruled = (self.as_of_ms..=self.now_ms).contains(&latest.as_of_ms()) && latest.digest != UNKNOWN;
         let digest = digest(customer, &terms);
         if digest == latest.digest || is_overruled {
             return digest == latest.digest;
         }
 
-        // A note for each idle customer on each day would outgrow the usage, and requests have their terms with them.
+        // Skip the first note of a daily limit without credits. One note for each idle customer on each day would
+        // outgrow the usage, and the lines of requests record their terms anyway.
         let is_first = std::mem::replace(&mut latest.digest, digest) == UNKNOWN && latest.as_of_ms() == 0;
         if is_first && window.period.length_s() == DAY_S && terms.credited == 0 && !terms.is_unlisted {
             return true;

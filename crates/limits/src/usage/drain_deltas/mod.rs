@@ -1,8 +1,9 @@
 //! Moves counts and usage from a draining process to its successor, after a zero-downtime restart.
 //!
-//! Draining requests are counted after the last save of their process. The successor adds these increments to its own
-//! totals, because those of the old process are final, and may be folded or continued already. So a batch must be
-//! adopted at most once.
+//! A draining process finishes its requests after its last save. It passes these late counts to its successor in
+//! *batches* of increments. The successor adds the increments to its own totals, because the stored totals of the old
+//! process are final: a checkpoint may already have folded them, and the successor may already have taken over the
+//! local ones. Adding is not idempotent, so a batch must be adopted at most once.
 //!
 //! A batch is `HEADER`, the record of a checkpoint, and the record of a usage increment for each day.
 //!
@@ -20,7 +21,8 @@ const HEADER: &[u8] = b"tidegate late counts 1\n";
 pub const TOTALS_HEADER: &[u8] = b"tidegate short totals 1\n";
 
 impl LateCounts {
-    /// Returns the batch of totals, which has to be the first. The argument is from `CounterSync::short_totals`.
+    /// Encodes the batch of totals, which must be sent before any other batch. The tuple comes from
+    /// `CounterSync::short_totals`.
     pub fn take_totals(&mut self, (mut processes, mut totals): (ProcessTable, Vec<Total>), unix_ms: u64) -> Vec<u8> {
         let now_ms = self.counters.cluster_ms(unix_ms);
         processes.insert(self.me.clone());
@@ -42,7 +44,7 @@ impl LateCounts {
         book.processes.insert(self.me.clone());
         let mut batch = [HEADER, &book.encode()].concat();
         for (day, lines) in days {
-            // Only the day is read, but a head needs valid names.
+            // `adopt` reads only `day`, but decoding rejects a head without a valid node id and region.
             let name = &self.me.node_id;
             let head = PartHead { day, version: 1, node_id: name.clone(), region: name.clone(), ..PartHead::default() };
             batch.extend(PartIncrement { after: 0, head, details: PartDetails::default(), lines }.encode());
@@ -51,7 +53,8 @@ impl LateCounts {
     }
 }
 
-/// Adds a batch to the counts and the usage of this process. The error names the defect at which it has stopped.
+/// Adds a batch to the counts and the usage of this process. Stops at the first defect in the batch, and returns a
+/// description of it.
 pub fn adopt(batch: &[u8], counters: &Counters, unix_ms: u64) -> Result<(), String> {
     let mut rest = batch.strip_prefix(HEADER).ok_or("the format is unknown")?;
     add_counts(&Checkpoint::decode(&mut rest)?, counters, unix_ms);

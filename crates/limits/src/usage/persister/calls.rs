@@ -1,8 +1,11 @@
-//! Decides which copy of the usage is asked what, and when.
+//! Decides which calls the usage persister makes to its peers and to the database, and when.
 //!
-//! An *offer* pushes new usage to a peer, a *survey* asks which versions of the parts a copy has, and a *fetch* gets the
-//! newer ones. A node surveys each peer that connects, and from then on in rounds. The database cannot fetch, so the
-//! nearest node stores the parts of all processes there, and the other near nodes store what it has left out.
+//! There are three calls. An *offer* pushes new usage, a *survey* asks which versions of the parts the other side has,
+//! and a *fetch* downloads the newer ones. A node surveys each peer when it connects, and from then on in periodic
+//! *rounds* (`crate::pacing`). *Eager* rounds come sooner and survey more peers.
+//!
+//! The database cannot fetch. So the node nearest to it writes the parts of all processes there. The other near nodes
+//! are on *standby*, and write only what their surveys find missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,21 +29,21 @@ const OFFER_LEN_MAX: usize = 200 << 10;
 const FETCHES_MAX: usize = 8;
 /// Maximum number of parts that are evicted between two polls.
 const EVICTIONS_MAX: usize = 64;
-/// Number of eager rounds after a change of the members.
+/// Number of eager (faster and wider) rounds of surveys after the members have changed.
 const ROUNDS_AFTER_CHANGE: u32 = 6;
-/// Eager rounds need no interval of their own, because each begins with a tick.
+/// Interval in ms of eager rounds. It is 0 because rounds begin only in `tick`, which already spaces them.
 const EAGER_INTERVAL_MS: u64 = 0;
 /// Pause in ms between the offers of a stopping node to a peer that still fetches.
 const HANDOVER_PAUSE_MS: u64 = 100;
 
-/// A question for another copy. Its result goes to `UsagePersister::on_answer`, with the errand.
+/// A request to a peer or to the database. Pass its result, together with `errand`, to `UsagePersister::on_answer`.
 #[derive(Debug)]
 pub struct UsageCall {
     pub errand: UsageErrand,
     pub question: UsageQuestion,
 }
 
-/// Whom a call asks, and why.
+/// The recipient and the purpose of a call, by which its answer is processed.
 #[derive(Debug)]
 pub struct UsageErrand {
     /// The id of the node; `None` for the database.
@@ -69,22 +72,22 @@ enum Purpose {
     },
 }
 
-/// Times are monotonic.
+/// Plans the offers, surveys and fetches to all peers and to the database. Times are monotonic.
 #[derive(Default)]
 pub(super) struct CallPlanner {
     pub members: Vec<PersisterPeer>,
-    /// Whether a report or a peer has asked for a call.
+    /// Whether a report has requested a refresh or a peer has sent an offer. Either activates an idle persister.
     pub is_asked: bool,
-    /// The database under `None`, and the connected peers.
+    /// The state of the exchange with each reachable peer, by node id, and with the database, under `None`.
     copies: BTreeMap<Option<String>, UsageCopy>,
     stored: StoredParts,
-    /// Number of the last collection with increments.
+    /// Sequence number of the latest collection from the meter that produced increments.
     collection: u64,
-    /// The increments of that collection, if they fit an offer.
+    /// The increments of the latest collection. Empty if they exceed `OFFER_LEN_MAX`; peers then fetch them.
     collected: Vec<UsagePiece>,
-    /// Number of the last refresh for a report.
+    /// Sequence number of the latest refresh: the survey of all peers and the database that precedes a report.
     refresh: u64,
-    /// The parts that are being fetched, each with the copy that is asked.
+    /// The parts that are being fetched, each with the peer that was asked, or `None` for the database.
     fetching: BTreeMap<PartId, Option<String>>,
     rounds: Rounds,
     is_stopping: bool,
@@ -111,7 +114,7 @@ impl CallPlanner {
         self.copies.values()
     }
 
-    /// Whether a copy that answers may have earlier days that the segment store lacks.
+    /// Whether a responsive peer or the database may have parts from before today that this node has not fetched yet.
     pub(super) fn is_catching_up(&self, stock: &Stock, now: Now) -> bool {
         self.connected().any(|copy| !copy.survey.has_failed() && !copy.is_fetched_before(&stock.segments, today(now)))
     }
@@ -148,7 +151,8 @@ impl CallPlanner {
         self.stored.is_standby = is_standby;
     }
 
-    /// Evicts the next parts that do not fit, if the database has just shown that it has them.
+    /// Evicts the oldest parts that exceed the disk budget, if a recent survey has confirmed that the database has
+    /// them.
     pub(super) fn evict(&self, stock: &mut Stock, now: Now) {
         if self.is_stopping || !self.stored.is_confirmed(now) {
             return;
@@ -156,12 +160,12 @@ impl CallPlanner {
         let mut surplus = stock.surplus(now);
         surplus.retain(|id| self.stored.version(*id).rank() == stock.segments.rank(*id));
         for id in surplus.into_iter().take(EVICTIONS_MAX) {
-            // A failing disk is a problem of its own.
+            // The error can be ignored: `UsagePersister::disk_problem` reports a failing disk.
             let _ = stock.segments.evict(id);
         }
     }
 
-    /// Stores what a peer offers. Returns whether this node still needs the peer.
+    /// Stores the pieces that a peer offers. Returns whether this node still has to survey the peer or fetch from it.
     pub(super) fn on_offer(&mut self, peer: &str, offer: &UsageOffer, stock: &mut Stock, now: Now) -> bool {
         self.is_asked = true;
         for piece in &offer.pieces {
@@ -180,7 +184,8 @@ impl CallPlanner {
         can_fetch && (copy.is_surveying(now.mono_ms) || copy.has_more(&stock.segments, &(0..=u32::MAX)))
     }
 
-    /// Plans a survey of all copies, and returns its number.
+    /// Plans a survey of all peers and the database from `from_day` on, and returns the sequence number of this
+    /// refresh.
     pub(super) fn refresh(&mut self, from_day: u32) -> u64 {
         for copy in self.copies.values_mut() {
             copy.request_survey(from_day);
@@ -220,7 +225,8 @@ impl CallPlanner {
         }
     }
 
-    /// Plans the handover of all parts.
+    /// Plans the last offers to the peers and the last write to the database, so that they have all parts before this
+    /// process exits.
     pub(super) fn stop(&mut self) {
         self.is_stopping = true;
         self.stored.is_write_due = true;
@@ -245,7 +251,7 @@ impl CallPlanner {
         !self.is_stopping || self.copies.iter().all(is_served)
     }
 
-    /// Returns the time at which the next pause ends.
+    /// Returns the next time at which a backoff or the timeout of a call ends.
     pub(super) fn wake_ms(&self, now_ms: u64) -> u64 {
         let lanes = self.connected().flat_map(|copy| [&copy.offer, &copy.survey, &copy.fetch]);
         lanes.map(|lane| lane.free_ms()).filter(|free_ms| *free_ms > now_ms).min().unwrap_or(u64::MAX)
@@ -391,7 +397,8 @@ impl CallPlanner {
             survey.days = spans(first_day, today(now));
             survey.digests = by_span(&survey.days, &versions).map(digest).collect();
         } else if from_day == 0 && copy.is_surveyed {
-            // The periods in parts that are not fetched yet may keep earlier days.
+            // Let the database delete expired days only after this node has fetched its parts: they may mention quota
+            // periods that require earlier days to be kept.
             if copy.is_fetched_before(&stock.segments, today(now)) {
                 survey.retention_days = stock.retention_days;
             }

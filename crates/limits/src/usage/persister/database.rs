@@ -1,4 +1,8 @@
 //! Tracks the versions of the parts in the database, and finds the pieces that it lacks.
+//!
+//! A *survey* asks the database for its versions: a full survey covers all days, and a recent survey only the last two.
+//! A *poll* is the node's regular query of the database, which shows whether the usage has changed
+//! (`crate::database_poll`).
 
 use std::collections::BTreeMap;
 
@@ -9,45 +13,48 @@ use crate::usage::message::{PIECES_LEN, PartVersion, UsagePiece, len_of};
 use crate::usage::part::{PartHead, PartId};
 use crate::usage::persister::stock::{Stock, today};
 
-/// Minimum intervals in ms at which the last two days are surveyed, and all days.
+/// Minimum intervals in ms between two surveys of the database: of the last two days, and of all days.
 const RECENT_SURVEY_INTERVAL_MS: u64 = 5_000;
 const FULL_SURVEY_INTERVAL_MS: u64 = 600_000;
-/// Replaces `RECENT_SURVEY_INTERVAL_MS` on standby.
+/// Replaces `RECENT_SURVEY_INTERVAL_MS` while another node, nearer to the database, stores the usage.
 const STANDBY_SURVEY_INTERVAL_MS: u64 = 30_000;
-/// Time in ms after a survey of all days for which it permits evictions.
+/// Time in ms for which a survey of all days counts as proof that the database has a part, so that the part may be
+/// evicted.
 const CONFIRMATION_MS: u64 = 30_000;
-/// The increments of a growing part are replaced with the whole part when they are a quarter of all that it has had, within
-/// these bounds. Not at a fixed number, because the bytes written would grow with the square of the part's size.
+/// Bounds of the number of increments that the database stores for a growing part before they are replaced with the
+/// whole part. Between the bounds, the threshold is a quarter of the part's version. Not a fixed number, because the
+/// bytes written would then grow with the square of the part's size.
 const INCREMENTS_MIN: u64 = 500;
 const INCREMENTS_MAX: u64 = 4_000;
 
 #[derive(Default)]
 pub(super) struct StoredParts {
-    /// `None` before the first survey.
+    /// The version of each part in the database; `None` before the first survey.
     versions: Option<BTreeMap<PartId, PartVersion>>,
-    /// Whether the database may lack something.
+    /// Whether the next call of `take_lacking` should look for pieces that the database lacks.
     pub is_write_due: bool,
     /// Whether a nearer node stores the usage. This node then writes only what its surveys find lacking.
     pub is_standby: bool,
-    /// Monotonic time in ms at which the last survey of all days began, unless the database may have lost anything since.
+    /// Monotonic time in ms at which the last successful survey of all days began; `None` if the database may have lost
+    /// parts since.
     pub confirmed_ms: Option<u64>,
     /// Monotonic time in ms of the next survey of all days.
     full_survey_ms: u64,
-    /// The node's latest poll. `None` if it reports none, so that the intervals alone decide.
+    /// The node's latest poll of the database. `None` if the node reports no polls; surveys then run on timers alone.
     poll: Option<DatabasePoll>,
-    /// Monotonic times in ms of that poll, and of the last one that showed a change.
+    /// Monotonic times in ms of the latest poll, and of the latest poll that showed changed usage.
     polled_ms: u64,
     changed_ms: u64,
-    /// Whether the last survey had no news, and no write has followed it.
+    /// Whether the last survey found no changed version, and this node has not written since.
     is_settled: bool,
-    /// Whether the next write restores the details of growing parts. Not each write, because a node of an earlier release
-    /// may drop them again at once.
+    /// Whether the next write replaces growing parts whose details a node of 0.2.0 has dropped in the database. Set
+    /// only after a survey of all days, because that node may drop the details again at once.
     restores_details: bool,
 }
 
 impl StoredParts {
-    /// Returns the first day of the survey that is due. `surveyed_ms` is the time of the last one. Regular
-    /// surveys follow a poll, so that they do not wake a database.
+    /// Returns the first day to survey, or `None` if no survey is due. `surveyed_ms` is the time of the last survey. If
+    /// the node polls the database, a survey is due only after a poll, so that it does not wake an idle database.
     pub(super) fn due_survey(&self, surveyed_ms: u64, now: Now) -> Option<u32> {
         let polled_ms = if self.poll.is_some() { self.polled_ms } else { now.mono_ms };
         if self.full_survey_ms <= polled_ms {
@@ -59,7 +66,8 @@ impl StoredParts {
             return None;
         }
 
-        // An earlier day that has parts shows whether the database was replaced, even after a long downtime.
+        // Start at the last day before today that has parts. If these parts are gone, the database was replaced, which
+        // shows even after a long downtime.
         let earlier = self.versions.iter().flat_map(BTreeMap::keys).rfind(|id| id.day < today(now));
         Some(earlier.map_or(today(now).saturating_sub(1), |id| id.day))
     }
@@ -69,12 +77,12 @@ impl StoredParts {
         self.versions.as_ref().and_then(|versions| versions.get(&id).copied()).unwrap_or_default()
     }
 
-    /// Whether `version` is recent enough for an eviction.
+    /// Whether a survey of all days is recent enough that parts may be evicted on the strength of `version`.
     pub(super) fn is_confirmed(&self, now: Now) -> bool {
         self.confirmed_ms.is_some_and(|confirmed_ms| now.mono_ms < confirmed_ms + CONFIRMATION_MS)
     }
 
-    /// Ignores a poll that was reported before.
+    /// Records a poll of the database, unless it is the same poll as in the last call.
     pub(super) fn on_polled(&mut self, poll: DatabasePoll, now: Now) {
         let earlier = self.poll.replace(poll).unwrap_or_default();
         if poll.number == earlier.number {
@@ -99,7 +107,8 @@ impl StoredParts {
         let before = versions.split_off(&PartId { day: from_day, process: 0 });
         versions.extend(found.iter().map(|new| (new.id(), *new)));
 
-        // News may be lost again before a poll shows them, so the next poll is followed by another survey.
+        // If this survey found changes, survey again after the next poll. A restore could undo the changes before that
+        // poll, whose digest would then look unchanged.
         self.is_settled = found.len() == before.len() && found.iter().all(|new| before.get(&new.id()) == Some(new));
 
         // Versions go back if the database was restored or replaced.

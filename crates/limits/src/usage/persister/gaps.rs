@@ -13,7 +13,7 @@ pub(super) fn damage_sentence(id: PartId, node_id: &str) -> String {
     )
 }
 
-/// Returns a sentence if the database has lost evicted parts of these days.
+/// Returns a problem text for the operator if the database has lost evicted parts of these days.
 pub(super) fn loss_sentence(lost: &BTreeSet<PartId>, days: &RangeInclusive<u32>) -> Option<String> {
     let mut lost = lost.iter().filter(|id| days.contains(&id.day));
     let first = lost.next()?;

@@ -1,8 +1,11 @@
 //! Keeps the usage of all processes on this node's disk, and exchanges it with the peers and the database.
 //!
-//! A state machine: the results of calls and the time are inputs, and calls are outputs. Every 2 s it collects the meter
-//! and offers the increments. What an offer does not bring is found by a survey, and then fetched (`calls`). A node
-//! that has neither the plugin `metering` nor stored usage stays silent until a peer or a report asks it.
+//! The persister is a state machine: the results of calls and the time are inputs, and calls are outputs. Every 2 s it
+//! *collects*: it takes the new counts from the meter and turns them into increments. It then pushes the increments to
+//! its peers in an *offer*. To repair missed offers, it lists the versions of another node or the database with a
+//! *survey*, and fetches the newer parts (`calls`). Before a report, a *refresh* surveys all of them.
+//!
+//! A node that has neither the plugin `metering` nor stored usage makes no calls until a peer or a report asks it.
 
 mod calls;
 mod database;
@@ -46,9 +49,10 @@ use tidegate_counters::usage::{day_of, hour_of};
 #[doc(hidden)]
 pub use crate::usage::persister::UsagePersister as UsageKeeper;
 
-/// Interval in ms at which the meter is collected. A crash loses the requests of this time.
+/// Interval in ms at which new usage is taken from the meter and written. A crash loses the usage since the last write.
 const TICK_MS: u64 = 2_000;
-/// Interval in ms at which the oldest day expires. One at a time, so that a wrong clock does not remove them all.
+/// Interval in ms at which the oldest expired day is deleted. Only one day is deleted at a time, so that a wrong clock
+/// does not delete all usage at once.
 const EXPIRY_INTERVAL_MS: u64 = 600_000;
 
 pub struct UsageOptions {
@@ -59,7 +63,7 @@ pub struct UsageOptions {
     pub has_database: bool,
 }
 
-/// The usage that one process keeps.
+/// The state machine that stores and replicates usage. Each process has one.
 pub struct UsagePersister {
     counters: Arc<Counters>,
     stock: Stock,
@@ -67,24 +71,24 @@ pub struct UsagePersister {
     reviews: Reviews,
     /// Whether an instance of `metering` was configured since the start.
     is_metered: bool,
-    /// Monotonic times in ms of the next collection and the next expiry.
+    /// Monotonic times in ms at which the meter is next collected, and at which the next expired day is deleted.
     tick_ms: u64,
     expiry_ms: u64,
 }
 
-/// A request for the news of a period.
+/// Handle of a refresh: a request to the peers and the database for their latest usage in a range of time.
 pub struct UsageRefresh {
     number: u64,
     range: Range<u64>,
 }
 
 impl UsagePersister {
-    /// Reads the heads of all files. The persister evicts nothing.
+    /// Creates a persister that never evicts parts. Reads the heads of all usage files.
     pub fn new(options: UsageOptions, counters: Arc<Counters>, files: Arc<dyn UsageFiles>, now: Now) -> Self {
         Self::with_eviction(options, counters, files, None, now)
     }
 
-    /// Like `new`, for a persister that may leave old parts to the database.
+    /// Like `new`. With `eviction`, the persister may delete old parts from the disk once the database has them.
     pub fn with_eviction(
         options: UsageOptions,
         counters: Arc<Counters>,
@@ -115,13 +119,14 @@ impl UsagePersister {
         self.is_metered = true;
     }
 
-    /// Replaces the plans. Call it only once the counters have the credits and the key of the cluster. `poll` has to follow.
+    /// Replaces the source of the customers' plans. Call it only after the counters have received the cluster's credits
+    /// and hash key. Call `poll` afterwards.
     pub fn set_plans(&mut self, source: Arc<dyn PlanSource>, now: Now) {
         self.reviews.observe(&mut self.stock, &self.counters, now);
         self.reviews.set_source(source, &mut self.stock, now);
     }
 
-    /// Replaces the members.
+    /// Replaces the list of the other members of the cluster.
     pub fn set_peers(&mut self, peers: Vec<PersisterPeer>) {
         if peers != self.calls.members {
             self.calls.set_peers(peers);
@@ -138,7 +143,8 @@ impl UsagePersister {
         self.calls.on_answer(errand, answer, &mut self.stock, now);
     }
 
-    /// Reports the node's latest poll of the database. From the first call on, regular surveys only follow polls.
+    /// Records the node's latest poll of the database. After the first call, periodic surveys of the database run only
+    /// after a poll, so that they do not wake an idle database.
     pub fn on_database_poll(&mut self, poll: DatabasePoll, now: Now) {
         self.calls.on_polled(poll, now);
     }
@@ -188,39 +194,43 @@ impl UsagePersister {
         }
     }
 
-    /// Asks all copies for their new usage. An hour belongs to the period in which it begins. `poll` has to follow.
+    /// Starts a refresh, which asks the peers and the database for their new usage in `period` (Unix seconds). An hour
+    /// belongs to the period in which it begins. Call `poll` afterwards.
     pub fn refresh(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
         let UsageRefresh { range, .. } = self.unrefreshed(period, now);
         self.refresh_exactly(range, now)
     }
 
-    /// Like `refresh`. A bound is exact if the period of a quota begins at that time of day. Otherwise it is rounded down
-    /// to an hour, so that no hour is billed twice; only an end in an hour that has not ended is rounded up.
+    /// Like `refresh`, but keeps a bound of `period` exact if the period of a quota begins at that time of day. Other
+    /// bounds are rounded down to an hour, so that no hour is billed twice. The exception is an end in the current hour
+    /// or later, which is rounded up.
     pub fn refresh_exactly(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
         self.collect(now);
         UsageRefresh { number: self.calls.refresh(day_of(period.start)), range: period }
     }
 
-    /// Like `refresh`, for all periods that end after a Unix time in seconds.
+    /// Like `refresh`, for a range that covers every quota period that can contain `at_s` (Unix seconds).
     pub fn refresh_statements(&mut self, at_s: u64, now: Now) -> UsageRefresh {
         let longest_s = u64::from(PERIOD_DAYS_MAX) * DAY_S;
         self.refresh_exactly(at_s.saturating_sub(longest_s)..at_s.saturating_add(longest_s), now)
     }
 
-    /// Like `refresh`, for the stored parts alone. No copy is asked, so the period is final only on a lone node.
+    /// Returns a handle like `refresh`, but asks neither the peers nor the database. The period is therefore final only
+    /// on a node that has neither.
     pub fn unrefreshed(&self, period: Range<u64>, _now: Now) -> UsageRefresh {
         let [start, end] = [period.start, period.end].map(|unix_s| hour_of(unix_s.saturating_add(HOUR_S - 1)));
         UsageRefresh { number: u64::MAX, range: start..end }
     }
 
-    /// Whether all reachable copies have answered or failed, and their new usage is stored.
+    /// Whether the refresh is over: each reachable peer and the database has either failed, or has answered and its new
+    /// usage is stored here.
     pub fn is_refreshed(&self, refresh: &UsageRefresh) -> bool {
         self.calls.connected().all(|copy| {
             copy.failed_refresh >= refresh.number || copy.is_older || self.closed_by(copy, refresh).is_some()
         })
     }
 
-    /// Returns the period with all that has arrived since `refresh`.
+    /// Returns a reader for the period of `refresh`, over the parts that are stored now.
     pub fn period(&self, refresh: &UsageRefresh, now: Now) -> UsagePeriod {
         let segments = &self.stock.segments;
         let first_day = self.stock.first_day(now);
@@ -243,8 +253,8 @@ impl UsagePersister {
         }
     }
 
-    /// Returns the periods that contain any of these times, with all that has arrived since `refresh_statements`.
-    /// `poll` has to follow.
+    /// Returns the data for the statements of all quota periods that contain any of `times` (Unix seconds). `refresh`
+    /// comes from `refresh_statements`. Call `poll` afterwards.
     pub fn statements(&mut self, refresh: &UsageRefresh, times: RangeInclusive<u64>, now: Now) -> StatementSheet {
         self.review(now);
 
@@ -260,13 +270,14 @@ impl UsagePersister {
         StatementSheet { periods, usage: self.period(&refresh.of(all), now) }
     }
 
-    /// Returns the end, in Unix seconds, of the last period with statements that this process has closed.
+    /// Returns the end, in Unix seconds, of the latest quota period to which this process will add no more usage.
     pub fn last_closed_period(&self) -> Option<u64> {
         let ends = self.stock.segments.index.periods.iter().map(|period| period.end_s);
         ends.filter(|end_s| *end_s <= self.stock.own.next.closed_s).max()
     }
 
-    /// Erases the names of customers from all copies. Returns whether the disk has the erasure. `poll` has to follow.
+    /// Starts to erase the names of customers from the usage on all nodes and in the database. Returns whether the
+    /// erasure is recorded on this node's disk. Call `poll` afterwards.
     pub fn erase(&mut self, customers: &[Uuid], now: Now) -> bool {
         for customer in customers {
             self.stock.own.add_note(Erasures::note(*customer), now.cluster_ms / 1_000);
@@ -296,7 +307,8 @@ impl UsagePersister {
         }
     }
 
-    /// Makes the last increments. The connections to the peers must still be open. `poll` has to follow.
+    /// Writes the last usage, compacts this process's latest files, and starts to hand the parts to the peers and the
+    /// database. The connections to the peers must still be open. Call `poll` afterwards.
     pub fn stop(&mut self, now: Now) {
         self.retire(now);
         for part in self.stock.own.latest_versions() {
@@ -321,12 +333,13 @@ impl UsagePersister {
         self.collect(now);
     }
 
-    /// Whether the process may end: after `stop`, each other copy has all parts of this node, or has failed.
+    /// Whether the process may exit: it has written its last usage and, after `stop`, each peer and the database has
+    /// either received this node's parts or failed.
     pub fn is_finished(&self) -> bool {
         self.stock.own.next.has_ended && self.calls.is_handed_over()
     }
 
-    /// Returns a sentence while the disk fails.
+    /// Returns a problem text for the operator while writes to the disk fail.
     pub fn disk_problem(&self) -> Option<String> {
         self.stock.segments.failure.clone().or_else(|| self.stock.segments.files.failure()).map(|error| {
             format!(
@@ -335,7 +348,8 @@ impl UsagePersister {
         })
     }
 
-    /// Returns a sentence while this node has no intact copy of a damaged file, or of a part that the database has lost.
+    /// Returns a problem text for the operator while a damaged file has not been replaced, or while the database lacks
+    /// a part that this node has evicted.
     pub fn damage_problem(&self) -> Option<String> {
         let SegmentStore { damaged, lost, .. } = &self.stock.segments;
         let Some(last) = damaged.last() else { return loss_sentence(lost, &(0..=u32::MAX)) };
@@ -343,7 +357,7 @@ impl UsagePersister {
         Some(if damaged.len() > 1 { format!("{sentence}; the log names further files") } else { sentence })
     }
 
-    /// Whether usage waits for a database that fails.
+    /// Whether usage cannot be stored in the database because calls to it keep failing.
     pub fn is_blocked(&self) -> bool {
         self.calls
             .database()
@@ -369,7 +383,8 @@ impl UsagePersister {
         self.evidence(closed_s, now).standing(&refresh.range, self.pending_stores(refresh))
     }
 
-    /// Returns a sentence for each disk, file or database that keeps a period from being final.
+    /// Returns a problem text for each failing disk, damaged file or unanswered database call that keeps the period of
+    /// `refresh` from being final.
     fn pending_stores(&self, refresh: &UsageRefresh) -> Vec<String> {
         let Stock { segments, own, .. } = &self.stock;
         let mut pending = Vec::new();
@@ -398,7 +413,8 @@ impl UsagePersister {
         self.is_metered || self.stock.has_parts() || self.calls.is_asked || self.stock.segments.list_failure.is_some()
     }
 
-    /// Returns the monotonic time in ms at which a review is due.
+    /// Returns the monotonic time in ms of the next review of the customers' plans. Older nodes review first, and a
+    /// node that is still fetching earlier days waits longest.
     fn review_ms(&self, now: Now) -> u64 {
         let me = &self.stock.own.next;
         let is_older = |peer: &&PersisterPeer| {
@@ -436,7 +452,7 @@ impl UsagePersister {
             self.stock.segments.scan();
         }
         self.stock.segments.tidy(day_of(now.cluster_ms / 1_000));
-        // A step that fails is repeated, and a failing disk is a problem of its own.
+        // The error can be ignored: the next tick repeats the step, and `disk_problem` reports a failing disk.
         let _ = self.stock.segments.erase_some();
         if self.expiry_ms <= now.mono_ms {
             let first_day = self.stock.first_day(now);
@@ -459,8 +475,8 @@ impl UsagePersister {
         }
     }
 
-    /// Returns the time up to which a copy has closed its hours, if this node has stored all that the copy had of the
-    /// period then.
+    /// Returns the Unix time in seconds before which a peer adds no more usage. `None` until the peer, or the database,
+    /// has answered `refresh` and this node has fetched its newer parts of the period.
     fn closed_by(&self, copy: &UsageCopy, refresh: &UsageRefresh) -> Option<u64> {
         let is_merged =
             copy.answered_refresh >= refresh.number && !copy.has_more(&self.stock.segments, &refresh.days());
@@ -469,7 +485,7 @@ impl UsagePersister {
 }
 
 impl UsageRefresh {
-    /// Returns the same request for a part of its period.
+    /// Returns a handle of the same refresh with another range of time.
     fn of(&self, range: Range<u64>) -> Self {
         Self { number: self.number, range }
     }

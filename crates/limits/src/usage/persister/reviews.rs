@@ -1,7 +1,9 @@
-//! Decides when this process reviews the terms of customers (`usage::terms`).
+//! Decides when this process runs a *review*: it compares the customers' plans and credits with the recorded ones, and
+//! writes a note into the usage for each difference (`usage::terms`).
 //!
-//! The oldest node does so soon after a change. The others wait for its notes, so they seldom write the same. No node
-//! waits beyond the end of a period, its own stop, or a request for statements.
+//! The oldest node reviews soon after a change. Each other node waits one *turn* for each older node, so that the notes
+//! of the older nodes arrive first and are seldom written twice. No node waits beyond the end of a period, its own
+//! stop, or a request for statements.
 
 use std::sync::Arc;
 
@@ -13,21 +15,22 @@ use crate::usage::persister::stock::Stock;
 use crate::usage::terms::{PlanSource, TermsReview};
 use tidegate_counters::usage::cuts::QUARTER_S;
 
-/// The pause after a review is this many ms, and 1 ms for this many terms. Reviews of all customers then
-/// take below 1 % of a processor, and the notes of many sign-ups are written together.
+/// The pause after a review is `PAUSE_MIN_MS`, plus 1 ms for every `TERMS_PER_MS` recorded terms. Reviews of all
+/// customers then take less than 1 % of a processor, and the notes of many sign-ups are written together.
 const PAUSE_MIN_MS: u64 = 200;
 const TERMS_PER_MS: u64 = 2;
-/// Time in ms within which the notes of an older node arrive, after its pause.
+/// Time in ms, in addition to the pause, that a node waits for the notes of each older node before it reviews itself.
 const TURN_MS: u64 = 20_000;
-/// Maximum number of older nodes that get their turn first.
+/// Maximum number of older nodes for whose notes a node waits before it reviews.
 pub(super) const TURNS_MAX: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Reviews {
     source: Option<Arc<dyn PlanSource>>,
-    /// Changes with the credits, the key that assigns them to customers, and the earlier billing dates.
+    /// Fingerprints of the counters' credits, hash key and earlier billing dates. When one changes, all customers are
+    /// reviewed.
     of_counters: [u64; 3],
-    /// Cluster times in Unix ms of the last change, and of the last call of `observe`.
+    /// Cluster times in Unix ms of the last change of plans or credits, and of the last call of `observe`.
     as_of_ms: u64,
     observed_ms: u64,
     /// Monotonic time in ms since which a review is needed.
@@ -38,7 +41,8 @@ pub(super) struct Reviews {
 }
 
 impl Reviews {
-    /// `observe` has to precede it.
+    /// Replaces the source of plans, and requests a review of the customers whose plans may differ. Call `observe`
+    /// first.
     pub(super) fn set_source(&mut self, source: Arc<dyn PlanSource>, stock: &mut Stock, now: Now) {
         if self.source.as_ref().is_none_or(|known| known.identity() != source.identity()) {
             let terms = &mut stock.segments.index.terms;
@@ -51,7 +55,8 @@ impl Reviews {
         }
     }
 
-    /// Notices new credits and periods. Before a period can close, records the changes that came before its end.
+    /// Requests a review if the credits have changed or a period has ended. A period can end at any quarter of an hour,
+    /// so a pending review runs then, and records its changes in the ending period.
     pub(super) fn observe(&mut self, stock: &mut Stock, counters: &Counters, now: Now) {
         let key = counters.subject(Uuid::nil(), Uuid::nil(), b"");
         let of_counters = [counters.credits().digest(), key, counters.anchors().version()];
@@ -76,14 +81,15 @@ impl Reviews {
         }
     }
 
-    /// Returns the monotonic time in ms of the next review, if this many nodes get their turn first.
+    /// Returns the monotonic time in ms of the next review; `u64::MAX` if none is needed. `turns` returns the number of
+    /// nodes that should review before this one.
     pub(super) fn due_ms(&self, turns: impl FnOnce() -> usize) -> u64 {
         let Some(needed_ms) = self.needed_ms else { return u64::MAX };
         let turn_ms = needed_ms + turns().min(TURNS_MAX) as u64 * (TURN_MS + self.pause_ms);
         turn_ms.max(self.reviewed_ms + self.pause_ms)
     }
 
-    /// Reviews the periods that contain a Unix time in seconds, if anything has changed.
+    /// Runs the pending review, if there is one, for the periods that contain `at_s` (Unix seconds).
     pub(super) fn review(&mut self, stock: &mut Stock, counters: &Counters, at_s: u64, now: Now) {
         let (Some(source), Some(_)) = (self.source.as_deref(), self.needed_ms.take()) else { return };
         if stock.own.next.has_ended {

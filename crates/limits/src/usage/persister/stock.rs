@@ -1,4 +1,5 @@
-//! The usage that this node can send: the parts in its segment store, and the increments that wait for the disk.
+//! The *stock* is all usage that this node can send: the parts in its segment store, and its own increments that are
+//! not on the disk yet.
 
 use crate::process::Now;
 use crate::usage::copies::{UsageCopy, by_span, digest};
@@ -9,7 +10,7 @@ use crate::usage::own::OwnParts;
 use crate::usage::segments::SegmentStore;
 use tidegate_counters::usage::day_of;
 
-/// Number of days that the longest period touches.
+/// Maximum number of UTC days that a quota period overlaps: a leap year that does not begin at midnight UTC.
 pub(super) const PERIOD_DAYS_MAX: u32 = 367;
 /// Number of days before today that are never evicted, so that the nodes can complete a database that is restored from one
 /// of its last daily backups.
@@ -40,13 +41,16 @@ impl Stock {
         self.segments.surplus(eviction.files_len_max, today(now).saturating_sub(KEPT_DAYS))
     }
 
-    /// Returns the first day to fetch from a copy. Before its first survey, it may have periods that keep earlier days.
+    /// Returns the first day to fetch from a peer or the database. The first survey reaches `PERIOD_DAYS_MAX` days
+    /// beyond the retention, because the other side may have quota periods that keep those days from expiring.
     pub(super) fn first_wanted_day(&self, copy: &UsageCopy, now: Now) -> u32 {
         let earliest = today(now).saturating_sub(self.retention_days.saturating_add(PERIOD_DAYS_MAX));
         if copy.is_surveyed { self.first_day(now) } else { earliest }
     }
 
-    /// A stub counts in the digests, so that equal copies list nothing. It is not listed, because a peer cannot fetch it.
+    /// Lists this node's damaged parts, and its versions in the spans of days whose digests differ from the survey's.
+    /// Evicted parts count in the digests, so that two nodes with the same versions list nothing. They are not listed,
+    /// because this node cannot send them.
     pub(super) fn answer_survey(&self, survey: &UsageSurvey) -> UsageAnswer {
         let Self { segments, own, .. } = self;
         let known = own.ranks(segments, 0);

@@ -1,4 +1,9 @@
 //! The segment store: one file for each part that this node has, and the heads of all parts in memory.
+//!
+//! A *part* is the usage of one process on one day, and its *head* names the process, the day and the version. A file
+//! has sorted blocks, followed by a *tail* of appended increments. A *rewrite* merges the tail into the blocks. A part
+//! that was evicted to the database leaves a *stub*: a small file with the head, but without the usage
+//! (`usage::eviction`).
 
 mod stubs;
 
@@ -17,22 +22,25 @@ use crate::usage::month_sums::KeptSums;
 use crate::usage::part::{PartChange, PartReader, PartWriter, WholePart};
 use crate::usage::record::PartIncrement;
 
-/// Number of days after which the hours of a day are folded into sums.
+/// Number of days for which a part keeps hourly totals. After that they are summed up (folded) to save space.
 pub const HOURLY_DAYS: u32 = 35;
-/// A part is rewritten when its increments have this many times the bytes of its blocks, within these bounds. A rewrite
-/// reads all blocks, and each page of a report reads all increments.
+/// A file is rewritten when its appended increments have this many times the bytes of its sorted blocks, but not below
+/// `TAIL_LEN_MIN` bytes, and at `TAIL_LEN_MAX` at the latest. The ratio balances two costs: a rewrite reads all blocks,
+/// and each page of a report reads all increments.
 const TAIL_RATIO: usize = 4;
 const TAIL_LEN_MIN: usize = 256 << 10;
 const TAIL_LEN_MAX: usize = 1 << 20;
-/// Maximum number and bytes of the increments that stay in memory for copies that are a little behind.
+/// Maximum number, and maximum total bytes, of the recent increments kept in memory. A peer that is slightly behind
+/// gets these in place of the whole part.
 const RECENT_MAX: usize = 2_048;
 const RECENT_LEN_MAX: usize = 8 << 20;
-/// The work of one step of an erasure, as bytes of rewritten parts. Each search and each write of a file count as these.
+/// Work budget of one call of `erase_some`, in bytes rewritten. Searching a file is charged `SEARCH_LEN`, and rewriting
+/// it is charged `WRITE_LEN` plus the length of its blocks.
 const ERASURE_STEP_LEN: usize = 1 << 20;
 const SEARCH_LEN: usize = 4 << 10;
 const WRITE_LEN: usize = 16 << 10;
 
-/// The parts that reports could not read.
+/// Ids of the parts whose files a report failed to read. `tidy` checks these files for damage.
 pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
 
 pub(super) struct SegmentStore {
@@ -43,7 +51,8 @@ pub(super) struct SegmentStore {
     /// Ids of the usage files that are unreadable or missing. An id is removed when a peer or the database supplies an
     /// intact copy, or when the file's day expires.
     pub damaged: BTreeSet<PartId>,
-    /// Ids of the stubs whose versions the database lacked at the last survey.
+    /// Ids of the evicted parts that the database lacked, or had only in an older version, when it last listed its
+    /// parts.
     pub lost: BTreeSet<PartId>,
     pub suspects: Suspects,
     pub month_sums: KeptSums,
@@ -60,11 +69,12 @@ struct SegmentFile {
     sorted_len: usize,
     /// Bytes of the increments; `None` if an incomplete write follows them.
     tail_len: Option<usize>,
-    /// For a stub: the Unix time in seconds from which it has notes that no longer apply.
+    /// `Some` only for the stub of an evicted part: the Unix time in seconds from which some of its notes are obsolete,
+    /// so that it can be rewritten without them.
     trim_s: Option<u64>,
 }
 
-/// An increment that is encoded.
+/// An encoded increment, which takes the part `id` from version `after` to `version`.
 #[derive(Clone)]
 pub(super) struct EncodedIncrement {
     pub id: PartId,
@@ -73,7 +83,7 @@ pub(super) struct EncodedIncrement {
     pub bytes: Vec<u8>,
 }
 
-/// The oldest first.
+/// The most recently stored increments, oldest first, and their total length in bytes.
 #[derive(Default)]
 struct RecentIncrements {
     increments: VecDeque<EncodedIncrement>,
@@ -81,7 +91,7 @@ struct RecentIncrements {
 }
 
 impl SegmentStore {
-    /// `me` is the first head of this process.
+    /// Opens the store, and reads the heads of all files. `me` is the initial head of this process.
     pub(super) fn load(files: Arc<dyn UsageFiles>, stubs: Option<Arc<dyn UsageFiles>>, me: &PartHead) -> Self {
         let mut segments = Self {
             files: Arc::new(BufferedFiles::new(files)),
@@ -137,18 +147,21 @@ impl SegmentStore {
         self.parts.get(&id).map(|part| part.details.rank(&part.head)).unwrap_or_default()
     }
 
-    /// Leaves out the lost parts, so that a survey finds the peers that have them.
+    /// Returns the id and rank of each part from `day` on. Omits evicted parts that the database has lost, so that a
+    /// comparison with a peer that still has them shows a difference.
     pub(super) fn ranks(&self, day: u32) -> impl Iterator<Item = (PartId, PartRank)> {
         let parts = self.parts.range(PartId { day, process: 0 }..).filter(|(id, _)| !self.lost.contains(id));
         parts.map(|(id, part)| (*id, part.details.rank(&part.head)))
     }
 
-    /// Whether a copy of this rank would replace the stored one.
+    /// Whether a copy of the part with this rank should replace the stored one. For an evicted part that the database
+    /// has lost, an equal rank is enough.
     pub(super) fn wants(&self, id: PartId, rank: PartRank) -> bool {
         if self.lost.contains(&id) { rank >= self.rank(id) } else { rank > self.rank(id) }
     }
 
-    /// Stores a piece if it is the next increment, or a copy of a higher rank. `is_durable`: whether to wait for the disk.
+    /// Stores a piece if it is the next increment of its part, or a whole part that is newer than the stored one. With
+    /// `is_durable`, waits until the disk has it.
     pub(super) fn take(&mut self, piece: &UsagePiece, is_durable: bool) -> io::Result<()> {
         if piece.is_whole { self.take_whole(&piece.bytes) } else { self.take_increment(&piece.bytes, is_durable) }
     }
@@ -166,7 +179,8 @@ impl SegmentStore {
         Some(UsagePiece { bytes, is_whole: true })
     }
 
-    /// Rewrites one part that is due, if there is one: to fold its hours, or because its increments or notes have ended.
+    /// Checks the files that reports failed to read. Then rewrites at most one file: to fold the hours of an old part,
+    /// to compact a part that no longer grows, or to drop obsolete notes from a stub.
     pub(super) fn tidy(&mut self, today: u32) {
         for id in std::mem::take(&mut *self.suspects.clone().locked()) {
             // A report may have failed because the part has just expired.
@@ -188,7 +202,8 @@ impl SegmentStore {
         }
     }
 
-    /// Merges the increments of a part into its blocks. Damage at its end then no longer looks like an incomplete write.
+    /// Merges the appended increments of a part into its sorted blocks. Later damage at the end of the file is then
+    /// detected, and not mistaken for an append that a crash cut short.
     pub(super) fn seal(&mut self, id: PartId) {
         if self.parts.get(&id).is_some_and(|part| part.tail_len != Some(0)) {
             let _ = self.rewrite(id, PartChange::default());
@@ -231,7 +246,8 @@ impl SegmentStore {
         self.replace(whole)
     }
 
-    /// Checks a copy of a part, and adds it to the index. `None` if the copy is not needed.
+    /// Validates a whole part from a peer or the database, adds it to the index, and returns it with `change` applied.
+    /// `None` if the stored part is at least as new.
     fn received(&mut self, bytes: &[u8], change: PartChange) -> io::Result<Option<WholePart>> {
         let reader = PartReader::new(Cursor::new(bytes))?;
         if !self.wants(reader.head.id(), reader.details.rank(&reader.head)) {
@@ -278,7 +294,8 @@ impl SegmentStore {
         Ok(false)
     }
 
-    /// An erasure stays pending while the disk has files that cannot be rewritten.
+    /// Deletes the backups of damaged files, which may contain erased names, and marks the pending erasures as done.
+    /// Does nothing while a file is damaged or unsaved, because the disk may then still have the names.
     fn finish_erasure(&mut self) -> io::Result<()> {
         if !self.damaged.is_empty() || self.files.failure().is_some() {
             return Ok(());
@@ -294,7 +311,8 @@ impl SegmentStore {
         let listed = BTreeSet::from_iter(self.files.list()?);
         let once_damaged = BTreeSet::from_iter(self.files.list_damaged()?);
         let stubs = BTreeSet::from_iter(self.stubs.as_ref().map_or(Ok(Vec::new()), |stubs| stubs.list())?);
-        // A release without stubs fetches the evicted parts again.
+        // A part can have both a file and a stub after a rollback: a release without eviction fetches evicted parts
+        // again.
         for id in stubs.intersection(&listed) {
             let _ = self.remove_stub(*id);
         }
@@ -389,7 +407,8 @@ impl SegmentStore {
         if reader.head.id() == id { Ok(reader) } else { Err(damage("it has the name of another part")) }
     }
 
-    /// Treats a part as absent, so that it is fetched again. Its day is not final until then.
+    /// Marks the file of a part as damaged, and treats the part as absent, so that it is fetched again. Reports on its
+    /// day are not final until then.
     fn set_aside(&mut self, id: PartId, error: &io::Error) {
         tracing::warn!("cannot read the file usage/{}: {error}: fetching it from the other copies", id.file_name());
         self.parts.remove(&id);

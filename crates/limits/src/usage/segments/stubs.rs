@@ -1,4 +1,5 @@
-//! Replaces old parts with their stubs, and finds the evicted parts that the database has lost.
+//! Evicts old parts, and finds the evicted parts that the database has lost. An evicted part is replaced with a *stub*:
+//! a small file with its head and the notes that still apply, but without usage.
 
 use std::io::{self, Cursor};
 
@@ -17,7 +18,8 @@ impl SegmentStore {
         self.parts.iter().rfind(|(_, part)| part.is_stub()).map(|(id, _)| id.day)
     }
 
-    /// Returns the parts before a day that do not fit beside the stubs and all later parts, the oldest first.
+    /// Returns the parts before `before_day` that must be evicted to stay within `files_len_max` bytes, oldest first.
+    /// Stubs and newer parts get the space first.
     pub(in crate::usage) fn surplus(&self, files_len_max: u64, before_day: u32) -> Vec<PartId> {
         let mut files_len: u64 = self.parts.values().filter(|part| part.is_stub()).map(SegmentFile::len).sum();
         let mut surplus = Vec::new();
@@ -31,25 +33,27 @@ impl SegmentStore {
         surplus
     }
 
-    /// Replaces a part that the database has with its stub, or removes the ended notes from a stub.
+    /// Replaces a part with its stub; the database must have the part. If the part is a stub already, removes its
+    /// obsolete notes.
     pub(in crate::usage) fn evict(&mut self, id: PartId) -> io::Result<()> {
         let stub = self.rewritten(id, self.to_stub())?;
         self.replace_with_stub(stub)
     }
 
-    /// Stores the stub of a part that the database has sent, if its rank is higher.
+    /// Stores a part that the database has sent as a stub, unless the stored version is at least as new.
     pub(in crate::usage) fn take_stub(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some(stub) = self.received(bytes, self.to_stub())? else { return Ok(()) };
         self.replace_with_stub(stub)
     }
 
-    /// Sets `lost` from the versions that the database has from a day on. Returns whether a further part is lost.
+    /// Sets `lost` to the evicted parts, from `first_day` on, of which the database has an older version or none.
+    /// `stored` returns the database's version. Returns whether `lost` has gained a part.
     pub(in crate::usage) fn check_stubs(&mut self, first_day: u32, stored: impl Fn(PartId) -> PartVersion) -> bool {
         let earlier = std::mem::take(&mut self.lost);
         let parts = self.parts.range_mut(PartId { day: first_day, process: 0 }..);
         for (id, part) in parts.filter(|(_, part)| part.is_stub()) {
             let stored = stored(*id);
-            // A node that has more room folds the part in the database.
+            // Another node, which has not evicted the part, may have folded its hours in the database.
             part.head.is_folded |= stored.is_folded;
             if stored.rank() < part.details.rank(&part.head) {
                 self.lost.insert(*id);
