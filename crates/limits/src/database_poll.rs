@@ -1,7 +1,7 @@
-//! What the node's regular poll of the database shows of the counts and the usage.
+//! The results of the node's regular poll of the database, as far as they concern counts and usage.
 //!
-//! A persister that gets these polls has no timer of its own for the database, so one statement serves the
-//! configuration, the counts and the usage, and a database that is polled seldom can sleep.
+//! A persister that receives these results does not query the database on a timer of its own. So one SQL statement
+//! detects changes of the configuration, the counts and the usage, and a database that is seldom polled can sleep.
 
 /// The result of the latest successful poll.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -12,12 +12,12 @@ pub struct DatabasePoll {
     pub instance: u64,
     /// The greatest id of a row of counts, or 0.
     pub last_count_id: i64,
-    /// Changes with the parts of the last two days that have usage.
+    /// A digest of the stored usage parts of the last two days that have any. It changes when one of these parts does.
     pub usage_digest: u64,
 }
 
 impl DatabasePoll {
-    /// Whether the database may have lost anything since an earlier poll.
+    /// Whether the database was restarted, restored or replaced since an earlier poll, and so may have lost data.
     pub(crate) fn has_other_instance_than(self, earlier: Self) -> bool {
         earlier.number > 0 && earlier.instance != self.instance
     }

@@ -1,20 +1,22 @@
-//! Decides when the persisters of counts and of usage call another copy of their totals. Times are monotonic, in ms.
+//! Decides when the persisters of counts and of usage call a peer or the database. Times are monotonic, in ms.
 //!
-//! A [`CallLane`] lets one call run at a time, and backs off after failures. [`Rounds`] selects the peers to compare
-//! with: one at a time, and for a while several after anything that may have left a node behind.
+//! A [`CallLane`] lets one call run at a time, and backs off after failures. [`Rounds`] selects the peers for each
+//! *round* of anti-entropy. A regular round compares with one peer. After an event that may have left a node behind, a
+//! few *eager* rounds follow, which come sooner and compare with several peers.
 
 use tidegate_base::backoff::Backoff;
 
-/// The pauses after failed calls, unless a lane has its own.
+/// Default backoff after failed calls.
 const BACKOFF: Backoff = Backoff::from_ms(250, 4_000);
-/// Time in ms after which a call without a result is given up, unless a lane has its own.
+/// Default time in ms after which a call without a result is given up.
 const CALL_TIMEOUT_MS: u64 = 300_000;
 /// Interval in ms of the regular rounds.
 const ROUND_INTERVAL_MS: u64 = 30_000;
-/// Number of peers in an eager round.
+/// Number of peers that an eager round compares with. A regular round compares with one.
 const EAGER_PEERS: usize = 4;
 
-/// The calls of one kind to one peer or to the database.
+/// Schedules the calls of one kind to one peer or to the database: one at a time, with a timeout, and with backoff
+/// after failures.
 pub(crate) struct CallLane {
     backoff: Backoff,
     timeout_ms: u64,
@@ -26,7 +28,7 @@ pub(crate) struct CallLane {
 #[derive(Default)]
 pub(crate) struct Rounds {
     last_ms: u64,
-    /// Number of eager rounds to come.
+    /// Number of upcoming rounds that are eager: they come sooner, and include `EAGER_PEERS` peers.
     eager: u32,
 }
 
@@ -53,12 +55,12 @@ impl CallLane {
         self.failures > 0
     }
 
-    /// Occupies the lane until the result of a call, or its timeout.
+    /// Records the start of a call. No other call may begin until its result or its timeout.
     pub(crate) fn begin(&mut self, now_ms: u64) {
         self.free_ms = now_ms + self.timeout_ms;
     }
 
-    /// Frees the lane after a success, or for an attempt that cannot wait.
+    /// Allows the next call at once, and clears the failures. Used after a success, or for an attempt that cannot wait.
     pub(crate) fn reset(&mut self) {
         self.reset_at(0);
     }
@@ -69,7 +71,7 @@ impl CallLane {
         self.failures = 0;
     }
 
-    /// Frees the lane after a pause that grows with each failure in a row.
+    /// Records a failed call. The next call may begin after a backoff that grows with each consecutive failure.
     pub(crate) fn fail(&mut self, now_ms: u64) {
         self.free_ms = now_ms + self.backoff.pause_ms(self.failures);
         self.failures = self.failures.saturating_add(1);
@@ -88,7 +90,7 @@ impl Default for CallLane {
 }
 
 impl Rounds {
-    /// Makes at least the next `count` rounds eager.
+    /// Makes at least the next `count` rounds eager: they come sooner, and include more peers.
     pub(crate) fn hurry(&mut self, count: u32) {
         self.eager = self.eager.max(count);
     }
@@ -102,8 +104,8 @@ impl Rounds {
         self.last_ms + if self.is_eager() { eager_interval_ms } else { ROUND_INTERVAL_MS }
     }
 
-    /// Begins a round. Of the candidates, each with the time of its last comparison, returns those that have waited
-    /// longest. Not the next positions in the list, because peers come and go.
+    /// Begins a round, and returns the candidates whose last comparison is the oldest. Each candidate comes with the
+    /// time of that comparison. Not round-robin by position in the list, because peers come and go.
     pub(crate) fn begin<P>(&mut self, mut candidates: Vec<(u64, P)>, now_ms: u64) -> Vec<P> {
         let count = if self.is_eager() { EAGER_PEERS } else { 1 };
         self.last_ms = now_ms;

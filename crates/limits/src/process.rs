@@ -1,4 +1,4 @@
-//! What each state machine is told about its process: who it is, and what time it is.
+//! The inputs that all state machines share: the identity of the process, and the current time.
 
 /// Identity of this process.
 #[derive(Clone, Debug)]

@@ -39,17 +39,18 @@ pub struct CounterSummary<P = Period> {
     pub name: Option<CounterName>,
 }
 
-/// Collects the `max` counters that `keep_most_used` would keep, in memory for twice as many.
+/// Selects the `max` counters that `keep_most_used` would keep, while buffering only about `2 * max` rows.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct MostUsed {
     rows: Vec<CounterSummary<AnyPeriod>>,
     max: usize,
-    /// At least `max` rows are this full.
+    /// The fullness of the last row kept when `rows` was last cut to `max`. A less full counter cannot be in the
+    /// result.
     floor: Option<Fullness>,
 }
 
-/// The bits of the used fraction, which sort like the fraction; the number of hits; the key.
+/// The sort key of a counter: the bits of its used fraction, which sort like the fraction, then its hits, then its key.
 type Fullness = (u64, u64, Reverse<u64>);
 
 impl<P: Copy + Into<AnyPeriod>> CounterSummary<P> {
@@ -93,8 +94,9 @@ impl MostUsed {
         limit != counter::AUXILIARY_LIMIT && self.floor.is_none_or(|floor| fullness(key, hits, limit) >= floor)
     }
 
-    /// Whether a counter of the table can still be in the result, so that its stored counts are worth a lookup. The first
-    /// hit in a window reads them into the table, and later ones raise it.
+    /// Whether a counter of the table can still be in the result, so that its stored counts are worth a lookup. A
+    /// counter with an own hit in the current window has already loaded its stored counts, so the reading alone
+    /// decides. Any other counter is a candidate.
     pub fn is_candidate(&self, reading: &ColdReading, now_ms: u64) -> bool {
         let CounterReading { key, window, own, limit, .. } = reading.counts;
         let has_all_counts = own > 0 && window == AnyWindow::at(window.period, now_ms / 1_000);
@@ -111,14 +113,14 @@ impl MostUsed {
         }
     }
 
-    /// The fullest counter is first.
+    /// Returns the `max` fullest counters, the fullest first.
     pub fn into_rows(mut self) -> Vec<CounterSummary<AnyPeriod>> {
         keep_most_used(&mut self.rows, self.max);
         self.rows
     }
 }
 
-/// Returns the counters whose period is one of the calendar.
+/// Keeps only the counters whose period is a calendar unit, as opposed to a number of seconds.
 pub fn of_calendar(rows: Vec<CounterSummary<AnyPeriod>>) -> Vec<CounterSummary> {
     rows.into_iter().filter_map(|row| row.period.calendar().map(|period| row.with_period(period))).collect()
 }
@@ -169,7 +171,8 @@ fn used_fraction(hits: u64, limit: u64) -> f64 {
     hits as f64 / limit.max(1) as f64
 }
 
-/// `None` if nothing is counted in the current window, or in the previous one of a sliding period.
+/// Returns the summary of a shared counter from the table and the stored counts, without a forecast. `None` if nothing
+/// is counted in the current window, nor in the previous one of a sliding period.
 fn cold_summary(counters: &Counters, key: u64, period: AnyPeriod, now_ms: u64) -> Option<CounterSummary<AnyPeriod>> {
     let window = AnyWindow::at(period, now_ms / 1_000);
     let stored = counters.stored(key, window).unwrap_or_default();

@@ -70,7 +70,8 @@ impl Checkpoint {
         encode(self.key, &self.processes, self.columns(|_| true))
     }
 
-    /// Like `encode` for the selected totals, without a copy of them. The record also names the process `sender`.
+    /// Like `encode`, for the selected totals only, and without building a second checkpoint. Adds `sender` to the
+    /// record's processes.
     pub(crate) fn encode_excerpt(
         &self,
         is_selected: impl Fn(&TotalGroup) -> bool,
@@ -87,8 +88,7 @@ impl Checkpoint {
         Self::decode_known(bytes).map(|(checkpoint, _)| checkpoint)
     }
 
-    /// Like `decode`. Also returns whether the whole record was understood; a later version may write further fields
-    /// and periods.
+    /// Like `decode`. Also returns false if the record has fields or periods from a later release, which were skipped.
     pub(crate) fn decode_known(bytes: &mut &[u8]) -> Result<(Self, bool), &'static str> {
         let message = record::take(bytes).map_err(RecordDefect::as_str)?;
         let known = CheckpointMessage::decode(message).map_err(|_| "the message is malformed")?;

@@ -1,7 +1,7 @@
 //! The digests by which two nodes compare their checkpoints. `proto/README.md` specifies them.
 //!
-//! A digest is a sum, so each run adds the difference that it makes to the runs before it. That is computed once, when
-//! it is first needed. So a comparison reads only the runs that are new since the last one.
+//! A digest is a sum of hashes of totals. So each run caches the amount by which it changes the digests of the runs
+//! before it, and a comparison reads only the runs that are new since the last one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,7 +7,8 @@ use crate::checkpoint::run::{MergedRows, Run, RunBuilder};
 use crate::checkpoint::total::{self, Total, TotalGroup};
 use crate::counter::Row;
 
-/// Number of the low bits of a rank that `trim` ignores. Ranks that differ by less than an eighth may be equal then.
+/// Number of low bits that `rank` drops from its `f32` value. Three bits of the mantissa remain, so values that differ
+/// by less than an eighth may get the same rank.
 const RANK_SHIFT: u32 = 20;
 
 /// A run, and the position of its checkpoint among those that are merged.
@@ -20,11 +21,12 @@ pub(super) struct MergeInput<'a> {
 #[derive(Clone, Copy)]
 enum GroupFate {
     Expired,
-    /// With the index of the group in the result, once a row that is alone with its key has needed it.
+    /// The rows are kept. Caches the group's index in the result, once the fast path for keys with a single row has
+    /// looked it up.
     Kept(Option<usize>),
 }
 
-/// Returns the merge of runs. `tables` has the processes of each checkpoint, and `union` those of the result.
+/// Merges runs into one. `tables` has the process table of each input checkpoint, and `union` is that of the result.
 pub(super) fn merge(inputs: &[MergeInput<'_>], tables: &[&ProcessTable], union: &ProcessTable, now_ms: u64) -> Run {
     let fate = |group: &TotalGroup| match group.window.expires_s() <= now_ms / 1_000 {
         true => GroupFate::Expired,
@@ -98,7 +100,8 @@ pub(super) fn trim(run: &mut Run, len_max: usize) {
 }
 
 impl MergeInput<'_> {
-    /// A folded total gets the position of its checkpoint as its process.
+    /// Unpacks a row. A folded total gets the position of its checkpoint as its process id, so that the folded totals
+    /// of different checkpoints stay distinct during the merge.
     fn total(&self, row: Row) -> Total {
         let total = self.run.total(row);
         Total { process: if total.process == FOLDED { self.checkpoint as ProcessId } else { total.process }, ..total }
@@ -109,7 +112,8 @@ fn folded(group: TotalGroup, union: &ProcessTable) -> TotalGroup {
     TotalGroup { process: if union.is_folded(group.process, group.window) { FOLDED } else { group.process }, ..group }
 }
 
-/// Returns the value of the rows of one key. The bits of positive floats have the order of their numbers.
+/// Returns the priority with which `trim` keeps the rows of one key: count times window length, boosted if half the
+/// limit is used. It uses the bits of a float, which for positive floats sort like the values.
 fn rank(groups: &[TotalGroup], rows: &[Row]) -> usize {
     let count: f32 = rows.iter().map(|row| row.count() as f32).sum();
     let limit = rows.iter().map(|row| groups[row.group()].limit).max().unwrap_or(0);

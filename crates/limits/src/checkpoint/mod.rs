@@ -1,19 +1,23 @@
 //! The checkpoint: the counts of long windows in the form in which they are stored and transferred.
 //!
-//! A counter is a grow-only counter whose actors are processes. It has one total for each process. A checkpoint keeps
-//! the totals of many counters in a few sorted runs, because a tree for each of a million counters needs fifteen times
-//! the memory. A merge keeps the greatest total of each process, by `crdts::VClock`. So checkpoints merge in any order
-//! and any number of times without counting a hit twice, and the disk, the database and peers can all hold parts of the
-//! same counts.
+//! A counter is a grow-only counter (G-counter) whose actors are processes: it has one *total* for each process. A
+//! checkpoint keeps the totals of many counters in a few sorted arrays, the *runs*, because a tree for each of a
+//! million counters needs fifteen times the memory. A merge keeps the greatest total of each process, by
+//! `crdts::VClock`. So checkpoints merge in any order and any number of times without counting a hit twice, and the
+//! disk, the database and peers can all hold overlapping subsets of the counts.
+//!
+//! A total is *shared* if its limit holds for the whole cluster, and *local* if each node counts alone (policy
+//! `local`).
 //!
 //! The checkpoint of a node is a log-structured merge tree: changes become a new run, which merges only with runs of a
 //! similar length. So the work of a change grows with the logarithm of the checkpoint's length, and a copy of the
 //! checkpoint shares its runs.
 //!
-//! The totals of processes that have ended are folded into one, so that a counter does not grow with each deployment. A
-//! checkpoint lists the processes that it has folded, and ignores their totals from then on. Nodes fold without
-//! agreement. When two checkpoints have folded different processes, each fold is completed by the totals that it lacks,
-//! and the greater result is kept. That result is never too high, and exact if one of the checkpoints had all totals.
+//! The totals of processes that have ended are *folded*: summed into one total, so that a counter does not grow with
+//! each deployment. A checkpoint lists the processes that it has folded, and ignores their separate totals from then
+//! on. Nodes fold without coordination. When two checkpoints have folded different processes, a merge adds to each
+//! folded total the separate totals that it lacks, and keeps the greater sum. That sum is never too high, and exact if
+//! one of the checkpoints had all totals.
 
 mod codec;
 mod digest;
@@ -42,8 +46,8 @@ pub use crate::checkpoint::Checkpoint as CountBook;
 
 /// Maximum number of totals of a checkpoint, per counter of its capacity.
 const TOTALS_PER_COUNTER: usize = 4;
-/// A full checkpoint frees one in this many totals, and may exceed its bound by as many. So not every change has to
-/// trim it.
+/// A checkpoint is trimmed when it exceeds its maximum number of totals by 1/`SLACK_DIVISOR`, and then to as much below
+/// the maximum. The slack avoids a trim on every change.
 const SLACK_DIVISOR: usize = 8;
 /// Each run is more than this many times as long as the next one. A larger number means fewer runs to search, and more
 /// merges.
@@ -61,9 +65,10 @@ pub struct HashKey {
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoint {
     pub key: Option<HashKey>,
-    /// Has the process of each total.
+    /// The processes to which the totals belong.
     pub processes: ProcessTable,
-    /// The longest and oldest first; none is empty. Of several rows for one counter and process, the greatest counts.
+    /// The sorted runs of totals, longest and oldest first; none is empty. If several runs have a total for the same
+    /// counter and process, the greatest is valid.
     runs: Vec<Arc<Run>>,
     /// Number of totals that the merge which made this checkpoint has dropped for lack of room.
     dropped: usize,
@@ -79,7 +84,8 @@ pub struct MergeRules {
     /// Number of counters for which the checkpoint has room, with four totals each. Beyond it, those with the smallest
     /// counts in the shortest windows are removed.
     pub capacity: usize,
-    /// Whether the checkpoints have had the time to receive the last totals of processes that ended long ago.
+    /// Whether this node has run long enough to have received the last totals of ended processes. If not, processes are
+    /// not folded for their age.
     pub is_informed: bool,
 }
 
@@ -94,13 +100,14 @@ impl Checkpoint {
         Self::of_run(key, processes, builder.sort())
     }
 
-    /// Merges checkpoints into one. Later checkpoints have the more recent limits.
+    /// Merges checkpoints into one. If they record different limits for a counter, the later checkpoint's limit wins.
     pub fn merge<'a>(checkpoints: impl IntoIterator<Item = &'a Checkpoint>, rules: MergeRules) -> Self {
         let checkpoints: Vec<&Checkpoint> = checkpoints.into_iter().collect();
         Self::merge_after(&checkpoints, 0, union(&checkpoints, rules), rules)
     }
 
-    /// Like `merge` of this checkpoint and its changes. It reads all totals only if some have to be folded or removed.
+    /// Returns this checkpoint merged with `changes`. Unlike `merge`, it reuses the long runs, unless totals have to be
+    /// folded or removed.
     pub(crate) fn extended(&self, changes: &[Checkpoint], rules: MergeRules) -> Self {
         let checkpoints: Vec<&Checkpoint> = std::iter::once(self).chain(changes).collect();
         let processes = union(&checkpoints, rules);
@@ -135,7 +142,7 @@ impl Checkpoint {
         self.is_among(&self.totals_at(total.counter.key), total)
     }
 
-    /// Returns the shared totals that `other` does not include.
+    /// Returns the cluster-wide (not local) totals that would change `other` if they were merged into it.
     pub fn shared_beyond(&self, other: &Self) -> Self {
         self.beyond(other, |total| !total.counter.is_local)
     }
@@ -189,9 +196,11 @@ impl Checkpoint {
         self.select(|total| is_selected(total) && !other.is_among(&reader.totals_of(total.counter.key), total))
     }
 
-    /// Returns a checkpoint that has the same effect as the shared totals of this one when it is merged into `other`.
+    /// Returns the subset of this checkpoint's shared totals that `other` needs. Merging the subset into `other` has
+    /// the same effect as merging all shared totals.
     ///
-    /// Unlike `shared_beyond`, it has all processes, and all totals of each key that differs, which folds need.
+    /// Unlike `shared_beyond`, the result keeps the whole process table, and all totals of each key that has a greater
+    /// total. A merge needs both to compute folded totals correctly.
     pub(crate) fn news_for(&self, other: &Self) -> Self {
         let mut reader = RunReader::new(&other.runs);
         let mut builder = RunBuilder::with_capacity(self.len());
@@ -234,7 +243,8 @@ impl Checkpoint {
         Self { key, processes, runs, dropped: 0, unpacked: OnceLock::new() }
     }
 
-    /// Returns a checkpoint with at most `len_max` of this checkpoint's totals, which are in their order.
+    /// Returns a checkpoint with this one's hash key and the given `totals`, which must be a sorted subset of its own.
+    /// `len_max` is the number of rows to reserve.
     fn with_totals(&self, totals: impl Iterator<Item = Total>, len_max: usize) -> Self {
         let mut builder = RunBuilder::with_capacity(len_max);
         for total in totals {
@@ -244,7 +254,8 @@ impl Checkpoint {
         Self::of_run(self.key, self.processes.needed_for(run.groups.iter().map(TotalGroup::part)), run)
     }
 
-    /// Like `includes`, with the totals that this checkpoint has for the key.
+    /// Like `includes`, for a caller that has already looked up `of_key`: this checkpoint's totals for the key of
+    /// `total`.
     fn is_among(&self, of_key: &KeyTotals, total: &Total) -> bool {
         of_key.count_of(total.counter, total.process) >= total.count.max(1)
             || self.processes.is_folded(total.process, total.counter.window)
@@ -271,7 +282,7 @@ impl std::fmt::Debug for HashKey {
     }
 }
 
-/// Returns the processes of all checkpoints, of which those that are due are marked as folded.
+/// Returns the union of the checkpoints' process tables, and marks the processes that are due for folding.
 fn union(checkpoints: &[&Checkpoint], rules: MergeRules) -> ProcessTable {
     let mut processes = ProcessTable::default();
     for (_, process) in checkpoints.iter().flat_map(|checkpoint| checkpoint.processes.iter()) {

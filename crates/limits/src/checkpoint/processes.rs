@@ -1,4 +1,5 @@
-//! The processes whose totals a checkpoint has, and when their totals are folded into one.
+//! The table of the processes that have totals in a checkpoint. It decides when an ended process is *folded*: its
+//! totals are added to one common total for each counter, so that counters do not grow with each restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -10,20 +11,20 @@ use crate::counter::AnyWindow;
 /// Hash of a node id and an incarnation, with the highest bit set.
 pub type ProcessId = u64;
 
-/// The actor of a counter that stands for all folded processes.
+/// The process id under which a counter keeps the sum of all folded (ended and summed up) processes.
 pub const FOLDED: ProcessId = 0;
 /// Interval in ms at which a process records that it still runs.
 pub const SIGN_OF_LIFE_MS: u64 = 30 * 60_000;
 /// Time in ms from the end of a process until it is folded, which adds its totals to those of earlier processes. Its
 /// last totals must reach all nodes within this time, because they are ignored afterwards.
 const ENDED_MS: u64 = 2 * SIGN_OF_LIFE_MS;
-/// Time in ms without a sign of life after which a process is folded although its end is not known. Long, because a
-/// process that was only cut off would then count twice.
+/// Time in ms without a sign of life after which a process is folded although its end is not known. Long, because the
+/// hits of a process that was only cut off would count twice after the fold.
 const SILENT_MS: u64 = 7 * 86_400_000;
 /// A sign of life up to this many ms after the end of a process is attributed to clock skew and delays.
 const LATE_SIGN_MS: u64 = 60_000;
-/// A process is folded at once when its node has had this many later ones, so that a crash loop cannot fill the
-/// checkpoint.
+/// An ended process is folded at once when its node has started this many later processes, so that a crash loop cannot
+/// fill the checkpoint.
 const SUCCESSORS_MAX: usize = 3;
 /// Maximum number of folded processes that are remembered; beyond it, the oldest are removed.
 const FOLDED_MAX: usize = 65_536;
@@ -35,9 +36,10 @@ pub struct CountingProcess {
     pub incarnation: u64,
     /// The latest time at which the process was known to run.
     pub seen_ms: u64,
-    /// A time at which it had ended; 0 if that is not known.
+    /// A time by which the process had ended; 0 if it is not known to have ended.
     pub ended_ms: u64,
-    /// Its totals are folded in the windows that began before this time; 0 if in none.
+    /// The time at which the process was folded, or 0. In windows that began before this time, its counts are included
+    /// in the total of `FOLDED`.
     pub folded_ms: u64,
 }
 
@@ -102,7 +104,7 @@ impl ProcessTable {
     }
 
     /// Records that processes with a successor have ended, and marks those that are due as folded. `is_informed`:
-    /// whether the checkpoint has had the time to receive the last totals of other nodes.
+    /// whether this node has run long enough to have received the last totals of other nodes.
     pub(super) fn mark_folded(&mut self, now_ms: u64, is_informed: bool) {
         let mut all: Vec<&mut CountingProcess> = self.0.values_mut().collect();
         all.sort_unstable_by(|a, b| (&a.node_id, b.incarnation).cmp(&(&b.node_id, a.incarnation)));
@@ -126,7 +128,8 @@ impl ProcessTable {
         self.iter().any(|(id, process)| process.folded_ms > earlier.find(id).map_or(0, |known| known.folded_ms))
     }
 
-    /// Returns the processes that have a total in these windows: one of their own, or a part of a folded one.
+    /// Returns the subset of this table that the given totals need: their own processes, and the folded processes that
+    /// may be included in a folded total among them.
     pub(super) fn needed_for(&self, totals: impl IntoIterator<Item = (ProcessId, AnyWindow)>) -> Self {
         let mut counting = BTreeSet::new();
         let mut folded_windows = BTreeSet::new();

@@ -30,7 +30,8 @@ impl Checkpoint {
         counters.use_ranking(Box::new(move |max, now_ms| checkpoint.fullest(me, max, now_ms)));
     }
 
-    /// Returns the counts of a counter by its `totals` in this checkpoint, and by those that were `received` since.
+    /// Returns the own and the other processes' counts of one counter in `window` and the window before it. Combines
+    /// the counter's `totals` from this checkpoint with those `received` from peers since. `None` if all counts are 0.
     fn recall(
         &self,
         me: ProcessId,
@@ -84,8 +85,8 @@ impl Checkpoint {
     }
 }
 
-/// Returns the last of the totals of one key, the current window, and the combined counts of the previous and the
-/// current window. The previous one counts only if the period is sliding.
+/// Sums up the `totals` of one key with `combine`. Returns the last total, the current window, and the counts of the
+/// previous and the current window. The previous count is 0 unless the period is sliding.
 pub(crate) fn current_counts<'a>(
     totals: impl Iterator<Item = &'a Total> + Clone,
     combine: fn(u64, u64) -> u64,

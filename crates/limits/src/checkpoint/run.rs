@@ -1,4 +1,4 @@
-//! A run: totals that are sorted by key, in 16 bytes each.
+//! A *run* is an array of totals, sorted by counter key, at 16 bytes per total. A checkpoint consists of a few runs.
 //!
 //! Most totals have the same window, process and limit as many others. So a run stores each such *group* once, and a
 //! row has only the key, the count and the index of its group.
@@ -15,14 +15,14 @@ use smallvec::SmallVec;
 use crate::checkpoint::total::{KeyTotals, Total, TotalGroup};
 use crate::counter::{GROUPS_MAX, Row};
 
-/// Has at most one row for each counter and process, and no group without a row.
+/// Totals sorted by counter key. A run has at most one row for each counter and process, and no group without a row.
 #[derive(Debug, Default)]
 pub(super) struct Run {
     pub groups: Vec<TotalGroup>,
     pub rows: Vec<Row>,
     /// Unix time in seconds at which the first of its counters expires.
     pub expires_s: u64,
-    /// By group: what this run adds to the digests of the runs before it.
+    /// For each group, the amount by which this run changes the digest of the runs before it. Computed on first use.
     pub digests: OnceLock<Vec<u64>>,
 }
 
@@ -32,14 +32,14 @@ pub(super) struct RunBuilder {
     indexes: HashMap<TotalGroup, usize, FixedState>,
 }
 
-/// The rows of several runs in the order of their keys, and of their runs. Each comes with the position of its run.
+/// A k-way merge of several runs. Yields rows by key, and for equal keys by run, each with the position of its run.
 pub(super) struct MergedRows<'a> {
     rests: Vec<&'a [Row]>,
     /// The next key of each run that has one, with the position of the run.
     heads: BinaryHeap<Reverse<(u64, usize)>>,
 }
 
-/// Finds the totals of keys that never decrease.
+/// Looks up the totals of keys in several runs. It only moves forward, so keys must be requested in ascending order.
 pub(super) struct RunReader<'a> {
     rests: SmallVec<[(&'a Run, &'a [Row]); 8]>,
 }
@@ -49,7 +49,7 @@ impl Run {
         self.groups[row.group()].total(row.key, row.count())
     }
 
-    /// To be called after rows were removed.
+    /// Removes the groups that no row refers to, and renumbers the others. Call it after removing rows.
     pub(super) fn remove_unused_groups(&mut self) {
         let mut indexes = vec![None; self.groups.len()];
         let mut used = Vec::new();
@@ -65,7 +65,8 @@ impl Run {
 }
 
 impl RunBuilder {
-    /// Reserves `len` rows. Memory that is never written costs nothing, and growing would copy.
+    /// Creates a builder with room for `len` rows. Overestimating is cheap, because untouched pages use no memory,
+    /// whereas growing would copy the rows.
     pub(super) fn with_capacity(len: usize) -> Self {
         let mut builder = Self::default();
         builder.run.rows.reserve_exact(len);
@@ -95,7 +96,7 @@ impl RunBuilder {
         self.run.rows.push(Row::new(key, group, count));
     }
 
-    /// Returns the run of rows that were added in any order. Of several for one counter and process, the greatest stays.
+    /// Sorts the rows and returns the run. Of several rows for one counter and process, only the greatest is kept.
     pub(super) fn sort(mut self) -> Run {
         let Run { groups, rows, .. } = &mut self.run;
         let dot = |row: &Row| (groups[row.group()].window, groups[row.group()].is_local, groups[row.group()].process);

@@ -19,11 +19,12 @@ pub struct CounterId {
     pub is_local: bool,
 }
 
-/// The number of hits that one process admitted: one dot of the counter.
+/// The number of hits that one process admitted for one counter in one window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Total {
     pub counter: CounterId,
-    /// `FOLDED` for all processes that the checkpoint has folded.
+    /// The process that admitted the hits, or `FOLDED` for the sum of all ended processes that the checkpoint has
+    /// folded.
     pub process: ProcessId,
     pub count: u64,
     /// Hits that the limit admits per window; 0 if unknown.
@@ -43,8 +44,8 @@ pub(crate) struct TotalGroup {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyTotals(SmallVec<[Total; 2]>);
 
-/// While checkpoints are merged, the process of a folded total is the position of its checkpoint. No `ProcessId` is
-/// that small.
+/// Pseudo process ids used during a merge: a folded total gets the position of its checkpoint as its id, to keep it
+/// distinct from the folded totals of other checkpoints. Real ids have the highest bit set.
 const CHECKPOINT_POSITIONS: Range<ProcessId> = 0..1 << 63;
 
 impl CounterId {
@@ -62,7 +63,7 @@ impl Total {
 }
 
 impl TotalGroup {
-    /// Returns the process and the window, whose shared totals nodes compare as one part.
+    /// Returns the process and the window. Nodes compare their shared totals with one digest for each such pair.
     pub(crate) fn part(&self) -> (ProcessId, AnyWindow) {
         (self.process, self.window)
     }
@@ -74,7 +75,7 @@ impl TotalGroup {
 }
 
 impl KeyTotals {
-    /// Adds a later total. If there is one for its counter and process, the greater count stays.
+    /// Adds a total. If there is one for the same counter and process, keeps the greater count and the newer limit.
     pub(super) fn insert(&mut self, total: Total) {
         match self.position(total.counter, total.process) {
             Ok(at) => self.0[at] = greatest(&[self.0[at], total]).unwrap_or(total),
@@ -110,8 +111,8 @@ impl IntoIterator for KeyTotals {
 }
 
 /// Merges the totals of one counter from several checkpoints, and returns them sorted by process. `tables` has the
-/// processes of each checkpoint, and `union` those of the result. `counter` is empty before and after, and keeps its
-/// memory.
+/// process table of each checkpoint, and `union` is that of the result. `counter` is scratch space, and is empty before
+/// and after the call.
 pub(super) fn merge(
     totals: &[Total],
     counter: &mut VClock<ProcessId>,
@@ -122,7 +123,7 @@ pub(super) fn merge(
     let CounterId { window, is_local, .. } = last.counter;
     let is_fold = |total: &&Total| CHECKPOINT_POSITIONS.contains(&total.process);
 
-    // A counter with one actor is its greatest total.
+    // Fast path: if all totals belong to one process, the result is the greatest of them.
     if totals.iter().all(|total| total.process == last.process) {
         let process = if is_fold(&last) || union.is_folded(last.process, window) { FOLDED } else { last.process };
         return greatest(totals).map(|total| Total { process, ..total }).into_iter().collect();
@@ -136,7 +137,8 @@ pub(super) fn merge(
     let folded = if is_local {
         earlier_folds.map(|fold| fold.count).chain(ended().map(|dot| dot.counter)).max().unwrap_or(0)
     } else {
-        // Each earlier fold, completed by the processes that it lacks, is a lower bound of the new fold.
+        // Each checkpoint's folded total, plus the totals of newly folded processes that it does not include, is a
+        // lower bound of the true sum. Take the greatest bound.
         let completed = |fold: &Total| {
             let table = tables.get(fold.process as usize).copied().unwrap_or(union);
             fold.count.saturating_add(sum(ended().filter(|dot| !table.is_folded(*dot.actor, window))))

@@ -7,9 +7,9 @@
 //! 2. the rows that have changed, with a short pause after each report;
 //! 3. while the peer has amounts that do not change, an empty part as a keep-alive.
 //!
-//! Amounts lapse a few seconds after the last part, so those of a node that has crashed or is cut off need no message.
-//! Until then they outlast their stream, because the successor of a restarted process reports them again. A node without
-//! amounts has nothing that could lapse, and sends nothing.
+//! A peer's amounts expire a few seconds after its last part, so a node that has crashed or is cut off frees them
+//! without a message. They do not expire when the stream ends, because after a restart the successor reports them
+//! again. A node without amounts has nothing that could expire, and sends no keep-alives.
 
 mod receiver;
 mod sender;

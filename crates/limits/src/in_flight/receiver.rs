@@ -8,10 +8,11 @@ use tidegate_proto::call::messages::InFlightRow;
 use crate::counter::Counters;
 use crate::in_flight::sender::{KEEP_ALIVE_MS, slot_row, unit_row};
 
-/// Time in ms without a part after which the amounts of a peer lapse.
+/// Time in ms without a message from a peer after which its amounts in flight expire.
 const SILENCE_MAX_MS: u64 = 3 * KEEP_ALIVE_MS;
 
-/// The receiving end of a peer's streams. Dropping it frees the amounts of the peer. A peer has at most one at a time.
+/// Receives the amounts in flight of one peer, across successive streams. Dropping it frees these amounts. There is at
+/// most one receiver for each peer.
 pub struct InFlightReceiver {
     amounts: PeerAmounts,
     is_complete: bool,
@@ -56,7 +57,8 @@ impl InFlightReceiver {
         }
     }
 
-    /// Prepares for the next stream. The amounts stay until its first reports replace them.
+    /// Prepares for a new stream from the peer. The stored amounts stay valid until the stream's initial snapshot
+    /// replaces them.
     pub fn restart(&mut self) {
         self.is_complete = false;
         self.unconfirmed_slots = self.amounts.slots().into_iter().map(|(subject, _)| subject).collect();
@@ -67,7 +69,7 @@ impl InFlightReceiver {
         !self.amounts.is_empty()
     }
 
-    /// Returns the amounts as a part for `receive`.
+    /// Returns the peer's stored amounts as rows that `receive` accepts.
     pub fn rows(&self) -> Vec<InFlightRow> {
         let units = self.amounts.units().into_iter().map(|(window, report)| unit_row(window, report));
         self.amounts.slots().into_iter().map(slot_row).chain(units).collect()
@@ -78,8 +80,8 @@ impl InFlightReceiver {
         self.is_complete
     }
 
-    /// Returns the time in ms within which the next part has to arrive; `None` if the peer may stay silent. After that
-    /// time, the caller drops the receiver and asks again.
+    /// Returns the time in ms within which the peer's next message must arrive; `None` if the peer has no amounts and
+    /// may stay silent. After that time, the caller drops the receiver and opens a new stream.
     pub fn silence_max_ms(&self) -> Option<u64> {
         (!self.is_complete || !self.amounts.is_empty()).then_some(SILENCE_MAX_MS)
     }

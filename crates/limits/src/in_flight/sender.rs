@@ -8,22 +8,24 @@ use tidegate_proto::call::messages::InFlightRow;
 
 use crate::counter::Counters;
 
-/// Time in ms without a change after which a node that has amounts sends an empty part.
+/// Time in ms without a change after which a node that has amounts in flight sends an empty message as a keep-alive.
 pub const KEEP_ALIVE_MS: u64 = 2_000;
-/// Minimum pause in ms between two reports, and the pause for each peer that receives them if that is more.
+/// The pause between two reports is `PAUSE_PER_PEER_MS` for each receiving peer, but at least `PAUSE_MIN_MS`.
 const PAUSE_MIN_MS: u64 = 20;
 const PAUSE_PER_PEER_MS: u64 = 2;
-/// Number of rows to one peer that prolong the pause by a ms. All reports together so take about 1 MB per second at most.
+/// Maximum number of rows sent per ms, summed over all peers. It keeps the reports below about 1 MB per second.
 const ROWS_PER_MS: u64 = 30;
-/// Interval in ms at which withheld units are compared with the room that peers have left.
+/// Interval in ms at which held units that are not reported, because their counter is far from its limit, are checked
+/// again against the peers' counts.
 const REVIEW_MS: u64 = 250;
-/// Maximum number of rows in one part.
+/// Maximum number of rows in one message of the stream.
 const PART_LEN: usize = 4_096;
 
-/// The reports of this node. All peers receive the same ones. Times are monotonic unless they are called Unix time.
+/// Produces this node's reports of its amounts in flight. All peers receive the same reports. Times are monotonic,
+/// except `unix_ms`.
 pub struct InFlightSender {
     counters: Arc<Counters>,
-    /// The latest report about each window in which this node holds units that peers see.
+    /// The last report sent for each window in which this node holds units and reports them to its peers.
     units: BTreeMap<UnitWindow, UnitReport>,
     paused_until_ms: u64,
     review_ms: Option<u64>,
@@ -36,7 +38,7 @@ impl InFlightSender {
         Self { counters, units: BTreeMap::new(), paused_until_ms: 0, review_ms: None, keep_alive_ms: None }
     }
 
-    /// Returns the parts with which the stream to a peer begins.
+    /// Returns the first messages of a new stream: all current amounts, and then an empty message that marks their end.
     pub fn first_parts(&self) -> Vec<Vec<InFlightRow>> {
         let slots = self.counters.in_progress().reported().into_iter().map(slot_row);
         let units = self.units.iter().map(|(window, report)| unit_row(*window, *report));
@@ -45,9 +47,10 @@ impl InFlightSender {
         parts
     }
 
-    /// Returns the time at which `poll` is due. `InProgress::changed` returns when that may have become earlier.
+    /// Returns the time at which `poll` is due. Call it again when `InProgress::changed` completes, because the time
+    /// may then be earlier.
     pub fn wake_ms(&self) -> Option<u64> {
-        // A count grows without a signal, so reported units are read again after each pause.
+        // Nothing signals that a counter's count has grown, so while units are reported, poll after every pause.
         if self.counters.in_progress().has_changed() || !self.units.is_empty() {
             return Some(self.paused_until_ms);
         }
@@ -55,7 +58,7 @@ impl InFlightSender {
         Some(timer_ms.max(self.paused_until_ms))
     }
 
-    /// Returns the next parts for all streams, of which there are `peers`.
+    /// Returns the messages to send now on every stream. `peers` is the number of streams.
     pub fn poll(&mut self, now_ms: u64, unix_ms: u64, peers: usize) -> Vec<Vec<InFlightRow>> {
         let slots = self.counters.in_progress().report(self.counters.cluster_ms(unix_ms));
         let mut rows = Vec::from_iter(slots.into_iter().map(slot_row));
@@ -84,7 +87,7 @@ impl InFlightSender {
 
         let before = std::mem::replace(&mut self.units, current);
 
-        // The last report about a window has the count that its settled units have become.
+        // When a window has no held units left, send a last report with the count that now includes the settled units.
         let ended = before.iter().filter(|(window, _)| !self.units.contains_key(window)).map(|(window, last)| {
             let counted = self.counters.own_count_in(*window, unix_ms).unwrap_or(last.counted);
             (*window, UnitReport { held: 0, counted })

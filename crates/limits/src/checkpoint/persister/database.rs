@@ -1,9 +1,10 @@
 //! Decides when to insert rows into the database, when to compare them with the checkpoint, and when to merge them. One
 //! task runs at a time.
 //!
-//! A comparison reads all rows, merges them, and stores the totals that they lack, whichever process has counted those.
-//! Every node compares at its start. The few nodes near the database compare again whenever the rows have changed, and
-//! sooner after any event that may have lost counts.
+//! Each row is an encoded checkpoint. A *comparison* reads and merges all rows, and inserts the totals that they lack,
+//! whichever process has counted them. Every node compares at its start. The few nodes *near* the database, which keep
+//! connections to it, compare again whenever the rows have changed, and sooner after any event that may have lost
+//! counts.
 
 use std::sync::Arc;
 
@@ -14,14 +15,16 @@ use crate::database_poll::DatabasePoll;
 use crate::pacing::CallLane;
 use crate::process::Now;
 
-/// Interval in ms at which the id of the last row is read, unless the polls of the node bring it.
+/// Interval in ms at which the id of the last row is queried to detect changes. Unused if the node reports its own
+/// polls of the database.
 const PROBE_INTERVAL_MS: u64 = 5_000;
-/// The pauses between two comparisons.
+/// The pauses between two comparisons: normally, and after an event that may have lost counts.
 const REGULAR_PAUSE: ReadPause = ReadPause { min_ms: 5_000, bytes_per_ms: 5 };
 const URGENT_PAUSE: ReadPause = ReadPause { min_ms: 2_000, bytes_per_ms: 500 };
-/// Size of the rows in bytes up to which a node compares once more when it stops.
+/// A stopping node compares with the database once more only if the rows had at most this many bytes at the last read.
 const LAST_READ_LEN_MAX: u64 = 4 << 20;
-/// Minimum time in ms between two merges of the rows by one node, and the same while rows of a later version remain.
+/// Minimum time in ms between two merges of the rows by one node. `MIXED_MERGE_PAUSE_MS` applies while there are rows
+/// from a later release, which a merge cannot replace.
 const MERGE_PAUSE_MS: u64 = 30_000;
 const MIXED_MERGE_PAUSE_MS: u64 = 600_000;
 
@@ -38,7 +41,7 @@ pub(super) struct DatabaseExchange {
     read_ms: u64,
     read_len: u64,
     probed_ms: u64,
-    /// `None` if the node reports no polls.
+    /// The node's latest poll of the database; `None` if the node reports no polls.
     poll: Option<DatabasePoll>,
     last_id: i64,
     is_merge_due: bool,
@@ -46,7 +49,7 @@ pub(super) struct DatabaseExchange {
     has_later_rows: bool,
 }
 
-/// A pause that grows with the size of the rows.
+/// The pause between two reads of all rows: 1 ms for every `bytes_per_ms` bytes last read, but at least `min_ms`.
 struct ReadPause {
     min_ms: u64,
     bytes_per_ms: u64,
@@ -58,8 +61,8 @@ enum Need {
     None,
     Regular,
     Urgent,
-    /// Even a node far from the database compares again, because a node that started at the same moment may have stored
-    /// another key.
+    /// The first read found no hash key in the database. Even a node far from the database then compares again, because
+    /// a node that started at the same moment may have stored another key.
     Recheck,
     #[default]
     AtOnce,
@@ -79,7 +82,7 @@ impl DatabaseExchange {
         }
         self.lane.begin(now.mono_ms);
 
-        // The first read brings the key that the rows are to have.
+        // Store nothing before the first read, which brings the cluster's hash key that new rows must use.
         self.storing = replica.unsent.iter().flatten().next().filter(|_| self.has_read).cloned();
         if let Some(checkpoint) = &self.storing {
             return Some(PersisterTask::Store(checkpoint.clone()));
@@ -108,7 +111,8 @@ impl DatabaseExchange {
         self.on_last_id(last_id);
     }
 
-    /// Ignores a poll that was reported before. One that is older than the last comparison causes another comparison.
+    /// Records a poll of the database, unless it is the same poll as in the last call. A poll from before the last
+    /// comparison may show an older row id, and then causes an extra comparison.
     pub(super) fn on_polled(&mut self, poll: DatabasePoll) {
         let earlier = self.poll.replace(poll).unwrap_or_default();
         if poll.number == earlier.number {
@@ -157,7 +161,8 @@ impl DatabaseExchange {
         self.is_merge_due |= self.merged_ms.is_none_or(|merged_ms| merged_ms + pause_ms <= now_ms);
     }
 
-    /// Makes a last attempt at once, with a comparison if that is short: this node may have the last copy of any count.
+    /// Prepares for the stop: cancels any backoff, and plans a last comparison if the database is near and its rows are
+    /// small. This node may have the only remaining copy of some counts.
     pub(super) fn stop(&mut self, has_counts: bool) {
         if self.lane.has_failed() {
             self.lane.reset();

@@ -1,7 +1,8 @@
-//! Finds the totals that a peer lacks, without sending the others.
+//! Uses digests to find the totals that a peer lacks, so that only these are sent.
 //!
-//! The totals of one process in one window are a *part*, which has a digest. Only parts of *quiet* processes are
-//! compared: while a process counts, the counter sync delivers its totals, and two nodes seldom have the same ones.
+//! The totals of one process in one window are a *part*, which has a digest. A process is *quiet* if its totals have
+//! not changed for `QUIET_MS`. Only parts of quiet processes are compared: while a process counts, the counter sync
+//! delivers its totals, and two nodes seldom have the same ones.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,20 +11,21 @@ use tidegate_proto::call::messages::BookDigests;
 use crate::checkpoint::{Checkpoint, PartDigests, ProcessId};
 use crate::counter::AnyWindow;
 
-/// Time in ms without a change after which a process is quiet: a round of the counter sync and a save take less.
+/// Time in ms without a changed total after which a process counts as quiet, and its totals are compared. Longer than a
+/// round of the counter sync plus a save.
 const QUIET_MS: u64 = 6_000;
 /// Maximum number of digests in each list of a call.
 const SENT_MAX: usize = 10_000;
-/// Maximum number of remembered digests of peers.
+/// Maximum number of digests in `Digests::merged`.
 const MERGED_MAX: usize = 1_024;
 
-/// The digests of a checkpoint. Times are monotonic.
+/// The state for comparing this node's checkpoint with its peers' by digests. Times are monotonic.
 #[derive(Default)]
 pub(super) struct Digests {
-    /// The processes that are not quiet, with the time of their last change.
+    /// The processes whose totals changed within `QUIET_MS`, with the time of the last change.
     busy: BTreeMap<ProcessId, u64>,
-    /// Digests of parts that were received and merged, but differ from the result, for example in a checkpoint that is
-    /// full.
+    /// Digests of received parts that still differ from this node's after the merge, for example because the checkpoint
+    /// is full. They are listed as unwanted, so that peers do not send these parts again.
     merged: VecDeque<u64>,
 }
 
@@ -33,7 +35,7 @@ impl Digests {
         self.busy.extend(changes.groups().map(|group| (group.process, now_ms)));
     }
 
-    /// Records that the parts of an answer are merged into `checkpoint`.
+    /// Records the digests of the parts that a peer has sent, after these parts were merged into `checkpoint`.
     pub(super) fn on_answer(&mut self, answer: Vec<u64>, checkpoint: &Checkpoint) {
         let own: BTreeSet<u64> = checkpoint.digests().into_values().collect();
         self.merged.extend(answer.into_iter().filter(|digest| !own.contains(digest)));

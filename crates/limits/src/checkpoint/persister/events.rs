@@ -29,7 +29,7 @@ pub trait PersisterHost: Send {
     fn rewrite(&mut self, checkpoint: &Checkpoint) -> bool;
 }
 
-/// A peer as the list of members shows it.
+/// A peer, with its state according to cluster membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PersisterPeer {
     pub node_id: String,
@@ -41,9 +41,9 @@ pub struct PersisterPeer {
 pub enum PeerPresence {
     /// It runs, and can be called.
     Connected,
-    /// It may run, and a connection may open soon.
+    /// The peer has no connection, but may be running and connect soon.
     Expected,
-    /// It runs, and is reached only through other peers. They relay calls, unless they run an older release.
+    /// The peer runs, but is reached only through other peers. These relay calls, unless they run an older release.
     Indirect,
     Dead,
     Left,
@@ -60,7 +60,7 @@ impl PeerPresence {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseReach {
     pub is_unreachable: bool,
-    /// Whether the node is one of the few that keep connections.
+    /// Whether the node is one of the few that keep connections to the database.
     pub is_near: bool,
 }
 
@@ -69,7 +69,7 @@ pub struct DatabaseReach {
 pub struct StartWait {
     pub timeout_ms: u64,
     pub has_mesh: bool,
-    /// Whether a seed is another node.
+    /// Whether the configured seed addresses include another node.
     pub has_seeds: bool,
 }
 
@@ -80,9 +80,9 @@ pub enum PersisterTask {
     Ask { node_id: String, incarnation: u64, question: BookQuestion },
     /// Add a row to the database.
     Store(Arc<Checkpoint>),
-    /// Get the greatest id of a row, or 0.
+    /// Query the greatest row id in the database, or 0 without rows, to detect changes.
     Probe,
-    /// Load all rows into `StoredCounts::read`. With `replaces`, also replace them with their merge.
+    /// Load all rows, and pass them to `StoredCounts::read`. With `replaces`, also replace them with one merged row.
     Read { rules: MergeRules, replaces: bool },
 }
 
@@ -90,9 +90,9 @@ pub enum PersisterTask {
 #[derive(Clone, Debug)]
 pub enum BookQuestion {
     Whole,
-    /// Those of the processes of its own node.
+    /// The totals that were counted by processes of the asked node.
     Own,
-    /// Those that the caller lacks.
+    /// The totals that the caller lacks, according to its digests.
     Beyond(BookDigests),
 }
 
@@ -120,7 +120,7 @@ pub enum PersisterInput {
 #[derive(Debug)]
 pub struct StoredCounts {
     pub book: Checkpoint,
-    /// The rows that `book` may replace.
+    /// Ids of the rows that may be deleted when `book` is stored in their place.
     pub ids: Vec<i64>,
     pub(super) last_id: i64,
     /// Number of bytes of all rows.

@@ -1,4 +1,5 @@
-//! What a process counts after its persister has saved for the last time.
+//! Collects the *late counts*: the hits that a draining process counts after its last save, which it passes to its
+//! successor in batches.
 
 use std::sync::Arc;
 
@@ -8,19 +9,20 @@ use crate::checkpoint::persister::replica::{CheckpointReplica, totals_of};
 use crate::checkpoint::{Checkpoint, CountingProcess, Total};
 use crate::counter::{AnyWindow, ChangeMarks, Counters};
 
-/// Collects what a process counts beyond its stored totals.
+/// Collects the hits that a process counts after its last save, as increments over its stored totals.
 pub struct LateCounts {
     pub(crate) counters: Arc<Counters>,
     pub(crate) me: CountingProcess,
     stored: Arc<Checkpoint>,
     marks: ChangeMarks,
-    /// The counts that earlier batches or the peers have, by key and window.
+    /// By key and window, how much of this process's count is already stored or passed to the successor.
     passed: HashMap<(u64, AnyWindow), u64>,
     /// Whether peers may have the shared counts of short windows.
     has_mesh: bool,
-    /// The result of `take_short_totals`, until it is added to `passed`. That is too slow for the pause of a restart.
+    /// The result of `take_short_totals`. It is moved into `passed` later, because that is too slow to do while
+    /// requests are paused for the restart.
     short_totals: Vec<Total>,
-    /// Whether no increments were taken since `short_totals`.
+    /// Whether `take_increments` has not been called since `take_short_totals`.
     are_totals_fresh: bool,
 }
 
@@ -62,8 +64,9 @@ impl LateCounts {
         &self.short_totals
     }
 
-    /// Returns by how much each total has grown since the last call. The first call after `take_short_totals` falls
-    /// into the pause of a restart, so it leaves the shared counters of short windows to the next call.
+    /// Returns by how much each total has grown since the last call. The first call after `take_short_totals` runs
+    /// while requests are paused for the restart. To be quick, it leaves the shared counters of short windows to the
+    /// next call.
     pub(crate) fn take_increments(&mut self, now_ms: u64) -> Vec<Total> {
         let skips_shared = std::mem::take(&mut self.are_totals_fresh);
         if !skips_shared {

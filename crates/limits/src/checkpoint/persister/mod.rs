@@ -1,11 +1,15 @@
 //! Keeps the counts of windows of an hour and longer beyond the end of a process: on the disk, in the database, and at
 //! the peers. All of them store a `Checkpoint`.
 //!
-//! They hold copies of the same growing totals, so every lost or late count is repaired in the same way: compare
-//! regularly (`peers`, `database`), and merge (`replica`).
+//! The disk, the database and the peers hold copies of the same grow-only totals. So every lost or late count is
+//! repaired in the same way: the copies are compared regularly (`peers`, `database`), and merged (`replica`).
 //!
 //! A state machine: the results of tasks and the time are inputs, and tasks are outputs. A request only sets a bit for its
 //! counter, and never waits.
+//!
+//! A starting node *opens* its proxy only when it has the counts of the database and its peers, or after a timeout.
+//! *Local* counts belong to limits with the policy `local`: they are not sent to peers, and a new process takes them
+//! over from its predecessor. *Book* is the released name of a checkpoint.
 
 mod database;
 mod digests;
@@ -43,16 +47,16 @@ pub use crate::checkpoint::persister::{
     PersisterPeer as KeeperPeer, PersisterStatus as KeeperStatus, PersisterTask as KeeperTask,
 };
 
-/// Interval in ms between two saves. A crash of all nodes loses the admissions of this time, and of the write.
+/// Interval in ms between two saves. If all nodes crash, the hits since the last completed save are lost.
 const SAVE_INTERVAL_MS: u64 = 2_000;
 /// Interval in ms at which a starting node checks whether it has its counts.
 const CHECK_INTERVAL_MS: u64 = 10;
 /// Maximum time in ms for which a node that has counts on its disk waits for those in the database.
 const DATABASE_WAIT_MAX_MS: u64 = 2_000;
-/// Time in ms for which counts that found no room are a problem.
+/// Time in ms for which `room_problem` is reported after counts were dropped because the tables were full.
 const LOSS_PROBLEM_MS: u64 = 600_000;
 
-/// The counts of long windows of one process, and their exchange with the other copies.
+/// The state machine that stores the counts of long windows, and exchanges them with the peers and the database.
 pub struct CountPersister {
     replica: CheckpointReplica,
     peers: PeerExchange,
@@ -60,21 +64,24 @@ pub struct CountPersister {
     phase: Phase,
     /// Whether no earlier process has stored counts on this disk.
     is_new_disk: bool,
-    /// Whether stored counts suggest that peers run.
+    /// Whether the stored counts mention a process of another node that may still run. The start then waits for peers.
     expects_peers: bool,
-    /// Local counts in the database, until a node with a new disk has chosen those that it continues.
+    /// The local counts read from the database by a node with a new disk. They are kept until the proxy opens, when the
+    /// node takes over those of its predecessor.
     inheritance: Option<Checkpoint>,
     policies: PolicyPeriods,
-    /// Whether the local counts were checked against `policies`.
+    /// Whether the local counts of periods that `policies` now limits only cluster-wide were converted to shared
+    /// counts.
     are_policies_applied: bool,
     /// The new totals that peers have sent since the last poll. They are merged together, because each merge reads the
     /// whole checkpoint.
     answers: Vec<Checkpoint>,
-    /// The digests of the answers that belong to a comparison.
+    /// The digests of the totals that peers have sent in answer to comparisons since the last poll.
     compared: Vec<u64>,
     /// Monotonic time in ms of the next save.
     save_due_ms: u64,
-    /// `Counters::losses` at the last save, and the monotonic time until which they are a problem.
+    /// `Counters::losses` at the last save, and the monotonic time in ms until which `room_problem` reports dropped
+    /// counts.
     losses: u64,
     is_full_until_ms: u64,
 }
@@ -134,7 +141,8 @@ impl CountPersister {
         }
     }
 
-    /// Begins the wait after which the proxy opens. Without `wait`, it opens at once.
+    /// Begins the startup wait for the counts of the peers and the database, after which the proxy opens. Without
+    /// `wait`, the proxy opens at once.
     pub fn await_counts(&mut self, wait: Option<StartWait>, now: Now) {
         let Some(wait) = wait else { return self.open(now) };
         self.phase = Phase::Waiting(now.mono_ms, wait);
@@ -151,7 +159,7 @@ impl CountPersister {
         }
     }
 
-    /// Whether the checkpoints of the peers that can be reached are merged.
+    /// Whether all reachable peers have sent their checkpoints, and these are merged. False without peers.
     pub fn has_peer_books(&self) -> bool {
         self.peers.have_answered() == Some(true) && self.answers.is_empty()
     }
@@ -189,7 +197,7 @@ impl CountPersister {
         }
     }
 
-    /// Reports the node's latest poll of the database. From the first call on, there is no `PersisterTask::Probe`.
+    /// Records the node's latest poll of the database. After the first call, polls replace `PersisterTask::Probe`.
     pub fn on_database_poll(&mut self, poll: DatabasePoll) {
         if let Some(database) = &mut self.database {
             database.on_polled(poll);
@@ -240,7 +248,8 @@ impl CountPersister {
         self.save_due_ms.min(check_ms).min(database_ms).min(self.peers.wake_ms())
     }
 
-    /// Whether a poll without an event before it cannot block, because the node has no counts.
+    /// Whether the node has no counts and nothing to write. `poll` then does not block, unless an input has preceded
+    /// it.
     pub fn is_idle(&self, now: Now) -> bool {
         self.inheritance.is_none() && self.replica.is_idle(now)
     }
@@ -315,8 +324,10 @@ impl CountPersister {
         }
     }
 
-    /// Saves for the last time, and returns the collector of all later counts. No count may leave the process otherwise
-    /// from now on. `has_mesh`: whether peers may have the shared counts of short windows. These then pass to the successor
+    /// Saves for the last time before a zero-downtime restart, and returns the collector of all later counts. From now
+    /// on, counts must leave the process only through that collector.
+    ///
+    /// `has_mesh`: whether peers may have the shared counts of short windows. If so, these counts pass to the successor
     /// as totals of this process (`LateCounts::take_totals`), and otherwise as increments.
     pub fn retire(&mut self, has_mesh: bool, now: Now) -> LateCounts {
         self.stop(now);
@@ -348,7 +359,8 @@ impl CountPersister {
         }
     }
 
-    /// Only now are the local counts continued, because the peers may know that they have become shared ones.
+    /// Ends the startup wait, and takes over the local counts of earlier processes. That must not happen sooner: the
+    /// peers' totals may show that these counts were converted to shared ones, which must not count twice.
     fn open(&mut self, now: Now) {
         self.phase = Phase::Open;
         self.replica.continue_local(now);

@@ -1,8 +1,9 @@
 //! Decides which peer is asked for which totals, and when.
 //!
-//! Each process of a peer is asked once for the totals of its own node, which nobody else has completely. The peers that
-//! have run longest also send all other totals, among them those of nodes that no longer exist. From then on, nodes
-//! compare digests in rounds.
+//! Each process of a peer is asked once for the totals of its own node, which no other node is sure to have completely.
+//! The peers that have run longest are *donors*: they are asked for all totals, including those of nodes that no longer
+//! exist. From then on, nodes compare digests in periodic *rounds* (`crate::pacing`). *Eager* rounds come sooner and
+//! include more peers.
 
 use std::collections::BTreeMap;
 
@@ -12,36 +13,39 @@ use tidegate_proto::call::CallError;
 use crate::checkpoint::persister::events::{BookQuestion, PeerPresence, PersisterPeer, PersisterTask};
 use crate::pacing::{CallLane, Rounds};
 
-/// A peer is asked for all totals unless this many older ones were.
+/// Number of donors: a peer is asked for all totals unless this many older peers have been asked for them.
 const DONORS: usize = 2;
-/// Nor is a process that started this many ms after this one, because it has received the totals of running peers.
+/// A peer that started at least this many ms after this process is not asked for all totals, because it got its own
+/// from peers that were already running.
 const DONOR_LATER_MAX_MS: u64 = 600_000;
-/// The pauses before a process that has sent no checkpoint is asked again. The first is short, because the proxy may
-/// wait.
+/// Backoff between attempts to get a peer's checkpoint. The first pause is short, because the proxy may be waiting to
+/// open.
 const BACKOFF: Backoff = Backoff::from_ms(50, 60_000);
-/// Number of times in a row that a process has to say that it lacks a topic. One of the first build of 0.2.0 says the same while it
-/// is overloaded.
+/// Number of consecutive `CallError::Unknown` answers after which a peer is taken not to support checkpoints. One is
+/// not enough, because the first build of 0.2.0 gives the same answer when it is overloaded.
 const UNKNOWN_MAX: u32 = 4;
 /// Time in ms after which a call whose result has not come is given up.
 const CALL_TIMEOUT_MS: u64 = 70_000;
-/// Numbers of eager rounds after a change of the members, and after new totals.
+/// Numbers of eager (faster and wider) rounds of comparison after the members have changed, and after new totals have
+/// arrived.
 const ROUNDS_AFTER_CHANGE: u32 = 5;
 const ROUNDS_AFTER_NEWS: u32 = 2;
 /// Interval in ms of eager rounds.
 const EAGER_INTERVAL_MS: u64 = 2_500;
-/// A round waits a millisecond for this many bytes that the last ones brought.
+/// Limits the bandwidth of comparisons: the next round is delayed by 1 ms for every this many bytes of answers.
 const BYTES_PER_MS: u64 = 100;
 
-/// The peers, and the questions to the latest process of each. Times are monotonic.
+/// The peers, and the state of the calls to the latest process of each. Times are monotonic.
 #[derive(Default)]
 pub(super) struct PeerExchange {
-    /// The oldest process first.
+    /// All peers, the oldest process first.
     pub list: Vec<PersisterPeer>,
     queries: BTreeMap<String, PeerQueries>,
     rounds: Rounds,
     /// Earliest time of the next round, after large answers.
     paused_until_ms: u64,
-    /// Whether a peer has offered parts that this node lacks, so that it compares even without counts.
+    /// Whether a peer has listed digests that this node lacks. This node then compares even if it has no counts of its
+    /// own.
     is_invited: bool,
 }
 
@@ -56,9 +60,10 @@ struct PeerQueries {
     is_donor: bool,
     /// Whether the process has sent its checkpoint, or never will.
     has_answered: bool,
-    /// Whether it was out of reach, and may have counted what its table no longer has.
+    /// Whether the peer has been unreachable since it answered. It is asked again on its return, because it may have
+    /// counted hits that its counter table has evicted since.
     was_away: bool,
-    /// Time of the last comparison, and whether that is the call under way.
+    /// Time at which the last comparison began, and whether the running call is a comparison.
     compared_ms: u64,
     is_comparing: bool,
 }
@@ -94,13 +99,15 @@ impl PeerExchange {
         }
     }
 
-    /// Plans eager rounds. `is_invited`: whether the reason is that a peer has more.
+    /// Makes the next rounds of comparison come sooner. `is_invited`: whether the reason is that a peer has totals that
+    /// this node lacks.
     pub(super) fn compare_soon(&mut self, is_invited: bool) {
         self.rounds.hurry(ROUNDS_AFTER_NEWS);
         self.is_invited |= is_invited;
     }
 
-    /// Adds the comparisons that are due. `question` is told whether the node is invited; without an answer, the round is skipped.
+    /// Adds the comparisons that are due to `tasks`. `question` receives `self.is_invited` and builds the request; if
+    /// it returns `None`, the round is skipped.
     pub(super) fn compare(
         &mut self,
         question: impl FnOnce(bool) -> Option<BookQuestion>,
@@ -119,7 +126,8 @@ impl PeerExchange {
         let is_invited = self.is_invited;
         self.is_invited &= self.rounds.is_eager();
         if self.list.iter().any(|peer| peer.presence == PeerPresence::Indirect) {
-            // Forwarded counts are lost whenever a route changes.
+            // Counts for an indirect peer are forwarded by other nodes, and get lost when the route changes. So keep
+            // comparing often.
             self.rounds.hurry(1);
         }
 
@@ -150,7 +158,8 @@ impl PeerExchange {
         self.rounds.due_ms(EAGER_INTERVAL_MS).max(self.paused_until_ms)
     }
 
-    /// Adds the questions that are due. `started_ms` is the incarnation of this process.
+    /// Adds to `tasks` the requests for peers' checkpoints that are due. `started_ms` is the incarnation of this
+    /// process.
     pub(super) fn ask(&mut self, started_ms: u64, now_ms: u64, tasks: &mut Vec<PersisterTask>) {
         for PersisterPeer { node_id, incarnation, .. } in self.list.iter().filter(is_reached) {
             if self.queries.get(node_id).and_then(PeerQueries::checkpoint_due_ms).is_none_or(|due_ms| due_ms > now_ms) {

@@ -1,5 +1,9 @@
 //! The checkpoint of this node: collects changed counts, writes them to the disk, and merges the totals of peers and of
 //! the database.
+//!
+//! A *sign of life* is a periodic record in the checkpoint that a process still runs. Without signs of life, a process
+//! is eventually *folded*: its totals are summed with those of other ended processes. *Local* totals belong to limits
+//! with the policy `local`, and *shared* totals to cluster-wide limits.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,14 +21,16 @@ use tidegate_counters::policies::PolicyPeriods;
 /// Time in ms that a process needs, after its start or a long pause, to receive the last totals of processes that have
 /// ended.
 const INFORMED_AFTER_MS: u64 = 600_000;
-/// Interval in ms at which the states of the peers are recorded. Shorter than the time for which a node that left is listed.
+/// Interval in ms at which the peers' membership states are recorded in the checkpoint. Shorter than the time for which
+/// the member list shows a node that has left, so that no departure is missed.
 const OBSERVE_INTERVAL_MS: u64 = 60_000;
 /// Pause in ms after a failed write to the disk.
 const DISK_RETRY_PAUSE_MS: u64 = 10_000;
-/// Number of counters for which the checkpoint has room, per counter of the table. A total takes a ninth of the memory.
+/// Capacity of the checkpoint in counters, as a multiple of the counter table's capacity. A total in the checkpoint
+/// takes a ninth of the memory of a counter in the table.
 const CHECKPOINT_PER_TABLE: usize = 3;
-/// Number of totals up to which the file is rewritten with each sign of life, so that it loses its expired windows. A
-/// larger one is rewritten when the checkpoint has shrunk to half.
+/// A checkpoint with at most this many totals has its file rewritten every `SIGN_OF_LIFE_MS`, which drops expired
+/// windows. A larger file is rewritten then only if the checkpoint has shrunk to half the file's totals.
 const SMALL_CHECKPOINT_LEN: usize = 16_384;
 /// Maximum number of checkpoints that wait for the database. At the bound, they are merged into one.
 const UNSENT_MAX: usize = 32;
@@ -54,17 +60,19 @@ pub(super) struct CheckpointReplica {
     pub unsent: Option<VecDeque<Arc<Checkpoint>>>,
     /// Whether this process has admitted a request in a long window.
     pub has_counted: bool,
-    /// Monotonic times in ms.
+    /// Monotonic times in ms: from when old processes may be folded, when the peers were last recorded, and when a
+    /// failed write is retried.
     informed_ms: u64,
     observed_ms: u64,
     disk_retry_ms: Option<u64>,
-    /// Cluster times in ms of the last sign of life, and of the last save.
+    /// Cluster times in ms at which this process last recorded that it runs, and at which it last saved.
     signed_ms: u64,
     saved_ms: u64,
 }
 
 impl LoadedCounts {
-    /// Creates the counters for the checkpoints of a file. The key in `options` is used if they have none.
+    /// Merges the checkpoints read from the file, and creates the counters with their hash key. If they have no key,
+    /// the one in `options` is used.
     pub fn new(checkpoints: Vec<Checkpoint>, options: CounterOptions, now_ms: u64) -> Self {
         let capacity = options.capacity.saturating_mul(CHECKPOINT_PER_TABLE);
         let checkpoint = Checkpoint::merge(&checkpoints, MergeRules { now_ms, capacity, is_informed: false });
@@ -146,13 +154,13 @@ impl CheckpointReplica {
         self.merge_unsent(2, now);
     }
 
-    /// Brings `checkpoint` up to date.
+    /// Adds the latest counts to `checkpoint`, and writes them to the disk.
     pub(super) fn complete(&mut self, now: Now) {
         self.collect(false, now);
         self.write(false, now);
     }
 
-    /// Returns the selected shared totals for a peer.
+    /// Encodes the selected totals for a peer. Local totals are never included.
     pub(super) fn excerpt(&self, is_selected: impl Fn(&TotalGroup) -> bool) -> Vec<u8> {
         self.checkpoint.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
     }
@@ -166,12 +174,14 @@ impl CheckpointReplica {
             self.adopt(key, now);
         }
 
-        // The lengths spare the comparison when a node starts without counts.
+        // A longer checkpoint is assumed to have new totals. That skips the comparison when a node starts without
+        // counts.
         let has_news = |checkpoint: &Checkpoint| {
             self.checkpoint.len() < checkpoint.len() || !checkpoint.shared_beyond(&self.checkpoint).is_empty()
         };
         if !checkpoints.iter().any(has_news) {
-            // A process is marked as folded only together with the totals that include it.
+            // Take over only the end times of processes. A process may be marked as folded only together with the
+            // folded totals that include its counts.
             let processes =
                 checkpoints.iter().flat_map(|checkpoint| checkpoint.processes.iter()).filter(|(id, process)| {
                     self.checkpoint.processes.find(*id).is_some_and(|known| known.ended_ms < process.ended_ms)
@@ -196,7 +206,8 @@ impl CheckpointReplica {
         has_changed
     }
 
-    /// Continues the local counts on the disk. What a process went on to count for the cluster is in its shared total.
+    /// Takes over the local counts that earlier processes left on the disk. Subtracts each process's shared total of
+    /// the same counter, which includes any local count that was converted to a shared one.
     pub(super) fn continue_local(&mut self, now: Now) {
         let me = self.me.id();
         let is_earlier = |total: &Total| total.counter.is_local && total.process != me;
@@ -207,16 +218,16 @@ impl CheckpointReplica {
                 |local, shared| local.process == shared.process,
                 now,
             );
-            // They are own counts from here on.
+            // This process now has these counts in its own totals, so drop the totals of the earlier processes.
             self.publish(self.checkpoint.select(|total| !is_earlier(total)), &Checkpoint::default(), now);
             self.collect(false, now);
             self.write(true, now);
         }
     }
 
-    /// Continues the local counts that the database has of this node's earlier processes. If there are none, the node
-    /// replaces another one, and continues the greatest counts of the nodes that are no members. Any shared total of the
-    /// counter may include them.
+    /// Takes over the local counts that the database has of this node's earlier processes. If there are none, this node
+    /// is assumed to replace another one, and takes the greatest counts of the nodes that are not running members. All
+    /// shared totals of a counter are subtracted, because any of them may include the local count.
     pub(super) fn inherit(&mut self, stored: &Checkpoint, peers: &[PersisterPeer], now: Now) {
         let is_member =
             |peer: &&PersisterPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
@@ -232,7 +243,8 @@ impl CheckpointReplica {
         self.restore_local(stored, is_inherited, |_, _| true, now);
     }
 
-    /// Turns the local counts of this process into shared ones, in the periods that only shared limits have.
+    /// Converts this process's local counts into shared ones, for the periods that the configuration now uses only in
+    /// cluster-wide limits.
     pub(super) fn share_local(&mut self, periods: &PolicyPeriods, now: Now) {
         self.complete(now);
         let me = self.me.id();
@@ -257,7 +269,7 @@ impl CheckpointReplica {
 
     /// Merges the checkpoints that wait for the database into one, if there are at least `len_min`.
     fn merge_unsent(&mut self, len_min: usize, now: Now) {
-        // These checkpoints are only a part of the counts, so they are no basis for folding.
+        // These checkpoints have only some of the totals, so the merge must not fold processes for their age.
         let rules = MergeRules { is_informed: false, ..self.rules(now) };
         if let Some(unsent) = self.unsent.as_mut().filter(|unsent| unsent.len() >= len_min) {
             *unsent = [Arc::new(Checkpoint::merge(unsent.iter().map(|checkpoint| &**checkpoint), rules))].into();
@@ -272,13 +284,14 @@ impl CheckpointReplica {
         }
     }
 
-    /// Whether the process was suspended for long, or its clock has jumped. Its peers then only appear to have been
-    /// silent.
+    /// Whether the process was suspended for long, or its clock has jumped. Its peers then seem to have been silent,
+    /// and must not be folded for that.
     fn has_paused(&self, now: Now) -> bool {
         now.cluster_ms.abs_diff(self.saved_ms) >= INFORMED_AFTER_MS
     }
 
-    /// Adds the selected local totals of a checkpoint to the counters, each less the shared totals that include it.
+    /// Adds the selected local totals of `checkpoint` to the counters. From each, it first subtracts the shared totals
+    /// for which `is_included(local, shared)` holds, so that no hit counts twice.
     fn restore_local(
         &self,
         checkpoint: &Checkpoint,
@@ -300,7 +313,8 @@ impl CheckpointReplica {
         }
     }
 
-    /// All processes record their signs of life at the same times, so that an idle database can sleep in between.
+    /// Whether this process is due to record that it still runs. All processes do so at multiples of `SIGN_OF_LIFE_MS`,
+    /// so that an idle database can sleep in between.
     fn is_sign_due(&self, now: Now) -> bool {
         now.cluster_ms / SIGN_OF_LIFE_MS != self.signed_ms / SIGN_OF_LIFE_MS
     }
@@ -346,8 +360,9 @@ impl CheckpointReplica {
         self.add(changes, now);
     }
 
-    /// Records the peers that have left, and with each sign of life those that run. A peer that was out of reach at the
-    /// last ones, as after a suspension, is recorded at once, because it could be folded before the next.
+    /// Records in the checkpoint which peers have left and, if `is_sign_due`, which are running. A running peer whose
+    /// last record is two intervals old, as after a suspension, is recorded without waiting, because it could otherwise
+    /// be folded as silent.
     fn observe(&mut self, peers: &[PersisterPeer], is_sign_due: bool, now: Now) {
         if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || self.checkpoint.is_empty() {
             return;
@@ -418,7 +433,8 @@ impl CheckpointReplica {
     }
 }
 
-/// Returns the totals of a counter of this process that a decision may need.
+/// Converts the reading of a counter into totals of `process`: that of the current window and, for a sliding period,
+/// that of the previous one. Counts of 0 are omitted.
 pub(super) fn totals_of(reading: &AnyReading, process: ProcessId) -> impl Iterator<Item = Total> {
     let previous = reading.previous.filter(|_| reading.window.period.is_sliding());
     let counts = previous.into_iter().chain([(reading.window, reading.own)]).filter(|(_, count)| *count > 0);
