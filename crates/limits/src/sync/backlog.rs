@@ -1,21 +1,23 @@
-//! The passes over the table by which a peer gets all cold totals of this process, after it may have missed some.
+//! Tracks the peers that must receive all totals of this process again, because they have just connected or missed a
+//! frame.
 //!
-//! A pass sends a part at a time, so that it fills neither the queue of a peer nor the byte budget. Short windows have a
-//! pass of their own, because a starting peer waits for them, while it gets those of long windows in checkpoints too.
+//! A *pass* walks the counter table and sends its totals in chunks, called *parts*, so that it exhausts neither a
+//! peer's queue nor the byte budget. Short windows have a pass of their own, because a starting peer waits for them.
+//! The totals of long windows also reach that peer in checkpoints.
 
 use std::collections::BTreeSet;
 
 use crate::counter::ScanCursor;
 
-/// Time in ms between two parts of a pass.
+/// Time in ms between two chunks of a pass over the counter table.
 pub const PART_INTERVAL_MS: u64 = 250;
 
-/// The two passes.
+/// The passes over the counter table that resend all totals: one for windows below an hour, and one for longer windows.
 #[derive(Debug, Default)]
 pub struct Backlog {
     pub short: TablePass,
     pub lasting: TablePass,
-    /// Earliest time of the next parts.
+    /// Earliest time at which the next chunk of each pass is sent.
     pub due_ms: u64,
 }
 
@@ -34,7 +36,7 @@ impl Backlog {
         self.lasting.waiting.insert(peer);
     }
 
-    /// Whether a peer lacks totals of short windows.
+    /// Whether a peer is still waiting for the end of a pass over the short windows.
     pub fn awaits(&self, peer: &String) -> bool {
         self.short.waiting.contains(peer) || self.short.peers.contains(peer)
     }
@@ -45,7 +47,8 @@ impl Backlog {
 }
 
 impl TablePass {
-    /// Removes the peers that are not connected. Begins a pass if none is under way, and returns whether it has.
+    /// Drops disconnected peers from the running pass. If no pass is running then, begins one for the waiting peers.
+    /// Returns whether a new pass has begun.
     pub fn begin(&mut self, is_connected: impl Fn(&String) -> bool) -> bool {
         self.peers.retain(&is_connected);
         if !self.peers.is_empty() {

@@ -9,7 +9,8 @@ use crate::counter::{AnyPeriod, AnyWindow, Period};
 
 /// Value of `Counts::complete_periods` with the bits of all six periods set.
 pub const ALL_PERIODS: u8 = 0x3f;
-/// Value of `SlotGroup::limit` in a group of claims. It stands for no period, so earlier releases drop the group.
+/// Value of `SlotGroup::limit` that marks a group of claims (counts plus waiting requests). It decodes to no valid
+/// period, so earlier releases ignore the group.
 pub const CLAIMS: u64 = 1 << 63;
 
 /// Slots of one frame, grouped by process, window and limit, so that the frame contains these only once per group.
@@ -23,12 +24,12 @@ pub struct SlotGroups {
 /// The process that counted (`None`: this one), the window, and the limit.
 type GroupKey = (Option<(String, u64)>, AnyWindow, u64);
 
-/// The frames in which the slots of a hot counter travel, unless they are urgent.
+/// The schedule on which the slots of a hot counter are sent when they are not urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// Rounds, and batches while a counter of this lane is contended.
+    /// For windows below 10 s: in each round, and also in frequent batches while a counter of this lane is contended.
     Brief,
-    /// Rounds.
+    /// For longer windows: only in rounds.
     Long,
 }
 
@@ -52,7 +53,8 @@ impl SlotGroups {
         self.counts.entry((source, window, limit)).or_default().push(slot);
     }
 
-    /// Adds the claim that belongs to a slot of this process.
+    /// Adds this process's claim for a counter: its count plus its waiting requests. The counter's slot must be in the
+    /// same frame.
     pub(super) fn add_claim(&mut self, key: u64, window: AnyWindow, claim: u64) {
         let slot = Slot { key, count: claim.min(COUNT_MAX), demand: 0, stopped: false };
         self.claims.entry(window.number).or_default().push(slot);
@@ -68,14 +70,14 @@ impl SlotGroups {
             SlotGroup { source, period, window: window.number, limit, slots }
         };
         let claims = |(window, slots)| SlotGroup { source: None, period: 0, window, limit: CLAIMS, slots };
-        // Claims come last, because they add to the slots.
+        // Claims come last, because the receiver attaches each claim to a slot that it has already merged.
         let groups = self.counts.into_iter().map(group).chain(self.claims.into_iter().map(claims));
         Counts { time_ms, complete_periods, groups: groups.collect() }
     }
 }
 
-/// Returns the time in ms within which a node of any release sends a change of a contended counter, by the class of its
-/// period: a fiftieth of the length of the calendar period, between 20 ms and 4 s.
+/// Returns the time in ms within which a node of any release sends a change of a contended counter. `class` is an index
+/// into `Period::ALL`. The result is a fiftieth of that period, but between 20 ms and 4 s.
 pub fn batch_interval_ms(class: usize) -> u64 {
     (Period::ALL[class].length_s() * 20).clamp(20, 4_000)
 }

@@ -1,7 +1,7 @@
 //! Token bucket for the bytes of counts that this node sends to its peers.
 
-/// Time in ms for which the node saves bytes after the budget was exceeded. A counter that no peer has hits for is then
-/// sent to at most two peers, which a hash of its key selects.
+/// Time in ms for which the node sends less after the budget was exceeded. A counter that no peer has hits for is then
+/// sent to at most two peers, selected by a hash of its key.
 const ECONOMY_MS: u64 = 10_000;
 
 /// Bytes that may still be sent. Refills continuously and holds at most the budget of one second.

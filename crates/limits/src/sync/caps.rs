@@ -1,4 +1,7 @@
-//! Upper bounds of this node's own count, for the times when the forecast alone cannot protect the limit.
+//! *Caps*: upper bounds on this node's own count, for the times when the forecast alone cannot protect the limit.
+//!
+//! `BurstCap` bounds a sudden burst in a window below 10 s. `Quota` divides the rest of a limit among the nodes after a
+//! refusal. It does so in *quota rounds* of about one round trip each.
 
 use std::collections::VecDeque;
 
@@ -8,13 +11,14 @@ use crate::sync::own_counts::OwnCounts;
 
 /// While at least this many quota rounds are left in a window, each round gives out only half of the remaining hits.
 const ROUNDS_FOR_HALVES: u64 = 10;
-/// Least demand of a node with a quota, in hits per ms. A request that waits may be too old for the measured rate.
+/// Minimum demand, in hits per ms, that a node assumes for itself when the rest of a limit is divided. The measured
+/// rate may have decayed to 0 while a request is still waiting.
 const DEMAND_MIN_PER_MS: f64 = 5e-4;
 /// Smallest burst, in hits, that a node admits in a window of a second if the limit allows it: a few clicks, or the
 /// requests of one page. With less, bursts of a single user would wait although no other node has traffic.
 const BURST_MIN: u64 = 10;
 
-/// Bounds a sudden burst in windows of a second, which could use up the limit before any peer learns of it.
+/// Bounds a sudden burst in windows below 10 s, which could use up the limit before any peer receives a report.
 ///
 /// Within `Conditions::delay_ms` the node admits at most one burst. Then it pauses, until the reports of its peers have
 /// arrived.
@@ -97,7 +101,8 @@ impl Quota {
         if now_ms < self.round_ms + conditions.round_interval_ms() {
             return self.admitted_max;
         }
-        // A surge within this round may have hit the peers too. Against their earlier demand, each would take nearly all.
+        // Use the lower of the current and the previous demand. A surge in this round may have reached the peers too,
+        // but their reports do not show it yet, so each node would take nearly all that is left.
         let own_demand = next.demand_per_ms.min(self.demand_per_ms).max(DEMAND_MIN_PER_MS);
         *self = next;
         // The forecast of an idle peer never quite reaches 0, and must not hold back the last hit.
@@ -122,7 +127,8 @@ impl Quota {
     }
 }
 
-/// Returns the burst that each node may admit in a short window without any report of its peers.
+/// Returns the burst that each node may admit in a window below 10 s before any report of its peers: the limit divided
+/// by the number of nodes, but at least `BURST_MIN` if the limit allows it.
 pub fn even_part(limit: u64, nodes: u64) -> u64 {
     (limit / nodes.max(1)).max(limit.min(BURST_MIN))
 }

@@ -1,10 +1,10 @@
 //! Serves the last requests of a client that stays within its limit.
 //!
-//! Near the limit, the forecast makes requests wait, possibly on several nodes. Each such node reports its *claim*: its
-//! count plus its waiting requests. If all claims together fit into the limit, every node keeps room for those of its
-//! peers, and admits its own requests when they have waited for one round trip. By then each peer has received the claim,
-//! and has reported what it admitted before. Of two claims that exclude each other, the later one therefore always meets
-//! the earlier one.
+//! Near the limit, the forecast makes requests wait, possibly on several nodes. Each of these nodes reports its
+//! *claim*: its count plus its waiting requests. If all claims together fit into the limit, every node reserves room
+//! for its peers' claims, and admits its own requests when they have waited for one round trip. By then each peer has
+//! received the claim, and has reported what it admitted before. So if two claims do not fit together, the node with
+//! the later claim sees the earlier one before it admits anything.
 //!
 //! If the claims do not fit, the client has exceeded its limit, and `caps::Quota` divides the rest.
 //!
@@ -26,8 +26,11 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// Returns the units for which this node keeps room. `waiting` is `None` unless this node has refused or delayed a
-    /// request. `room` is the limit minus the known counts, and `None` if some are missing.
+    /// Updates the state, and returns the units to reserve for the requests that wait at peers: `at_peers` if all
+    /// waiting requests fit into `room`, and else 0.
+    ///
+    /// `waiting` is `None` unless this node has refused or delayed a request. `room` is the limit minus the known
+    /// counts, and `None` if some counts are missing.
     pub(crate) fn update(
         &mut self,
         waiting: Option<u64>,
@@ -43,8 +46,8 @@ impl Claims {
         kept.unwrap_or(0)
     }
 
-    /// Whether requests that have waited for a round trip may pass. A request may be older than the first claim, if it
-    /// has waited since the previous window.
+    /// Whether requests that have waited for a round trip may be admitted: all claims fit, and this node's first claim
+    /// is a round trip old. The request's own age is not enough, because it may have waited since the previous window.
     pub(crate) fn clears_requests(&self, conditions: &Conditions) -> bool {
         self.fit && self.since_ms.is_some_and(|since_ms| conditions.now_ms >= since_ms + conditions.round_interval_ms())
     }
@@ -56,7 +59,8 @@ pub(crate) fn waiting_at_peers(slots: &[PeerSlot], window: AnyWindow, conditions
     slots.iter().filter(is_refusing).map(|slot| slot.claim.map(|_| slot.waiting_in(window.number))).sum()
 }
 
-/// Returns how many of the `waiting` requests of this node are admitted in a window that has ended with this `room`.
+/// Returns how many of this node's `waiting` requests are admitted in a window that has ended with `room` hits unused.
+/// If `room` is too small for these and the requests waiting `at_peers`, it is divided proportionally.
 pub(crate) fn overdue_part(waiting: u64, at_peers: u64, room: u64, conditions: &Conditions) -> u64 {
     let part = room as f64 * waiting as f64 / (waiting + at_peers) as f64;
     if waiting + at_peers <= room { waiting } else { conditions.round_by_chance(part) }

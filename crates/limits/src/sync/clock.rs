@@ -1,4 +1,5 @@
-//! Keeps the timers of `CounterSync` right when cluster time makes a step, and sets aside counts from other windows.
+//! Keeps the timers of `CounterSync` correct when cluster time *steps*, that is, jumps. Also buffers received counts of
+//! windows that are not current, which a step may make current.
 //!
 //! Timers are in cluster time, because forecasts compare them with the timestamps of peers and with windows. A step
 //! moves them all by the same amount, so they run like monotonic time.
@@ -10,9 +11,10 @@ use crate::sync::budget::SendBudget;
 use crate::sync::shared_counter::{Heat, SharedCounter};
 use crate::sync::{CLOCK_STEP_MIN_MS, CounterSync};
 
-/// Maximum number of frames that are set aside, 3 MB at most.
+/// Maximum number of buffered frames with counts of windows that are not current; 3 MB at most.
 const SET_ASIDE_MAX: usize = 64;
-/// Smallest step in ms before which cold counters may have missed a round, because their window was not the current one.
+/// After a clock step of at least this many ms, all cold counters reload the stored counts. They may have ignored
+/// counts that arrived for a window that was not current before the step.
 const LONG_STEP_MS: u64 = 1_000;
 
 impl CounterSync {
@@ -38,8 +40,8 @@ impl CounterSync {
         }
     }
 
-    /// Keeps a frame with counts of other windows. They may turn out to be the true ones: a node that starts with a wrong
-    /// clock receives the counts of its peers before it has measured their clocks.
+    /// Buffers a frame with counts of windows that are not current, to merge it again after a clock step. A node that
+    /// starts with a wrong clock receives its peers' counts before it has measured their clocks.
     pub(super) fn set_aside(&mut self, peer: &str, counts: &Counts) {
         if self.set_aside.len() == SET_ASIDE_MAX {
             self.set_aside.pop_front();
@@ -66,7 +68,8 @@ impl CounterSync {
         self.update_parameters();
     }
 
-    /// Replaces each hot counter by a new one with the same counts, because rates and caps contain times.
+    /// After a clock step, replaces each hot counter by a new one with the same counts, because its rates and caps hold
+    /// times from before the step.
     fn restart_forecasts(&mut self, by_ms: i64, now_ms: u64) {
         let mut kept = Vec::new();
         let mut future = Vec::new();
@@ -83,14 +86,15 @@ impl CounterSync {
                 .own
                 .skip_refused(self.counters.read_any(counter.handle, now_ms).map_or(0, |reading| reading.refused));
             move_times(counter.slots.iter_mut().map(|slot| &mut slot.at_ms), by_ms);
-            // Requests count in the next window if it has begun once, but in no later one.
+            // After a step back, requests keep counting in a window that has begun if it is the next one. A counter
+            // that is further ahead is dropped.
             let is_future = counter.window.number > Window::at(counter.window.period, now_ms / 1_000).next().number;
             if is_future { future.push(*key) } else { kept.push(*key) }
         }
         for key in future {
             self.remove_counter(key);
         }
-        // The checkpoint may have totals of the window in which the step ends.
+        // The checkpoint may have totals of the window that is current after the step.
         for key in &kept {
             self.restore_slots(*key, now_ms);
         }

@@ -18,12 +18,14 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    /// Time in ms between two quota rounds. Hits admitted in one round are known to every peer before the next starts.
+    /// Time in ms between two quota rounds, in which the nodes divide the rest of a limit (`caps::Quota`). Hits
+    /// admitted in one round reach every peer before the next starts.
     pub fn round_interval_ms(&self) -> u64 {
         round_interval_ms(self.delay_ms)
     }
 
-    /// Rounds a part of the limit up or down, so that the parts of many nodes add up to their sum on average.
+    /// Rounds `part` up or down at random, in proportion to its fraction, so that the rounded parts of many nodes have
+    /// the right sum on average.
     pub fn round_by_chance(&self, part: f64) -> u64 {
         part as u64 + u64::from(part.fract() > self.random)
     }

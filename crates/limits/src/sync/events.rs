@@ -37,7 +37,7 @@ pub enum SyncInput {
         peer: String,
         nodes: Vec<String>,
     },
-    /// This node is shutting down: it sends everything that peers do not know yet, however little it is.
+    /// This node is shutting down: it sends all unsent counts, including those that are normally too small to be sent.
     Drain,
 }
 

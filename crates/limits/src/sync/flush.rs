@@ -4,8 +4,8 @@
 //! - Urgent slots: a counter near its limit is sent at once. One datagram every few ms contains all urgent slots.
 //! - Batches: while a counter of a brief window is contended, the hot ones that were hit are sent every 20 ms. Batches
 //!   and rounds (`round`) use reliable streams.
-//! - Hubs: in a cluster of more than `ALL_PEERS_MAX` nodes, or after the byte budget was exceeded, these slots are
-//!   sent only to its two hubs and to peers that are known to count it as well. A hub that receives slots
+//! - Hubs: in a cluster of more than `ALL_PEERS_MAX` nodes, or after the byte budget was exceeded, the slot of a hot
+//!   counter is sent only to the key's two *hubs* and to peers that count the same key. A hub that receives slots
 //!   of several peers relays each slot to the other peers, which from then on send to each other directly. Slots are
 //!   not relayed as a sum, because hits would then be counted twice when the hubs of a key change.
 
@@ -21,11 +21,13 @@ use crate::sync::shared_counter::SharedCounter;
 use crate::sync::sources::{CountSources, FOLDED_NODE_ID, SourceIndex};
 use crate::sync::{ALL_PEERS_MAX, CounterSync, SyncOutput, URGENT_INTERVAL_MS};
 
-/// A counter of a short window that no peer shares is not sent while its count is below this part of an even share of the limit.
+/// A counter of a window below an hour is not sent while no peer counts it and its count is below this fraction of the
+/// limit divided by the number of nodes.
 const WITHHELD_FRACTION: f64 = 0.02;
-/// Hubs relay the slots of a counter when at least this part of its limit is used.
+/// A hub (a node that relays the slots of a key in a large cluster) does so only when at least this fraction of the
+/// limit is used.
 const RELAY_FRACTION: f64 = 0.1;
-/// Number of hubs per key.
+/// Number of hubs per key: the nodes that receive its slots and relay them when slots are not sent to all peers.
 const HUBS: usize = 2;
 /// Estimated size of a slot in bytes, with its part of the group header.
 const SLOT_LEN: u64 = 14;
@@ -62,20 +64,23 @@ impl CounterSync {
         if !peers.is_empty() && now_ms >= self.rounds.batch_due_ms() {
             self.flush_batch(&peers, now_ms, &mut outputs);
         }
-        // Also without connected peers, which receive all slots when they connect.
+        // The round also runs without connected peers. Nothing is lost, because a peer receives all slots when it
+        // connects.
         if now_ms >= self.round_due_ms() {
             self.round(&peers, now_ms, &mut outputs);
         }
         outputs
     }
 
-    /// Whether a batch or a round is planned for the peers. Rounds have all periods.
+    /// Whether a batch or a round is scheduled, and a peer is connected. `_period` is ignored, because a round covers
+    /// all periods.
     #[doc(hidden)]
     pub fn has_batch(&self, _period: usize) -> bool {
         self.rounds.batch_due_ms().min(self.round_due_ms()) < u64::MAX && self.sources.connected_count() > 0
     }
 
-    /// Whether slots go only to the hubs of their key, and to the peers that count it.
+    /// Whether a slot is sent only to the hubs of its key and to the peers that count that key, and not to all peers.
+    /// True in large clusters, and after the byte budget was exceeded.
     pub(super) fn is_sparse(&self, now_ms: u64) -> bool {
         self.node_count() > ALL_PEERS_MAX || self.budget.is_economizing(now_ms)
     }
@@ -164,7 +169,8 @@ impl CounterSync {
             if !counter.needs_batch() {
                 continue;
             }
-            // Peers that count the same key take a missing slot for an unchanged count, so they receive every change.
+            // A count is withheld only if no peer counts this key. A peer that does would take a missing slot to mean
+            // that the count has not changed.
             let has_peer_slots = !counter.slots.is_empty();
             let is_small = (counter.own.admitted as f64) < withheld_max(counter.window.period, counter.limit, nodes);
             if is_small && !has_peer_slots && !self.is_draining {
@@ -297,13 +303,13 @@ impl Batch {
     }
 }
 
-/// Returns the count below which a counter that no peer shares is not sent. The counts of long windows must outlast this
-/// node.
+/// Returns the count below which a counter that no peer counts is not sent. 0 for windows of an hour or longer, whose
+/// counts must survive the loss of this node.
 pub(super) fn withheld_max(period: AnyPeriod, limit: u64, nodes: u64) -> f64 {
     if period.is_lasting() { 0.0 } else { WITHHELD_FRACTION * limit as f64 / nodes as f64 }
 }
 
-/// Adds this process's slot of a hot counter, with its claim.
+/// Adds this process's slot of a hot counter to `groups`, and its claim (count plus waiting requests) if it has one.
 fn add_own_slot(key: u64, counter: &SharedCounter, groups: &mut SlotGroups) {
     let own = &counter.own;
     let slot = Slot { key, count: own.admitted, demand: demand::encode(own.rate.per_ms() * 1e3), stopped: own.stopped };

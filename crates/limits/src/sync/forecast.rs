@@ -4,9 +4,9 @@
 //! by more than `urgent_step`, so the absence of such a report bounds what it can have admitted. For a peer without a
 //! recent frame, its share of the limit is reserved instead. A safety margin covers the random fluctuation of hits.
 //!
-//! A silent peer may also be idle or dead, and a client below its limit must not pay for that. So unless the client has
-//! just reached its limit, nothing is reserved, and a node with refused or waiting hits ignores the peers that do not
-//! answer its report.
+//! A silent peer may also be idle or dead, and a client below its limit must not be refused for that. So unless the
+//! client has recently reached its limit, nothing is reserved for a silent peer, and a node with refused or waiting
+//! hits ignores the peers that do not answer its report.
 
 use smallvec::SmallVec;
 
@@ -20,13 +20,14 @@ use crate::sync::sources::{CountSource, CountSources};
 
 /// Time in ms in which the demand expected of a departed peer halves.
 const HALF_LIFE_MS: f64 = 30_000.0;
-/// Time in ms after its counts have reached the limit for which a client is expected to exceed it again. Longer than the
-/// time in which a connection is found to be lost.
+/// Time in ms for which a client that has reached its limit is expected to exceed it again. Longer than it takes to
+/// detect a lost connection.
 pub const OVERLOAD_MS: u64 = 10_000;
 /// Safety margin, in standard deviations of the unreported hits. Hits held back by it are given out in later quota
 /// rounds.
 const MARGIN: f64 = 2.5;
-/// Smaller safety margin near the end of a window, when no time is left for such rounds.
+/// Replaces `MARGIN` when fewer than two quota rounds are left in the window, so that held-back hits could not be given
+/// out any more.
 const MARGIN_AT_END: f64 = 1.0;
 /// Mean time in ms from a hit until its urgent report is sent: half of the interval of such reports.
 const SEND_DELAY_MS: u64 = 3;
@@ -43,7 +44,7 @@ pub struct Forecast {
     /// Demand of all peers, including those that refuse hits in this window: the rate expected at the start of the next
     /// one.
     pub next_rate_per_ms: f64,
-    /// The part of that demand which competes with this node for the rest of the window.
+    /// The demand, in hits per ms, of the peers that compete with this node for the rest of the current window.
     pub rival_per_ms: f64,
     /// Whether a peer has just reported refused or waiting hits.
     pub is_awaited: bool,
@@ -57,16 +58,17 @@ pub struct Forecast {
 
 /// A peer that reports regularly.
 struct ReportingPeer {
-    /// Its expected demand.
+    /// The peer's expected demand, in hits per ms.
     per_ms: f64,
-    /// Age of its last report.
+    /// Time in ms for which the peer's hits are not reported yet.
     age_ms: f64,
-    /// Time from one of its hits until an urgent report about it arrives.
+    /// Time in ms from a hit at the peer until an urgent report of it arrives here.
     delay_ms: f64,
 }
 
 impl Forecast {
-    /// `full_ms`: the last time at which the counts were at the limit.
+    /// Computes the forecast of one counter from its peers' slots. `full_ms` is the last time at which the counts were
+    /// at the limit.
     pub fn new(
         (window, limit, full_ms): (AnyWindow, u64, u64),
         own: &OwnCounts,
@@ -107,8 +109,8 @@ impl Forecast {
             let known_until_ms = slot.at_ms.max(window.start_s() * 1_000).max(watermark_ms);
             let age_ms = now_ms.saturating_sub(known_until_ms) as f64;
             if is_fresh {
-                // In a sliding window, hits that are refused too early are not made up for, so the estimate must not
-                // lean to the safe side.
+                // In a sliding window, a hit that is refused too early cannot be made up for later. So use this peer's
+                // actual delay, and not the longest one.
                 let delay_ms =
                     if window.period.is_sliding() { source.one_way_ms + SEND_DELAY_MS } else { conditions.delay_ms };
                 reporting.push(ReportingPeer { per_ms, age_ms, delay_ms: delay_ms as f64 });
@@ -129,8 +131,8 @@ impl Forecast {
     /// Returns how many hits a node may admit before it reports them at once instead of with the next batch: half of an
     /// even part of the hits that are `left`, at least 1. `peers`: number of peer processes with a slot.
     pub fn urgent_step(&self, left: f64, window: AnyWindow, peers: usize, delay_ms: u64) -> f64 {
-        // In a sliding window, peers that refuse hits admit some too. And it has no safety margin, so every hit is
-        // reported from one delay before the limit is reached.
+        // In a sliding window, peers that refuse hits still admit some, so all peers count. There is no safety margin
+        // either, so `left` is reduced by the peers' demand during one network delay.
         let (left, others) = match window.period.is_sliding() {
             true => (left - self.next_rate_per_ms * delay_ms as f64, peers as f64),
             false => (left, f64::from(self.active_sources)),
@@ -140,7 +142,7 @@ impl Forecast {
 
     /// Adds the unreported hits of peers that report regularly. `step`: see `urgent_step`.
     fn add_reporting(&mut self, reporting: &[ReportingPeer], step: f64, window: AnyWindow, conditions: &Conditions) {
-        // More hits than this would have caused an urgent report, which would have arrived after `delay_ms`.
+        // A peer with more unreported hits than this would have sent an urgent report, which arrives after `delay_ms`.
         let silent_max = step - 1.0;
         let mut variance = 0.0;
         for &ReportingPeer { per_ms, age_ms, delay_ms } in reporting {
@@ -152,7 +154,8 @@ impl Forecast {
             self.unreported += unreported;
             variance += unreported;
         }
-        // No margin in a sliding window: with the penalty, a hit that is refused too early uses up the limit as well.
+        // No margin in a sliding window: a refused hit may be counted as a penalty there, so refusing too early uses up
+        // the limit as well.
         if window.period.is_sliding() {
             return;
         }
@@ -163,8 +166,8 @@ impl Forecast {
     }
 }
 
-/// Returns the hits per ms that a peer process is expected to receive now: the reported demand, less what later reports
-/// and disconnections suggest.
+/// Returns the hits per ms that a peer process is expected to receive now. The reported demand decays for the time in
+/// which the peer has reported no new hits and, under `PartitionPolicy::Redistribute`, since the peer departed.
 fn expected_demand(slot: &PeerSlot, source: &CountSource, window: AnyWindow, conditions: &Conditions) -> f64 {
     if source.has_ended {
         return 0.0;
@@ -177,7 +180,7 @@ fn expected_demand(slot: &PeerSlot, source: &CountSource, window: AnyWindow, con
         (true, false) => AnyWindow { number: slot.window, ..window }.end_s() * 1_000,
         (false, _) => slot.at_ms,
     };
-    // The batches of a peer end soon after its last hit, so their absence counts too.
+    // A peer stops sending batches soon after its last hit, so a time without batches counts as idle too.
     let interval_ms = batch_interval_ms(window.period.class());
     let quiet_until_ms = watermark_ms.max(conditions.now_ms.saturating_sub(2 * interval_ms + conditions.delay_ms));
     let idle_ms = match window.period.is_sliding() {

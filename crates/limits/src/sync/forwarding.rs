@@ -1,23 +1,25 @@
 //! Forwards the counts of a node to the peers that have no link to it.
 //!
-//! Counts normally travel directly. A node without a link to another one requests its counts from the first hop of its route
-//! to that node. That peer does the same if it has no link either, so the counts of each node flow down a tree. A node passes
-//! on only what arrives from the source or from its own first hop (reverse path forwarding), so no frame circles.
+//! Counts normally travel directly. A node without a link to another node requests that node's counts from its
+//! *upstream*: the first hop of its route there. The upstream does the same if it has no link either, so the counts of
+//! each node flow down a tree. A node forwards only what arrives from the origin or from its own upstream (reverse path
+//! forwarding), so frames cannot loop.
 //!
-//! A slot is the number of hits that one process admitted for one counter in one window. Slots are forwarded unchanged and
-//! merge by maximum, so a slot that arrives on two paths still counts once.
+//! A slot is the number of hits that one process admitted for one counter in one window. Slots are forwarded unchanged
+//! and merge by maximum, so a slot that arrives on two paths still counts once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_proto::frame::{Counts, SlotGroup};
 
-/// Minimum time in ms between two transfers of all slots of a node. Each reads all counters, so peers must not be able to
-/// cause many.
+/// Minimum time in ms between two transfers of all slots of a node. Each reads all counters, so peers must not be able
+/// to cause many.
 const COMPLETE_INTERVAL_MS: u64 = 100;
-/// Maximum number of frames that wait for the next poll. At the bound, the receivers get all slots of the peer later.
+/// Maximum number of frames that wait to be forwarded at the next poll. Further frames are dropped, and their receivers
+/// later get all slots of the originating node.
 const WAITING_MAX: usize = 64;
 
-/// The peers that want the counts of others, and what has to be sent to them.
+/// The peers that have asked this node to forward other nodes' counts, and the frames that are due to them.
 #[derive(Debug, Default)]
 pub struct Forwarding {
     /// By receiver: the node ids whose counts it wants.
@@ -45,7 +47,8 @@ impl Forwarding {
         }
     }
 
-    /// Sets the peer that forwards the counts of each node. A new one may have sent slots that were not passed on yet.
+    /// Sets, for each node without a direct link, the peer that forwards its counts. If that peer changes, the node's
+    /// slots are all forwarded again, because slots that the new peer sent earlier were not passed on.
     pub fn set_upstreams(&mut self, upstreams: BTreeMap<String, String>) {
         let before = std::mem::replace(&mut self.upstreams, upstreams);
         for (node, _) in self.upstreams.iter().filter(|(node, peer)| before.get(*node) != Some(*peer)) {
@@ -65,7 +68,8 @@ impl Forwarding {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Removes and returns the id of a node whose slots are all due, with their receivers.
+    /// Takes one node whose slots must all be forwarded, and returns its id and the receivers. `None` if there is none,
+    /// or the last transfer was too recent.
     pub fn take_incomplete(&mut self, now_ms: u64) -> Option<(String, Vec<String>)> {
         if now_ms < self.complete_due_ms {
             return None;
@@ -115,7 +119,8 @@ impl Forwarding {
     }
 }
 
-/// Returns a group that names its process, which is the sender (`peer`, `incarnation`) unless it names another one.
+/// Returns a copy of `group` that names the process that counted it. A group without a source was counted by its sender
+/// (`peer`, `incarnation`).
 fn with_source(group: &SlotGroup, peer: &str, incarnation: u64) -> SlotGroup {
     let mut group = group.clone();
     group.source.get_or_insert_with(|| (peer.to_owned(), incarnation));

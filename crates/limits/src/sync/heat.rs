@@ -1,4 +1,6 @@
-//! Decides how much attention a counter needs.
+//! Decides whether a counter is cold, hot or contended, which determines how often it is read and sent.
+//!
+//! The *allowance* is the fraction of the remaining limit that one node may use before it must report at once.
 //!
 //! | the counter is | while | the counter sync reads it | its count is sent |
 //! |---|---|---|---|
@@ -17,18 +19,20 @@ use crate::sync::conditions::Conditions;
 use crate::sync::forecast::OVERLOAD_MS;
 use crate::sync::shared_counter::SharedCounter;
 
-/// Time in ms after the last reason to be hot at which a counter cools.
+/// Time in ms after the last reason to be hot at which a counter becomes cold again.
 const COOLING_MS: u64 = 10_000;
-/// Time in ms after its last hit or report for which a counter may be contended.
+/// Time in ms after its last hit or received report at which a counter stops being contended.
 const CONTENDED_MS: u64 = 3_000;
-/// Time in ms, and number of network delays, within which nodes that compete could use up the limit.
+/// A counter is contended if the demand of all nodes could use up its limit within `CONTEST_MS` plus `CONTEST_DELAYS`
+/// network delays.
 const CONTEST_MS: u64 = 3_000;
 const CONTEST_DELAYS: u64 = 8;
-/// Factor by which a demand may grow before the counter sync notices.
+/// Safety factor on measured demand, which may have grown since the counter sync last read it.
 const DEMAND_MARGIN: f64 = 2.0;
 
 impl SharedCounter {
-    /// Whether each hit has to be read and reported without delay.
+    /// Whether the counter is contended, so that each hit has to be read and reported without delay. It is while
+    /// requests are refused, nodes compete for the rest of the limit, or a share is reserved for a silent peer.
     pub fn is_contended(&self, conditions: &Conditions) -> bool {
         let now_ms = conditions.now_ms;
         let is_refusing = self.own.stopped || self.forecast.is_awaited || now_ms <= self.full_ms + OVERLOAD_MS;
@@ -36,15 +40,15 @@ impl SharedCounter {
         self.forecast.is_reserving || is_in_use && (is_refusing || self.is_contested(conditions))
     }
 
-    /// Whether the counter needs no state beside its entry in the table.
+    /// Whether the counter may become cold, because it has had no reason to be hot for long enough.
     pub fn may_cool(&self, now_ms: u64) -> bool {
         let period = self.window.period;
-        // The slots of a brief window exist only here.
+        // For windows below 10 s, only the hot counter stores the peers' slots. Keep it for at least two windows.
         let cooling_ms = if period.is_brief() { COOLING_MS.max(2_000 * period.length_s()) } else { COOLING_MS };
         now_ms > self.heat.needed_ms + cooling_ms && now_ms >= self.share_due_ms
     }
 
-    /// Whether peers have a demand, and the demand of all nodes may soon use up the limit.
+    /// Whether peers receive hits for this counter, and all nodes together may soon use up the limit.
     fn is_contested(&self, conditions: &Conditions) -> bool {
         let peers_per_ms = self.forecast.next_rate_per_ms;
         let per_ms = DEMAND_MARGIN * (self.own.rate.per_ms() + peers_per_ms);
@@ -56,10 +60,10 @@ impl SharedCounter {
     }
 }
 
-/// Whether the slot of a peer is a reason for its counter to be hot here: the peer refuses hits, or those of a second
-/// come near its allowance. `divisor` is the `room` of the limit divided by the allowance.
+/// Whether a peer's slot is a reason to make its counter hot on this node: the peer refuses hits, or one second of its
+/// demand comes near its allowance, which is `room / divisor`.
 pub fn is_heavy(slot: &Slot, period: AnyPeriod, room: u64, divisor: u64) -> bool {
-    // No round has the count of a brief window, so all of it is news.
+    // Cold counters of windows below 10 s are never sent, so the whole count is new to this node.
     let count = if period.is_brief() { slot.count } else { 0 };
     let hits = count as f64 + DEMAND_MARGIN * demand::decode(slot.demand);
     slot.stopped || hits * divisor as f64 >= room as f64

@@ -1,8 +1,9 @@
 //! Finds the *home* of a client: the one node at which it sends its bursts.
 //!
-//! A window of a few seconds can be used up before any report arrives, so a node normally admits only an even part of the
-//! limit at once (`caps::BurstCap`). The home admits the whole limit instead, and its peers, the *guests*, admit only a few
-//! requests before they ask. If the client bursts everywhere, it so gets little more than its limit, and loses its home.
+//! A window of a few seconds can be used up before any report arrives, so a node normally admits only an even part of
+//! the limit at once (`caps::BurstCap`). The home may admit the whole limit instead. Its peers, the *guests*, admit
+//! only a few requests before they wait for reports. A client that then bursts at all nodes gets little more than its
+//! limit, and loses its home.
 //!
 //! No message is needed. Each node draws the same conclusion from the counts that it receives anyway.
 
@@ -11,7 +12,8 @@ use crate::sync::caps::even_part;
 use crate::sync::conditions::Conditions;
 use crate::sync::sources::SourceIndex;
 
-/// Time in ms after its last burst for which a client keeps its home. A job that runs every two minutes keeps it.
+/// Time in ms after a client's last burst for which the node that received it stays the client's home. Long enough for
+/// a job that runs every two minutes.
 const HOME_MS: u64 = 130_000;
 
 /// A process that counts requests.
@@ -21,7 +23,8 @@ pub(crate) enum Counting {
     Peer(SourceIndex),
 }
 
-/// The role of this node for one client.
+/// Whether this node is a client's home (the only node at which the client bursts), a guest (a peer is the home), or
+/// neither.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Role {
     /// The client has no home.
@@ -31,7 +34,7 @@ pub(crate) enum Role {
     Guest,
 }
 
-/// What one node knows about the home of a client.
+/// The home of one client, as this node infers it from the counts; `None` if the client has none.
 #[derive(Debug, Default)]
 pub(crate) struct Home(Option<Residence>);
 
@@ -47,7 +50,8 @@ impl Home {
         self.0.is_some()
     }
 
-    /// `counts` has the greater count of each process in the current and the previous window.
+    /// Updates the client's home, and returns this node's role. `counts` has, for each process, the greater of its
+    /// counts in the current and the previous window.
     pub(crate) fn update(
         &mut self,
         counts: impl Iterator<Item = (Counting, u64)>,
@@ -73,7 +77,8 @@ impl Home {
 
         match self.0 {
             Some(Residence { process: Counting::Peer(_), .. }) => Role::Guest,
-            // A peer that is busy too has answered the report of the first burst by now.
+            // Become the home only a round trip after the first burst. By then, any peer that is busy too has reported
+            // it.
             Some(home) if now_ms >= home.first_burst_ms + conditions.round_interval_ms() => Role::Home,
             _ => Role::Equal,
         }

@@ -13,7 +13,8 @@ const ACTIVE_MS: u64 = 200;
 const DRAIN_MAX: usize = 65_536;
 
 impl CounterSync {
-    /// Reads the watched counters that were hit since the last scan, and updates all active ones.
+    /// Reads the watched counters (those whose hits wake the counter sync) that were hit since the last scan, and
+    /// updates the forecasts of all active and outdated counters.
     pub(super) fn scan(&mut self, now_ms: u64) {
         self.last_scan_ms = now_ms;
         let mut changed = std::mem::take(&mut self.changed);
@@ -42,7 +43,8 @@ impl CounterSync {
         self.update_counters(keys, now_ms);
     }
 
-    /// Makes the counter hot about which a peer has reported. `None`: there are too many hot ones, or the table is full.
+    /// Makes a counter hot because of a peer's report, and creates it in the table if needed. `None` if there are too
+    /// many hot counters, or the table is full.
     pub(super) fn heat_for_peer(&mut self, key: u64, window: AnyWindow, limit: u64, now_ms: u64) -> Option<()> {
         if !self.shared.contains_key(&key) {
             self.has_room_to_heat().then_some(())?;
@@ -134,8 +136,8 @@ impl CounterSync {
 
             let unread = counts.own - noted;
             if is_watched {
-                // The hits may have come just now. One alone shows no rate, and many more than the allowance were
-                // counted under another policy.
+                // Treat the unread hits as a burst that has just arrived. Subtract one, because a single hit shows no
+                // rate. Cap them at about twice the allowance: any more were counted under another policy.
                 let burst = unread.saturating_sub(1).min(2 * limit / self.allowance_divisor().max(1) + 1);
                 counter.own.rate.observe(burst, 1, window.period);
             } else {
@@ -150,13 +152,15 @@ impl CounterSync {
         self.restore_slots(counts.key, now_ms);
     }
 
-    /// `None`: the counter is not hot, or its entry was evicted.
+    /// Reads a hot counter, updates its forecast, publishes the result to the request path, and schedules its report.
+    /// `None` if the counter is not hot, or its table entry was evicted.
     fn update_counter(&mut self, key: u64, now_ms: u64) -> Option<()> {
         let conditions = self.conditions(now_ms);
         let counter = self.shared.get(&key)?;
         let current = Window::at(counter.window.period, now_ms / 1_000);
         if counter.restored_window != current.number {
-            // A peer whose time was ahead may have counted in the window before it began here.
+            // A new window has begun. Load its stored totals, because a peer whose clock is ahead may already have
+            // counted in it.
             self.restore_slots(key, now_ms);
         }
 

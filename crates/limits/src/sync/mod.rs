@@ -7,11 +7,12 @@
 //! 1. Every process has one slot per counter and window: the number of hits it admitted there. Slots are absolute
 //!    counts that merge by maximum, so lost, repeated and reordered frames do no harm, and nothing is acknowledged.
 //! 2. Most counters are cold: they have no state here, and a round sends their changed slots (`heat`, `round`).
-//! 3. The slot of a hot counter is sent at once when the limit is near, and else with the next batch or round (`flush`).
+//! 3. The slot of a hot counter is sent at once when the limit is near, and else with the next batch or round
+//!    (`flush`).
 //! 4. Between two reports of a peer, its count is extrapolated from its demand (`forecast`).
 //! 5. The room that a sliding window gains over time is divided among the nodes that refuse hits (`pace`).
-//! 6. A request that only the forecast refuses waits. It passes after a round trip if the limit has room for all waiting
-//!    requests (`claims`), and otherwise gets a part of the rest (`caps`).
+//! 6. A request that only the forecast refuses waits. It passes after a round trip if the limit has room for all
+//!    waiting requests (`claims`), and otherwise gets a part of the rest (`caps`).
 //! 7. In short windows, a client that bursts at one node only is admitted there without a wait (`home`).
 //! 8. A client that was refused on several nodes, and waits for the next window, is admitted there only after
 //!    the nodes have asked each other (`returning`).
@@ -21,6 +22,19 @@
 //!
 //! The hot counters and the received totals have bounds that follow from the size of the table. A counter that finds no
 //! room among the hot ones stays cold.
+//!
+//! # Terms
+//!
+//! - A *hit* is a request on a counter. *Demand* is the rate of hits, admitted or refused. *Room* is the limit minus
+//!   the known counts.
+//! - A *source* is another process whose slots this node has.
+//! - The *allowance* is the fraction of a counter's room that a node may use before it must report at once.
+//! - A counter is *cold* while all nodes stay within their allowances. Otherwise it is *hot*, and has a forecast. A hot
+//!   counter is *contended* while requests are refused, or nodes compete for its room.
+//! - A *round* sends all changed slots, every 1 to 3 s. *Batches* send slots of hot counters between rounds. An
+//!   *urgent* slot is sent at once, by datagram.
+//! - A *claim* is a node's count plus its waiting requests. A *cap* is an upper bound on a node's own count.
+//! - A window is *brief* below 10 s, *short* below an hour, and *long* or *lasting* from an hour on.
 
 mod backlog;
 mod batch;
@@ -90,28 +104,30 @@ pub use crate::sync::{
 pub const SHARED_COUNTERS_MAX: usize = 65_536;
 /// One in this many counters of the table may be hot. A hot one takes about a kilobyte.
 const COUNTERS_PER_HOT: usize = 16;
-/// Number of received totals that have room, per counter of the table.
+/// Capacity for totals received from peers, as a multiple of the counter table's capacity.
 const RECEIVED_PER_COUNTER: usize = 2;
-/// Number of hot counters, and of received totals, that have room however small the table is.
+/// Minimum capacity for hot counters, and for received totals, however small the counter table is.
 const ROOM_MIN: usize = 1_024;
-/// The allowances of all nodes together are the room of a limit divided by this number.
+/// All nodes together may use 1/`ALLOWANCES_DIVISOR` of what is left of a limit before one of them must report at once.
+/// Each node's equal part of that is its allowance.
 const ALLOWANCES_DIVISOR: u64 = 2;
-/// The same in a cluster in which hot counters do not go to all peers, so that a cold one may not learn of them.
+/// Replaces `ALLOWANCES_DIVISOR` in clusters of more than `ALL_PEERS_MAX` nodes. There, a hot counter is not sent to
+/// all peers, so a node may not notice that others are using up the limit.
 const SPARSE_ALLOWANCES_DIVISOR: u64 = 50;
 /// Largest cluster, in nodes, in which every hot counter is sent to all peers.
 const ALL_PEERS_MAX: u64 = 64;
-/// Smallest change of cluster time against monotonic time, in ms, that counts as a step.
+/// Smallest change of cluster time against monotonic time, in ms, that is treated as a jump of the clock.
 pub const CLOCK_STEP_MIN_MS: u64 = 100;
 /// Minimum time in ms between two urgent datagrams, and between two scans of active counters.
 const URGENT_INTERVAL_MS: u64 = 5;
-/// Time in ms between two updates of contended counters that are not active.
+/// Time in ms between two updates of contended counters that have had no recent hit.
 const SWEEP_INTERVAL_MS: u64 = 100;
-/// Number of peer slots of a counter above which a received frame updates its forecast only if the last update was
-/// `URGENT_INTERVAL_MS` ago. Otherwise the next scan updates it. The cost of an update grows with the number of slots,
-/// and so does the number of frames.
+/// If a counter has more peer slots than this, a received frame updates its forecast at most every
+/// `URGENT_INTERVAL_MS`, and otherwise leaves that to the next scan. Both the cost of an update and the number of
+/// frames grow with the number of slots.
 const SLOTS_UPDATED_AT_ONCE: usize = 64;
-/// Time in ms after the start in which a process admits only a share of the limit in windows that began before the
-/// start: it does not know yet what was admitted in them. Complete counts of a peer end this time early.
+/// Time in ms after its start for which a process admits only its share of a limit, in windows that began before the
+/// start, because it lacks their earlier counts. The time ends early when a peer's complete counts arrive.
 const GUARD_MS: u64 = 1_000;
 /// Maximum age in ms of received counts, in addition to a round trip. If the timestamp of a frame is older, the counts
 /// are treated as if they had this age, because the sender's clock may be wrong.
@@ -142,8 +158,8 @@ struct FullScan {
     repeat: bool,
 }
 
-/// Exchange of counts between this process and its peers. All times are cluster time in Unix ms; `clock` moves them
-/// when it makes a step.
+/// The state machine that exchanges counts between this process and its peers. All times are cluster time in Unix ms;
+/// `clock` shifts them when cluster time jumps.
 pub struct CounterSync {
     me: SyncIdentity,
     /// The id of this process in checkpoints.
@@ -153,11 +169,11 @@ pub struct CounterSync {
     sources: CountSources,
     /// The hot counters by key.
     shared: HashMap<u64, SharedCounter, FixedState>,
-    /// Keys of the hot counters that are contended.
+    /// Keys of the hot counters that are contended: requests are refused, or nodes compete for the rest of the limit.
     contended: BTreeSet<u64>,
-    /// Keys of those that are updated with every scan, because they were just hit.
+    /// Keys of the hot counters that were just hit, and are therefore updated with every scan.
     active: BTreeSet<u64>,
-    /// Keys of the hot counters whose forecast lacks received slots.
+    /// Keys of the hot counters that have received slots since their forecast was last updated.
     outdated: BTreeSet<u64>,
     /// By `Lane`: hot counters with something to send.
     pending: [PendingKeys; 2],
@@ -170,19 +186,22 @@ pub struct CounterSync {
     resync: Backlog,
     /// Requests of this process for the slots of processes that no longer run.
     slot_requests: SlotRequests,
-    /// Such requests received from peers.
+    /// Peers' requests for the slots of processes that no longer run.
     slot_replies: SlotReplies,
     forwarding: Forwarding,
-    /// The stored counts of long windows, and whether this process has local ones there.
+    /// The latest checkpoint, which has the stored counts of long windows.
     book: Option<Arc<Checkpoint>>,
+    /// Whether the checkpoint has counts of this process under the policy `local`.
     has_local_counts: bool,
     /// The processes of the slots that `take_received` will return.
     received_from: ProcessTable,
     /// Whether this node is shutting down.
     is_draining: bool,
-    /// Whether the next round has to begin at once, and send all that peers lack.
+    /// Whether the last round before the shutdown is due. It begins at once, and includes the counts that were too
+    /// small to be sent before.
     is_last_round_due: bool,
-    /// Whether a successor gets the totals of this process, so that the peers need not get those that were withheld.
+    /// Whether a successor process takes over this process's totals. The last round then skips the counts that were too
+    /// small to be sent.
     has_successor: bool,
     /// Until this time, the process admits only a share of the limit in windows that began before its start.
     guard_until_ms: u64,
@@ -192,7 +211,8 @@ pub struct CounterSync {
     relays_until_ms: u64,
     /// Cluster time minus monotonic time at the last `set_clock`.
     origin_ms: Option<u64>,
-    /// The latest frames with counts of other windows, each with its sender.
+    /// The latest frames with counts of windows that are not current here, each with its sender. They are merged again
+    /// if this node's clock jumps.
     set_aside: VecDeque<(String, Counts)>,
     budget: SendBudget,
     /// Position of the search for expired counters.
@@ -353,7 +373,8 @@ impl CounterSync {
         self.sources.member_count() as u64 + 1
     }
 
-    /// Returns the room of a limit divided by the allowance of this node; 0 if it has no peers.
+    /// Returns the number by which the rest of a limit is divided to get this node's allowance: the hits that it may
+    /// admit before it must report at once. 0 without peers.
     fn allowance_divisor(&self) -> u64 {
         match self.node_count() {
             1 => 0,
@@ -362,8 +383,9 @@ impl CounterSync {
         }
     }
 
-    /// Time in ms until every peer knows a hit: the longest network delay, the interval of urgent datagrams, and as
-    /// much again for processing. To a peer without a connection, counts travel through another peer.
+    /// Returns the time in ms until every peer has received the count of a hit: the longest network delay, plus the
+    /// interval of urgent datagrams, plus the same interval for processing. While a peer is disconnected, counts take
+    /// two hops.
     fn delay_ms(&self) -> u64 {
         let connections = if self.sources.disconnected_count() > 0 { 2 } else { 1 };
         connections * (self.sources.one_way_max_ms() + URGENT_INTERVAL_MS) + URGENT_INTERVAL_MS
@@ -377,7 +399,8 @@ impl CounterSync {
         (self.random >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Passes the number of nodes, the guard time, the allowance and the round trip to the request path.
+    /// Passes the number of nodes, the end of the startup guard (`GUARD_MS`), the allowance divisor and the round-trip
+    /// time to the request path.
     fn update_parameters(&self) {
         let nodes = u32::try_from(self.node_count()).unwrap_or(u32::MAX);
         self.counters.set_peers(nodes, self.guard_until_ms, self.started_ms);

@@ -64,8 +64,8 @@ impl OwnCounts {
         self.stopped = false;
     }
 
-    /// Adds `hits` to the demand. Calls within the same millisecond are measured together. `are_new`: whether the hits
-    /// have woken the counter sync, so that they cannot be much older than `now_ms`.
+    /// Adds `hits` to the measured demand. Calls within the same millisecond are measured together. `are_new`: whether
+    /// the hits have just arrived, as opposed to at any time since the last call.
     pub fn measure(&mut self, hits: u64, are_new: bool, period: AnyPeriod, now_ms: u64) {
         self.unmeasured += hits;
         let elapsed_ms = now_ms.saturating_sub(self.measured_ms);

@@ -8,21 +8,23 @@
 use crate::sync::conditions::Conditions;
 use crate::sync::own_counts::OwnCounts;
 
-/// Time in ms after its last refusal for which a node uses the bucket.
+/// Time in ms after its last refusal for which a node admits from the token bucket in a sliding window.
 pub const PACED_MS: u64 = 2_000;
-/// The bucket is not used if peers receive fewer hits than this within one round; they seldom compete for room then.
+/// The token bucket is not used if the peers together receive fewer hits than this per round trip, because they then
+/// seldom compete for room.
 const PEER_HITS_MIN: f64 = 0.5;
-/// Number of rounds over which a correction is spread, so that it is not repeated while its reports are under way.
+/// Number of round trips over which the bucket makes up for unused or overdrawn room. More than one, so that the nodes
+/// do not repeat a correction whose reports are still under way.
 const CORRECTION_ROUNDS: f64 = 2.0;
-/// Number of tokens that the bucket holds in addition to those of one round.
+/// Capacity of the token bucket beyond the tokens that it gains in one round trip.
 const DEPTH_MIN: f64 = 2.0;
 
 /// The room of a sliding window, in hits.
 #[derive(Clone, Copy, Debug)]
 pub struct WindowRoom {
-    /// By the reported counts and the forecast; negative after an overshoot.
+    /// Hits left now, according to the reported counts and the forecast; negative after an overshoot.
     pub now: f64,
-    /// Rate at which room is gained.
+    /// Hits per ms that become free as the previous window fades out.
     pub per_ms: f64,
 }
 
@@ -57,7 +59,8 @@ impl Pace {
             *self = Pace { admitted_max: admitted + conditions.random, updated_ms: conditions.now_ms };
         }
         let share = own.rate.per_ms() / (own.rate.per_ms() + peer_demand);
-        // The forecast omits peers that refuse hits. Their reports take half of the longest delay on average.
+        // The forecast omits peers that refuse hits, so estimate what they have admitted but not yet reported. Their
+        // reports take half of the longest delay on average.
         let unreported = (1.0 - share) * room.per_ms * conditions.delay_ms as f64 / 2.0;
         let per_ms = share * (room.per_ms + (room.now - unreported) / (CORRECTION_ROUNDS * round_ms)).max(0.0);
         let filled = self.admitted_max + per_ms * conditions.now_ms.saturating_sub(self.updated_ms) as f64;
@@ -66,7 +69,7 @@ impl Pace {
         Some(self.admitted_max as u64)
     }
 
-    /// Keeps the tokens when the own count, which was `admitted`, starts from 0 again.
+    /// Keeps the bucket's tokens at the start of a new window, when the own count drops from `admitted` to 0.
     pub fn end_window(&mut self, admitted: u64) {
         self.admitted_max -= admitted as f64;
     }

@@ -1,30 +1,34 @@
 //! Decides when the counter sync sends its rounds, and the batches between them. Times are cluster time in ms.
+//!
+//! A *round* sends all changed counts to all peers, every 1 to 3 s. *Batches* send the counts of hot counters every 20
+//! ms, while a counter with a window below 10 s is contended.
 
 use crate::sync::batch::{Lane, batch_interval_ms};
 
 /// Shortest and longest time in ms between two rounds. With the longest, a count still reaches the peers within 5 s.
 const INTERVAL_MIN_MS: u64 = 1_000;
 const INTERVAL_MAX_MS: u64 = 3_000;
-/// Number of frames per second that rounds send, as far as the longest interval permits. A frame costs each side about
-/// as much CPU time as one request.
+/// Target rate of the frames that rounds send, per second. With more peers, rounds are further apart, up to
+/// `INTERVAL_MAX_MS`. A frame costs each side about as much CPU time as one request.
 const FRAMES_PER_S: u64 = 4;
-/// Time in ms after the full second at which rounds begin. All nodes send together, so that a receiver wakes less often.
-/// Not at the full second, when windows of a second have no count yet.
+/// Time in ms after the full second at which rounds begin. All nodes send together, so that a receiver wakes less
+/// often. Not at the full second, when windows of a second have no count yet.
 const PHASE_MS: u64 = 500;
-/// Time in ms after the last hit of a hot counter for which rounds are sent even if they are empty. They show the peers
-/// that its demand has ended.
+/// Time in ms after the last hit of a hot counter for which rounds are sent even if they are empty. An empty round
+/// shows the peers that the hits have stopped.
 const TRAILING_MS: u64 = 4_000;
-/// The same for batches, after the last hit of a contended counter.
+/// Time in ms after the last hit of a contended counter for which batches are sent even if they are empty.
 const BATCHES_TRAILING_MS: u64 = 1_060;
 
 #[derive(Debug, Default)]
 pub struct RoundPacer {
     /// Time of the last round.
     pub last_ms: u64,
-    /// Whether it found a changed counter, so that the next one is planned without a look at the table.
+    /// Whether the last round found a changed counter. If so, the next round is scheduled without checking the table.
     pub had_changes: bool,
-    /// Until these times, rounds are sent even if they are empty, and at the shortest interval.
+    /// Until this time, rounds are sent even if they are empty.
     trailing_until_ms: u64,
+    /// Until this time, rounds are sent at the shortest interval.
     hurried_until_ms: u64,
     /// Earliest time of the next batch, and the time until which batches are sent.
     batch_due_ms: u64,

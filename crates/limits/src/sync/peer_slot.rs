@@ -17,9 +17,9 @@ pub struct PeerSlot {
     pub demand_per_ms: f64,
     /// Whether the process refused a hit in `window`.
     pub stopped: bool,
-    /// The count plus the waiting requests in `window`, as last reported (`claims`).
+    /// The process's count plus its waiting requests in `window`, as last reported; see `claims`.
     pub claim: Option<u64>,
-    /// The last claim in the window of `previous`; 0 if there was none.
+    /// The last value of `claim` in the window of `previous`; 0 if there was none.
     previous_claim: u64,
     /// Cluster time at which the process read these values, Unix ms.
     pub at_ms: u64,
@@ -103,7 +103,8 @@ impl PeerSlot {
         if changed { SlotChange::Updated } else { SlotChange::Unchanged }
     }
 
-    /// Adds a claim to the report that was read at `at_ms`. Does nothing if a later report has arrived.
+    /// Stores a peer's claim (count plus waiting requests) from a report of the time `at_ms`. Does nothing if the slot
+    /// has another window, or a later report.
     pub fn merge_claim(&mut self, window: u32, claim: u64, at_ms: u64) {
         if self.window == window && self.at_ms <= at_ms {
             self.claim = Some(claim);
@@ -117,7 +118,8 @@ impl PeerSlot {
         claim.unwrap_or(0).saturating_sub(self.count_in(window))
     }
 
-    /// Whether the latest report is so new that a process with waiting requests need not have repeated it yet.
+    /// Whether the latest report is at most two round trips old. A process with waiting requests reports more often
+    /// than that.
     pub fn is_recent(&self, conditions: &Conditions) -> bool {
         conditions.now_ms <= self.at_ms + 2 * conditions.round_interval_ms()
     }

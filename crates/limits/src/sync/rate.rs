@@ -31,12 +31,13 @@ struct Average {
 }
 
 impl Rate {
-    /// Returns the rate of a counter that has been cold. Its long-term rate begins at 0, so a burst hardly raises it.
+    /// Returns the initial rate for a counter that turns from cold to hot. Its long-term average starts as a settled 0,
+    /// so a burst hardly raises it.
     pub fn after_cold() -> Self {
         Self { baseline: Average { weight: 1.0, ..Average::default() }, ..Self::default() }
     }
 
-    /// Adds the events of the last `elapsed_ms`, which have happened at its end.
+    /// Adds `events` that have all just happened. `elapsed_ms` is the time since the last observation.
     pub fn observe(&mut self, events: u64, elapsed_ms: u64, period: AnyPeriod) {
         self.add(events, events as f64, elapsed_ms, period);
     }
@@ -47,7 +48,8 @@ impl Rate {
         self.add(events, events as f64 * recent_part, elapsed_ms, period);
     }
 
-    /// `recent_events`: the part of `events` that counts towards a surge.
+    /// Updates both averages, and detects a surge. `recent_events` is the part of `events` that falls into the last
+    /// `SURGE_MS`.
     fn add(&mut self, events: u64, recent_events: f64, elapsed_ms: u64, period: AnyPeriod) {
         let time_constant_ms = time_constant_ms(period.length_s());
         if elapsed_ms == 0 {
@@ -103,7 +105,7 @@ impl Average {
     }
 }
 
-/// Returns the time in ms over which the first events are averaged at least. It is longer for windows of a second, where
+/// Returns the minimum time in ms over which the first events are averaged. It is longer for windows below 10 s, where
 /// `BurstCap` limits the first burst.
 fn first_ms(time_constant_ms: f64) -> f64 {
     if time_constant_ms < 1_000.0 { 110.0 } else { 50.0 }

@@ -13,23 +13,24 @@ use crate::sync::rate::Rate;
 use crate::sync::sources::SourceIndex;
 use crate::sync::{AGE_MAX_MS, CounterSync, SLOTS_UPDATED_AT_ONCE, URGENT_INTERVAL_MS};
 
-/// Difference in ms between the timestamp of a frame and this node's time, up to which the frame may contain counts of
-/// the previous and the next window.
+/// Maximum difference in ms between a frame's timestamp and this node's time for which the frame's counts of the
+/// previous and the next window are accepted too. Beyond it, only counts of the current window are.
 const CLOCKS_APART_MAX_MS: u64 = 5_000;
-/// Time in ms for which a local count is not shared again. It outlasts the answers of the peers; otherwise nodes whose
-/// limit has just become local would make each other share for ever.
+/// Time in ms after a local count was converted to a shared one in which that is not done again for the counter. Longer
+/// than the peers take to answer; otherwise nodes whose limit has just become local would trigger each other's
+/// conversions for ever.
 const SHARE_PAUSE_MS: u64 = 30_000;
 
 /// What the slots of a received group have in common.
 struct ReceivedGroup {
     source: SourceIndex,
     window: AnyWindow,
-    /// The window of its period that runs on this node.
+    /// The window of the same period that is current on this node.
     current: AnyWindow,
     limit: u64,
-    /// Whether its sender has counted the slots itself.
+    /// Whether the sender counted these slots itself, as opposed to relaying them.
     is_direct: bool,
-    /// Cluster time at which they were read.
+    /// Cluster time at which the sender read the slots, in Unix ms.
     at_ms: u64,
 }
 
@@ -43,7 +44,8 @@ impl CounterSync {
         let earliest_ms = now_ms.saturating_sub(one_way_ms.saturating_mul(2).saturating_add(AGE_MAX_MS));
         let at_ms = counts.time_ms.clamp(earliest_ms, now_ms.saturating_sub(one_way_ms / 2).max(earliest_ms));
         let mut changed = Vec::new();
-        // If the clocks disagree, a count of the next window would end the current one here.
+        // Accept adjacent windows only if the clocks roughly agree, because a count of the next window ends the current
+        // window on this node.
         let distance_max = u32::from(counts.time_ms.abs_diff(now_ms) <= CLOCKS_APART_MAX_MS);
         let mut has_foreign = false;
         for group in &counts.groups {
@@ -68,7 +70,8 @@ impl CounterSync {
                 }
             }
         }
-        // With a peer's complete counts this process knows enough of the windows that began before its start.
+        // A peer's complete counts cover the windows that began before this process started, so the startup guard can
+        // end.
         if counts.complete_periods != 0 && now_ms < self.guard_until_ms {
             self.guard_until_ms = now_ms;
             self.update_parameters();
@@ -101,7 +104,8 @@ impl CounterSync {
             }
         };
         let Some(source) = self.sources.source(index) else { return };
-        // A process that was folded during a long partition must still use up the limit. Only a hot counter can add it.
+        // The checkpoint has folded this process, that is, treats it as ended, and ignores its totals. If it is
+        // connected, it was only cut off, and its hits must still count. Only a hot counter can hold them.
         let is_folded = self.is_folded(source.id, window);
         if is_folded && !source.connected {
             return;
@@ -128,7 +132,8 @@ impl CounterSync {
         }
     }
 
-    /// Adds claims to the slots that have preceded them, and their keys to `changed`.
+    /// Stores received claims (counts plus waiting requests) in the peer slots that were merged before them, and adds
+    /// their keys to `changed`.
     fn merge_claims(&mut self, peer: SourceIndex, group: &SlotGroup, at_ms: u64, changed: &mut Vec<u64>) {
         let source =
             group.source.as_ref().map_or(Some(peer), |(node_id, incarnation)| self.sources.find(node_id, *incarnation));
@@ -141,7 +146,8 @@ impl CounterSync {
         }
     }
 
-    /// Whether a slot is a reason to heat its counter.
+    /// Whether a received slot should make its cold counter hot: the peer is near the limit, the counter is local here,
+    /// or there is no space for the received total.
     fn needs_heat(&self, slot: &Slot, group: &ReceivedGroup, now_ms: u64) -> bool {
         if self.shared.contains_key(&slot.key) {
             return false;
@@ -161,7 +167,7 @@ impl CounterSync {
         is_local || lacks_room || is_heavy(slot, group.window.period, room, self.allowance_divisor())
     }
 
-    /// Merges a slot into its counter. `None` if that is not hot.
+    /// Merges a received slot into its hot counter. `None` if the counter is not hot.
     fn merge_slot(&mut self, slot: &Slot, group: &ReceivedGroup, now_ms: u64) -> Option<()> {
         let ReceivedGroup { source, window, current, is_direct, at_ms, .. } = *group;
         let divisor = self.allowance_divisor();
@@ -171,7 +177,8 @@ impl CounterSync {
             counter.heat.needed_ms = now_ms;
         }
 
-        // A relayed slot has the time of its relay. Beside direct reports, it would hide the hits since its process read it.
+        // Ignore a relayed slot if its process also reports directly. The slot carries the time of the relay, so the
+        // forecast would miss the hits between the original report and the relay.
         let direct_window = counter.slot_mut(source).and_then(|slot| slot.direct_window);
         let has_direct_reports = direct_window.is_some_and(|number| number >= window.previous().number);
         if !is_direct && has_direct_reports && window.period.is_brief() && self.sources.source(source)?.connected {
@@ -204,7 +211,8 @@ impl CounterSync {
         Some(())
     }
 
-    /// Adds a slot to the received totals. Returns whether they had room.
+    /// Stores a slot among the received totals, from which cold counters read their peers' counts. Returns false if
+    /// there is no space.
     fn keep_total(&self, sender: &Sender, slot: &Slot, group: &ReceivedGroup) -> bool {
         let ReceivedGroup { window, limit, .. } = *group;
         let total =
@@ -216,7 +224,8 @@ impl CounterSync {
         is_kept
     }
 
-    /// Shares a local count, because a peer has requests of the same client under a shared limit. The count is no demand.
+    /// Converts this node's local count of a key into a shared one, because a peer counts the same client under a
+    /// cluster-wide limit. Resets the rate, so that the converted hits do not look like a burst.
     fn share_local(&mut self, key: u64, now_ms: u64) {
         let Some(counter) = self.shared.get_mut(&key).filter(|it| it.share_due_ms <= now_ms) else { return };
         if self.counters.share_stored(key, counter.window.period, now_ms)

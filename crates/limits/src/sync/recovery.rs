@@ -13,7 +13,7 @@ pub const REPLY_MARGIN_MS: u64 = 50;
 /// the counts that matter.
 const REQUESTS_END_MS: u64 = 10_000;
 
-/// Requests of this process after its start.
+/// The state of a starting process's requests for the slots of processes that no longer run.
 #[derive(Debug)]
 pub struct SlotRequests {
     /// Earliest time of the next request.

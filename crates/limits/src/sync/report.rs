@@ -42,8 +42,8 @@ impl CounterSync {
         }
     }
 
-    /// Adds up the hits admitted beyond limits, for each window that ended long enough ago for all reports to have
-    /// arrived. Not for sliding windows, whose counts may contain the penalty.
+    /// Adds the hits admitted beyond limits to the statistics, for each window that ended long enough ago for all
+    /// reports to have arrived. Skips sliding windows, whose counts may include refused hits as a penalty.
     pub fn measure_overshoot(&mut self, now_ms: u64) {
         self.measure_overshoot_of(&Vec::from_iter(self.shared.keys().copied()), now_ms);
     }

@@ -20,7 +20,8 @@ use crate::sync::round::add_cold_slots;
 use crate::sync::sources::{CountSource, FOLDED_NODE_ID};
 use crate::sync::{CounterSync, SyncOutput, URGENT_INTERVAL_MS};
 
-/// Smallest and largest number of slots in a part of a pass. Between them, a part takes half of the byte budget.
+/// Bounds of the number of slots in one chunk when all totals are resent to a peer. Within them, a chunk takes half of
+/// the remaining byte budget.
 const PART_LEN_MIN: usize = 1_024;
 const PART_LEN_MAX: usize = 16_384;
 /// Maximum number of cold totals of other processes in one reply; half of what the queue of a peer holds.
@@ -48,7 +49,7 @@ impl CounterSync {
         outputs
     }
 
-    /// Returns all current slots of this process. Peers get them in parts instead.
+    /// Returns all current slots of this process at once. Peers receive the same slots in chunks, from `resync`.
     pub fn all_own_slots(&mut self, now_ms: u64) -> SlotGroups {
         let mut slots = self.hot_slots();
         for is_lasting in [false, true] {
@@ -57,8 +58,8 @@ impl CounterSync {
         slots
     }
 
-    /// Whether a starting process has the slots of all connected peers, and those of stopped processes. A reply to the
-    /// request for these has no end mark, so it counts as complete after two round trips.
+    /// Whether a starting process has the slots of all connected peers, and those of stopped processes. The reply with
+    /// the latter has no end marker, so it counts as complete two round trips after the request.
     pub fn has_peer_slots(&self, now_ms: u64) -> bool {
         let has_replies = self.slot_requests.is_answered(now_ms);
         has_replies && self.sources.connected_sources().all(|(_, peer)| peer.watermarks.iter().all(|at_ms| *at_ms > 0))
@@ -69,7 +70,8 @@ impl CounterSync {
         self.forwarding.set_upstreams(upstreams);
     }
 
-    /// Records that a process runs, and is reached only through other peers. It shares the limits until it departs.
+    /// Records that a peer process runs, but is reached only through other peers. It counts among the nodes that share
+    /// the limits until it departs.
     pub fn on_indirect(&mut self, peer: &str, incarnation: u64, now_ms: u64) {
         let is_member = |source: &CountSource| {
             source.connected || source.incarnation >= incarnation && (source.gone_ms.is_none() || source.has_ended)
@@ -99,8 +101,8 @@ impl CounterSync {
         }
     }
 
-    /// Sends the next part of a pass. That of the short windows begins with the hot counters, and ends with the mark that
-    /// the counts are complete.
+    /// Sends the next chunk of a pass that resends all totals. The pass over short windows begins with the hot
+    /// counters, and its last frame marks the counts as complete.
     fn continue_pass(&mut self, pass: &mut TablePass, is_lasting: bool, now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         let has_begun = pass.begin(|peer| self.sources.peer(peer).is_some_and(|(_, source)| source.connected));
         if pass.peers.is_empty() {
@@ -124,7 +126,8 @@ impl CounterSync {
         }
     }
 
-    /// Adds about `len_max` cold totals of short or of lasting windows. Returns whether they are the last ones.
+    /// Adds the next `len_max` or so totals of cold counters from `cursor` on: those of windows of an hour or longer if
+    /// `is_lasting`, and else the others. Returns whether the end of the table was reached.
     fn add_part(
         &self,
         cursor: &mut ScanCursor,
@@ -196,7 +199,8 @@ impl CounterSync {
         all
     }
 
-    /// Adds the totals of cold counters that the selected processes have reported. Of long windows, there are only recent ones.
+    /// Adds the totals of cold counters that the selected processes have reported. Older totals of long windows are
+    /// missing, because they have moved to the checkpoint.
     fn add_received(&self, is_selected: impl Fn(&CountSource) -> bool, slots: &mut SlotGroups) {
         let received = self.counters.received();
         let mut selections = HashMap::with_hasher(FixedState::default());

@@ -1,8 +1,8 @@
 //! A round: one frame to each peer with everything that has changed since the last round, hot or cold.
 //!
-//! Totals are not passed from peer to peer. Each node has to merge each total once on any path, so relays could only save
-//! frames: with groups of √n nodes, 2√n instead of n in a round, for twice the delay. Rounds that are twice as far apart
-//! save as many up to 16 nodes, and lose nothing when a relay crashes.
+//! Rounds go directly to every peer, and not through relays. Each node has to merge each total once on any path, so
+//! relays could only save frames: with groups of √n nodes, a round would take 2√n frames instead of n, at twice the
+//! delay. Up to 16 nodes, doubling the interval of rounds saves as many frames, and no relay can crash.
 
 use tidegate_proto::frame::Slot;
 
@@ -11,9 +11,9 @@ use crate::sync::batch::{ALL_PERIODS, Lane, SlotGroups};
 use crate::sync::flush::{Batch, withheld_max};
 use crate::sync::{CounterSync, SyncOutput};
 
-/// Maximum number of cold totals in a round; half of what the queue of a peer holds.
+/// Maximum number of cold counters' totals in one round; half of what the send queue of a peer holds.
 const COLD_SLOTS_MAX: usize = 40_000;
-/// Number of cold totals that a round has even if the byte budget is used up.
+/// Number of cold counters' totals that a round may carry even if the byte budget is used up.
 const COLD_SLOTS_MIN: usize = 64;
 
 impl CounterSync {
@@ -33,7 +33,8 @@ impl CounterSync {
         }
         let slots_max = self.slots_max(peers);
 
-        // Before the hot counters are read, so that the last hits of one that cools are left for the next round.
+        // Collect the cold counters first. A counter that turns cold later in this round then keeps its last hits for
+        // the next round.
         let cold_len = self.collect_cold(peers, slots_max, now_ms, &mut batch.to_all);
         self.review(now_ms);
         let mut slots_max = slots_max.saturating_sub(cold_len);
@@ -57,7 +58,8 @@ impl CounterSync {
         self.send(complete, counts, false, outputs);
     }
 
-    /// Adds the changed totals of cold counters, and returns their number. They leave a part of `slots_max` to hot ones.
+    /// Adds the changed totals of cold counters to `slots`, and returns their number. Leaves about a quarter of
+    /// `slots_max` for hot counters.
     fn collect_cold(&mut self, peers: &[String], slots_max: usize, now_ms: u64, slots: &mut SlotGroups) -> usize {
         let len_max = match self.is_draining {
             true => usize::MAX,
@@ -93,7 +95,7 @@ impl CounterSync {
         len
     }
 
-    /// Adds the totals that were too small to be sent.
+    /// Adds the totals of cold counters that earlier rounds skipped because they were too small (`withheld_max`).
     fn collect_withheld(&self, now_ms: u64, slots: &mut SlotGroups) {
         let mut cursor = ScanCursor::default();
         while let Some(readings) = self.counters.read_chunk(&mut cursor, now_ms) {
@@ -107,7 +109,8 @@ impl CounterSync {
     }
 }
 
-/// Adds the totals of a shared counter that still count, and returns their number.
+/// Adds a cold counter's own totals to `slots`, for the windows that still affect decisions, and returns their number.
+/// Adds nothing unless the limit is cluster-wide and the window is at least 10 s long.
 pub(super) fn add_cold_slots(reading: &ColdReading, now_ms: u64, slots: &mut SlotGroups) -> usize {
     let counts = &reading.counts;
     if counts.consistency != Consistency::Cluster || counts.window.period.is_brief() {

@@ -1,5 +1,5 @@
-//! What the counter sync does so that a unit which a node has just settled takes room exactly once on its peers
-//! (`tidegate_counters::in_flight`).
+//! Makes sure that peers count a unit exactly once while it is *settled*, that is, turns from a held unit of a request
+//! in flight into a counted hit (`tidegate_counters::in_flight`).
 
 use tidegate_proto::frame::Counts;
 
@@ -7,7 +7,8 @@ use crate::counter::{AnyPeriod, Window};
 use crate::sync::CounterSync;
 
 impl CounterSync {
-    /// Makes the own counts urgent of which held units leave little room. By the counts alone, they could wait for a round.
+    /// Schedules an urgent report for each counter whose held units have brought it near its limit. Judged by its
+    /// counts alone, such a counter would wait for the next round.
     pub(super) fn expedite_counts(&mut self, now_ms: u64) {
         for key in self.counters.take_expedited() {
             let reading = self.counters.find(key).and_then(|handle| self.counters.read_any(handle, now_ms));
@@ -24,7 +25,8 @@ impl CounterSync {
         }
     }
 
-    /// Records which counts of peers the counters contain. To be called after these counts have been published.
+    /// Passes the received counts to the amounts in flight, so that a peer's settled units stop taking room once the
+    /// counter includes them. Call it after the counts were published to the request path.
     pub(super) fn announce_merged(&self, peer: &str, counts: &Counts) {
         if !self.counters.in_progress().has_peer_units() {
             return;
@@ -43,7 +45,7 @@ impl CounterSync {
         }
     }
 
-    /// Whether a later process of this node has connected.
+    /// Whether a process of `node_id` that is later than `incarnation` has connected.
     fn is_replaced(&self, node_id: &str, incarnation: u64) -> bool {
         self.sources.peer(node_id).is_some_and(|(_, latest)| latest.incarnation > incarnation)
     }

@@ -19,19 +19,19 @@ use crate::sync::sources::{CountSources, SourceIndex};
 
 /// Relative change of demand above which a node that refuses hits sends its slot again.
 const DEMAND_CHANGE: f64 = 0.1;
-/// Hits per ms below which a reported demand is too small to be withdrawn.
+/// A reported demand below this many hits per ms is negligible, so no report is sent to correct it when the hits stop.
 const DEMAND_MIN_PER_MS: f64 = 1e-3;
 /// Age in ms of the zero point of a forecast that does not grow. `PeerCounts` describes every forecast as a linear
 /// function of time, so a constant one is encoded as a very flat line.
 const CONSTANT_MS: f64 = 1e8;
-/// Number of network delays within which a limit is used up in a rush.
+/// A *rush* is a demand that would use up the rest of the limit within this many network delays.
 const RUSH_DELAYS: u64 = 8;
-/// Increase of the demand since the last report that makes a new report urgent in a rush.
+/// In a rush, a report is urgent when the demand has grown by this factor since the last report.
 const RUSH_INCREASE: f64 = 1.5;
 /// Maximum number of peer processes per counter; slots of further ones are ignored.
 const SLOTS_MAX: usize = 2_048;
 
-/// A counter of one subject and period, with everything known about its current window.
+/// The state of a hot counter (one subject and period): the own count, the peers' counts, and the forecast.
 #[derive(Debug)]
 pub struct SharedCounter {
     /// Place of the counter in the table that the request path uses.
@@ -43,9 +43,10 @@ pub struct SharedCounter {
     /// Counts of the peers, one per process, sorted by `PeerSlot::source`.
     pub slots: Vec<PeerSlot>,
     pub forecast: Forecast,
-    /// For a sliding window: the count of the peers in the previous window, and the part of the limit that the count of
-    /// all nodes in that window still uses. Both are updated with `forecast`.
+    /// For a sliding window: the peers' count in the previous window. Updated with `forecast`.
     pub peers_previous: u64,
+    /// For a sliding window: the part of all nodes' count in the previous window that still counts against the limit.
+    /// Updated with `forecast`.
     pub carried: u64,
     /// Time of the last update of `forecast`.
     pub updated_ms: u64,
@@ -56,14 +57,14 @@ pub struct SharedCounter {
     /// The role of this node, as of the last update.
     role: Role,
     claims: Claims,
-    /// Number of the last window in which a part of the limit was kept while a peer that counts was disconnected.
+    /// Number of the last window in which a share of the limit was reserved while a peer with a slot was disconnected.
     reserved_in: Option<u32>,
     burst_cap: BurstCap,
     quota: Quota,
     pace: Pace,
     /// Time of the last hit or received slot.
     pub touched_ms: u64,
-    /// Time of the last hit, also of a request that waits.
+    /// Time of the last hit on this node, including requests that wait.
     pub hit_ms: u64,
     /// The last time at which the counts were at the limit; 0 if they never were.
     pub full_ms: u64,
@@ -73,15 +74,16 @@ pub struct SharedCounter {
     pub checked_window: Option<u32>,
     /// Number of the window whose totals were last read from the checkpoint.
     pub restored_window: u32,
-    /// Earliest time at which a peer's report makes a local count a shared one.
+    /// Earliest time at which a peer's report may again convert this node's local count into a shared one.
     pub share_due_ms: u64,
 }
 
-/// The attention that a hot counter gets; see `heat`.
+/// How closely the counter sync follows a hot counter; see `heat`.
 #[derive(Debug)]
 pub struct Heat {
     pub is_contended: bool,
-    /// Whether each hit wakes the counter sync. An alert sets that in the table without the counter sync.
+    /// Whether each hit wakes the counter sync. The request path also sets this flag in the table, when a hit exceeds
+    /// the allowance.
     pub is_watched: bool,
     /// The last time at which the counter had a reason to be hot.
     pub needed_ms: u64,
@@ -94,9 +96,10 @@ pub struct SentSlots {
     pub batch: SentSlot,
     /// Last slot sent at all, also by datagram, which may be lost.
     pub latest: SentSlot,
-    /// Number and final count of the previous window, while no batch has contained that count.
+    /// Number and final own count of the previous window, until a batch has carried that count.
     pub ended_window: Option<(u32, u64)>,
-    /// The count that has to be sent at once, because held units leave little room.
+    /// A report is urgent until at least this count was sent. Set when units held by requests in flight bring the
+    /// counter near its limit.
     pub due_count: u64,
     /// The demand that was last sent in an earlier window.
     earlier_per_ms: f64,
@@ -188,7 +191,8 @@ impl SharedCounter {
         self.own.measure(hits, self.heat.is_contended, self.window.period, now_ms);
     }
 
-    /// Adopts the own count of the previous window from a reading, which may be later than the end of that window.
+    /// Raises the own count of the previous window to the value in `reading`, and schedules it to be sent. That count
+    /// can still grow after its window has ended.
     fn raise_previous(&mut self, reading: &AnyReading) {
         let previous = self.window.previous();
         let mut counts = reading.previous.into_iter().chain([(reading.window, reading.own)]);
@@ -273,8 +277,8 @@ impl SharedCounter {
         }
     }
 
-    /// Updates the claims after the forecast, which then keeps room for those of the peers. `waiting` returns the units
-    /// that wait on this node.
+    /// Updates the claims (waiting requests) of all nodes, and adds those of the peers to the forecast if all fit into
+    /// the limit. Call it after `update_forecast`. `waiting` returns the units that wait on this node.
     pub fn update_claims(&mut self, waiting: impl FnOnce() -> u64, conditions: &Conditions) {
         let at_peers = waiting_at_peers(&self.slots, self.window, conditions);
         let room = self.limit.checked_sub(self.counted()).filter(|_| !self.forecast.is_reserving);
@@ -282,7 +286,8 @@ impl SharedCounter {
         self.forecast.unreported += kept as f64;
     }
 
-    /// Returns the previous window if it can have overdue requests, and its last reports have arrived.
+    /// Returns the previous window once its last reports have arrived, so that requests that waited beyond its end can
+    /// be decided. `None` before that, or if the period does not decide requests after their window.
     pub fn settled_window(&self, conditions: &Conditions) -> Option<AnyWindow> {
         let is_settled = conditions.now_ms >= self.window.start_s() * 1_000 + conditions.round_interval_ms();
         (is_settled && self.window.period.has_overdue_requests()).then(|| self.window.previous())
@@ -291,13 +296,15 @@ impl SharedCounter {
     /// Returns how many of the requests that have waited beyond the end of `window` are admitted.
     pub fn overdue_grant(&self, window: AnyWindow, waiting: u64, conditions: &Conditions) -> u64 {
         let at_peers = self.slots.iter().map(|slot| slot.waiting_in(window.number)).sum();
-        // A peer that returns after a partition does not send its count of a window that has ended.
+        // Admit nothing if a peer was unreachable in this window: after a partition, a peer does not send its count of
+        // a window that has ended, so the total may be too low.
         let lacks_counts = self.forecast.is_reserving || self.reserved_in >= Some(window.number);
         let room = if lacks_counts { 0 } else { self.limit.saturating_sub(self.total(window.number)) };
         overdue_part(waiting, at_peers, room, conditions)
     }
 
-    /// Updates the home of the client. Longer windows need none, because they have no burst cap.
+    /// Updates the client's home: the one node at which it bursts. Only for windows below 10 s, because longer ones
+    /// have no cap on bursts.
     pub fn update_home(&mut self, conditions: &Conditions) {
         if !self.window.period.is_brief() {
             return;
@@ -393,7 +400,8 @@ impl SharedCounter {
             return true;
         }
         let unsent = self.own.admitted.saturating_sub(self.sent.latest.count);
-        // A node with waiting or refused hits keeps reporting while there is room, and its peers answer.
+        // A node with waiting or refused hits reports once per network delay while the limit has room. Its peers answer
+        // at the same rate (`owes_report`).
         let is_wanting = self.own.stopped && self.hit_ms > self.sent.latest.at_ms && self.used_fraction() < 1.0;
         if (is_wanting || self.owes_report()) && self.updated_ms >= self.sent.latest.at_ms + delay_ms {
             return true;
@@ -404,9 +412,11 @@ impl SharedCounter {
         unsent > 0 && (is_large || is_at_risk || is_due || self.is_new_rush(nodes, delay_ms))
     }
 
-    /// Whether a peer waits, and lacks counts of this node, or keeps room for a demand that has faded.
+    /// Whether a peer with refused or waiting hits needs a report from this node: this node has unsent hits, or the
+    /// peer reserves room for a demand that has since dropped.
     pub fn owes_report(&self) -> bool {
-        // Waiting peers ignore the demand in an old slot of this window without refusals. A new one would count again.
+        // Correct the demand only if peers still use it. A waiting peer ignores the demand in an old slot of this
+        // window without refusals, and a fresh slot would make that demand count again.
         let is_lasting = self.sent.latest.at_ms == 0 || self.sent.latest.stopped;
         self.forecast.is_awaited && (self.own.admitted > self.sent.latest.count || is_lasting && self.has_faded())
     }
@@ -416,8 +426,8 @@ impl SharedCounter {
         self.sent.told_per_ms() > DEMAND_MIN_PER_MS.max(2.0 * self.own.rate.per_ms())
     }
 
-    /// Whether the counts that peers already have keep a sliding window closed until the next batch arrives. So a flood
-    /// that the penalty counts causes batches only.
+    /// Whether a sliding window stays over its limit until the next batch, going by the counts that peers already have.
+    /// Urgent reports are then useless, so a flood of refused hits, which count as a penalty, causes only batches.
     fn is_exceeded_until_next_batch(&self) -> bool {
         let known = (self.sent.latest.count + self.forecast.reported + self.carried) as f64;
         let freed = self.freed_per_ms() * batch_interval_ms(self.window.period.class()) as f64;
@@ -472,7 +482,8 @@ impl SharedCounter {
         own + self.slots.iter().map(|slot| slot.count_in(window)).sum::<u64>()
     }
 
-    /// Whether a fixed window has exceeded the limit, and the statistics do not have that yet.
+    /// Whether the current or the previous fixed window has exceeded the limit, and `measure_overshoot` has not
+    /// recorded that yet.
     pub fn has_unmeasured_overshoot(&self) -> bool {
         let previous = self.own.previous.map(|(number, _)| number).filter(|it| self.checked_window != Some(*it));
         let mut windows = previous.into_iter().chain([self.window.number]);
@@ -484,7 +495,8 @@ impl SharedCounter {
         self.counted() as f64 / self.limit.max(1) as f64
     }
 
-    /// Returns the part of the limit that the own and the reported counts use.
+    /// Returns the hits that count against the limit without the forecast: the own count, the reported counts, and what
+    /// a sliding window carries over.
     fn counted(&self) -> u64 {
         self.own.admitted + self.forecast.reported + self.carried
     }
@@ -498,8 +510,9 @@ impl SharedCounter {
             - self.forecast.unreported
     }
 
-    /// Returns how many hits this node may admit before reports of its peers can arrive. For a client without a home, that
-    /// is an even part of the limit, or three times its usual demand here if that is more.
+    /// Returns how many hits this node may admit before reports of its peers can arrive. That is the whole limit at the
+    /// client's home (see `home`), and a few hits at the other nodes. Without a home, it is an even part of the limit,
+    /// or three times the usual demand during one network delay if that is more.
     fn burst_max(&self, conditions: &Conditions) -> u64 {
         let usual = self.own.rate.baseline_per_ms() * conditions.delay_ms.max(1) as f64;
         match self.role {

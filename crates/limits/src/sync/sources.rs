@@ -1,4 +1,5 @@
-//! The processes that count hits: connected peers, and processes known only from slots that peers relayed.
+//! The table of *sources*: the other processes that count hits. These are connected peers, and processes known only
+//! from relayed or stored slots.
 //!
 //! A slot is the number of hits that one process admitted for one counter in one window. A process is identified by its
 //! node id and incarnation. After a restart, the slots of the previous process stay valid until their windows
@@ -17,8 +18,8 @@ const SOURCES_MAX: usize = 4_096;
 /// batches are further apart.
 const STALE_MS: u64 = 1_000;
 
-/// Node id of the source that has the folded totals of the checkpoint. Its slots are never sent, because the receiver
-/// may have their parts.
+/// Node id of the pseudo process that holds the checkpoint's folded totals: the sums of ended processes. Its slots are
+/// never sent, because the receiver may still have these processes' separate totals, and would count them twice.
 pub const FOLDED_NODE_ID: &str = "";
 
 /// Index of a process in `CountSources`.
@@ -41,7 +42,7 @@ pub struct CountSource {
     pub one_way_ms: u64,
     /// Cluster time of the last frame with counts, or of the connection.
     pub last_frame_ms: u64,
-    /// By period: cluster time up to which the process has reported every change.
+    /// For each period of `Period::ALL`: the cluster time up to which the process has reported every change.
     pub watermarks: [u64; 6],
     /// Number of slots of this process in hot counters. The process is removed only when there are none.
     pub slots: usize,
@@ -61,8 +62,8 @@ pub struct CountSources {
     connected_ids: Option<Arc<[String]>>,
 }
 
-/// Values over all processes. They are needed for every frame and every decision parameter, so they are updated with
-/// each change instead.
+/// Aggregates over all processes. Every frame and every forecast needs them, so they are updated on each change and not
+/// recomputed on use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct SourceTotals {
     connected: usize,
@@ -99,7 +100,8 @@ impl CountSources {
         self.change_latest(node_id, |source| source.connected = false);
     }
 
-    /// Records that a node is no member any more. `has_ended`: whether it has left, and cannot be merely cut off.
+    /// Records that a node is no longer a member. `has_ended`: whether it has left regularly, as opposed to being
+    /// considered dead, which may be only a partition.
     pub fn depart(&mut self, node_id: &str, has_ended: bool, now_ms: u64) {
         self.change_latest(node_id, |source| {
             source.connected = false;
@@ -127,7 +129,7 @@ impl CountSources {
         self.all.get_mut(usize::from(index))?.as_mut()
     }
 
-    /// Returns all cluster times in the table.
+    /// Returns all cluster times in the table, so that they can be shifted when the clock jumps.
     pub fn times_mut(&mut self) -> impl Iterator<Item = &mut u64> {
         let sources = self.all.iter_mut().flatten();
         sources.flat_map(|it| it.watermarks.iter_mut().chain(&mut it.gone_ms).chain([&mut it.last_frame_ms]))
@@ -158,7 +160,8 @@ impl CountSources {
         Some(index)
     }
 
-    /// Returns the state of a process. One that is not in the table is gone.
+    /// Returns the state of the process that counted a received total. A process that is not in the table is returned
+    /// as gone.
     pub(crate) fn of_sender(&self, Sender { node_id, incarnation, .. }: &Sender) -> CountSource {
         let known = self.find(node_id, *incarnation).and_then(|index| self.source(index));
         known.cloned().unwrap_or_else(|| CountSource::gone(node_id, *incarnation, 0))
@@ -271,7 +274,7 @@ impl CountSource {
         }
     }
 
-    /// Returns the part of this process in the totals.
+    /// Returns what this process contributes to the aggregates of `CountSources`.
     fn totals(&self) -> SourceTotals {
         SourceTotals {
             connected: usize::from(self.connected),

@@ -1,8 +1,8 @@
-//! Connects the counter sync with the totals outside its hot counters: those in the checkpoint, and those that it has
-//! received.
+//! Connects the hot counters with the totals that are stored elsewhere: in the checkpoint, and in the table of totals
+//! received from peers.
 //!
-//! Such a total becomes the slot of its process when the counter heats, so it merges with the reports of that process by
-//! maximum.
+//! When a counter becomes hot, each stored total becomes the slot of its process, and so merges by maximum with that
+//! process's later reports.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::sync::peer_slot::{SlotChange, SlotReport};
 use crate::sync::sources::{FOLDED_NODE_ID, SourceIndex};
 
 impl CounterSync {
-    /// Replaces the checkpoint, which has all that `take_received` has returned. Hot counters that have totals in
-    /// `changed` receive those of the new checkpoint.
+    /// Replaces the checkpoint. `book` must contain all totals that `take_received` has returned so far. Hot counters
+    /// that have totals in `changed` reload their slots from it.
     pub fn use_book(&mut self, book: Arc<Checkpoint>, changed: &Checkpoint, now_ms: u64) {
         book.lend_to(&self.counters, self.id, now_ms);
         self.has_local_counts = book.groups().any(|group| group.is_local && group.process == self.id);
@@ -41,12 +41,14 @@ impl CounterSync {
         (std::mem::take(&mut self.received_from), totals)
     }
 
-    /// Whether the folded total of the checkpoint has the totals of a process in this window.
+    /// Whether the checkpoint has folded a process in this window: its totals are included in the sum of ended
+    /// processes.
     pub(super) fn is_folded(&self, process: ProcessId, window: AnyWindow) -> bool {
         window.period.is_lasting() && self.book.as_ref().is_some_and(|book| book.processes.is_folded(process, window))
     }
 
-    /// Merges the stored totals into the slots of a hot counter. The folded total replaces its parts.
+    /// Merges the stored totals into the slots of a hot counter. Clears the slots of folded processes first, because
+    /// the folded total includes them.
     pub(super) fn restore_slots(&mut self, key: u64, now_ms: u64) {
         let Some(counter) = self.shared.get_mut(&key) else { return };
         let current = AnyWindow::at(counter.window.period, now_ms / 1_000);
@@ -68,7 +70,8 @@ impl CounterSync {
         }
     }
 
-    /// Gives all cold counters the stored totals of their current window. They take none while it is not the current one.
+    /// Loads the stored totals of the current window into all cold counters. Needed after a clock step, because a cold
+    /// counter ignores totals that arrive for a window that is not current.
     pub(super) fn refresh_cold(&self, now_ms: u64) {
         let mut cursor = ScanCursor::default();
         while let Some(readings) = self.counters.read_chunk(&mut cursor, now_ms) {
@@ -89,7 +92,8 @@ impl CounterSync {
         }
     }
 
-    /// Returns the process, the window and the count of each total of other processes that counts in `current`.
+    /// Returns the stored totals of other processes that affect decisions in the window `current`, each as its process,
+    /// window and count.
     fn stored_totals(&mut self, key: u64, current: AnyWindow, now_ms: u64) -> Vec<(SourceIndex, AnyWindow, u64)> {
         let mut totals = Vec::new();
         let book = self.book.as_ref().filter(|_| current.period.is_lasting());

@@ -1,26 +1,29 @@
 //! Passes the totals of short windows from a process to its successor, at a zero-downtime restart.
 //!
-//! No checkpoint has these totals. They keep the names of the processes that counted them, so they merge by maximum with
-//! what the peers send later.
+//! Checkpoints store only windows of an hour or longer, so they lack these totals. Each total keeps the id of the
+//! process that counted it, so it merges by maximum with what the peers send later.
 
 use crate::checkpoint::{Checkpoint, CounterId, CountingProcess, ProcessTable, Total};
 use crate::counter::{AnyWindow, ReceivedCount, Sender, StoredCount};
 use crate::sync::peer_slot::{SlotChange, SlotReport};
 use crate::sync::{CounterSync, SyncInput};
 
-/// Time in ms after the end of the predecessor within which its totals count as complete, and for which peers get them.
+/// The predecessor's totals count as complete if it was last seen within this many ms. The successor also relays them
+/// to its peers for this long.
 const SUCCESSION_MS: u64 = 10_000;
-/// The counter of a brief window stays hot if it has used one in this many hits of its limit.
+/// An inherited counter of a window below 10 s stays hot if it has used at least 1/`HOT_DIVISOR` of its limit.
 const HOT_DIVISOR: u64 = 4;
 
 impl CounterSync {
-    /// Like `SyncInput::Drain`, but the last round has only changes. It does not read all counters while clients wait.
+    /// Like `SyncInput::Drain`, but the last round sends only changed counts. It skips the scan of all counters for
+    /// withheld counts, because clients are waiting for the successor.
     pub fn drain_for_successor(&mut self, now_ms: u64) {
         self.has_successor = true;
         self.on(SyncInput::Drain, now_ms);
     }
 
-    /// Returns the totals that other processes have in short windows, with these processes.
+    /// Returns the totals of other processes in windows below an hour, and the table of these processes, for the
+    /// successor.
     pub fn short_totals(&self) -> (ProcessTable, Vec<Total>) {
         let mut processes = ProcessTable::default();
         let mut totals = Vec::new();
@@ -36,7 +39,7 @@ impl CounterSync {
             add(&sender.node_id, sender.incarnation, total);
         }
 
-        // The totals of brief windows exist only in hot counters.
+        // For windows below 10 s, only hot counters store the peers' totals.
         for (&key, counter) in self.shared.iter().filter(|(_, counter)| counter.window.period.is_brief()) {
             for slot in &counter.slots {
                 let Some(source) = self.sources.source(slot.source) else { continue };
@@ -50,7 +53,7 @@ impl CounterSync {
         (processes, totals)
     }
 
-    /// Merges the predecessor's own totals of short windows, and its `short_totals`.
+    /// Merges the totals that the predecessor has passed on: its own in windows below an hour, and its `short_totals`.
     pub fn inherit(&mut self, totals: &Checkpoint, now_ms: u64) {
         self.keep_inherited(totals);
         for of_key in totals.keys() {
@@ -74,8 +77,9 @@ impl CounterSync {
         }
     }
 
-    /// Ends the caps of a process that lacks the counts from before its start, and has the predecessor's totals sent. The
-    /// peers lack what it admitted after it had left the cluster.
+    /// Ends the startup guard (`GUARD_MS`), because this process now has the counts from before its start. Also
+    /// schedules the predecessor's totals to be sent to all peers, which lack what it admitted after leaving the
+    /// cluster.
     fn succeed(&mut self, now_ms: u64) {
         self.guard_until_ms = 0;
         self.started_ms = 0;
@@ -87,7 +91,8 @@ impl CounterSync {
         }
     }
 
-    /// Adds the totals to the received ones, except those of brief windows.
+    /// Stores inherited totals like totals received from peers. Skips windows below 10 s, which `inherit_brief`
+    /// handles.
     fn keep_inherited(&self, totals: &Checkpoint) {
         let sender = |(id, process): (_, &CountingProcess)| Sender {
             id,
@@ -108,7 +113,8 @@ impl CounterSync {
         }
     }
 
-    /// Heats a counter to merge the totals of its key. It cools at once if it is far below its limit, and keeps their sum.
+    /// Merges the inherited totals of one key with a window below 10 s. Only a hot counter can merge them, so the
+    /// counter is made hot. If it is far below its limit, it turns cold again at once, and keeps their sum.
     fn inherit_brief(&mut self, totals: &[Total], processes: &ProcessTable, current: AnyWindow, now_ms: u64) {
         let counting = totals.iter().filter(|total| StoredCount::position(total.counter.window, current).is_some());
         let Some(&Total { counter: CounterId { key, .. }, limit, .. }) = counting.clone().next() else { return };

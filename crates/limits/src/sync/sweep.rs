@@ -1,12 +1,13 @@
-//! The work of the counter sync that no hit and no frame causes. It reads the hot counters, and never the whole table.
+//! The periodic work of the counter sync: updating forecasts, making counters cold, and expiring counts. It reads the
+//! hot counters, and never the whole table at once.
 
 use crate::counter::Window;
 use crate::sync::batch::Lane;
 use crate::sync::{CounterSync, SWEEP_INTERVAL_MS};
 
-/// Interval in ms at which expired counts are removed, and the number of table entries that are checked each time. New
-/// keys free further entries.
+/// Interval in ms at which expired counts are removed.
 const EXPIRY_INTERVAL_MS: u64 = 1_000;
+/// Number of table entries that are checked for expiry in each interval. Inserting new keys frees further entries.
 const EXPIRE_MAX: usize = 1_024;
 
 impl CounterSync {
@@ -27,7 +28,7 @@ impl CounterSync {
         self.update_counters(outdated, now_ms);
     }
 
-    /// Updates all hot counters, and adds those with news to the next round.
+    /// Updates all hot counters, and queues those with unsent changes for the round.
     pub(super) fn review(&mut self, now_ms: u64) {
         self.update_counters(Vec::from_iter(self.shared.keys().copied()), now_ms);
         self.measure_overshoot(now_ms);
@@ -55,7 +56,8 @@ impl CounterSync {
         }
     }
 
-    /// Removes some expired counters, the received totals of expired windows, and the records of processes that are gone.
+    /// Removes some expired counters, the received totals of expired windows, and the records of processes that are
+    /// gone.
     pub(super) fn expire(&mut self, now_ms: u64) {
         if now_ms.abs_diff(self.expired_ms) < EXPIRY_INTERVAL_MS {
             return;
