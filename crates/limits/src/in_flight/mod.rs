@@ -1,7 +1,8 @@
 //! The protocol by which nodes share their amounts in flight: concurrency slots, and the units of requests whose price
 //! is still open. `tidegate_counters::in_flight` holds the amounts, and decides requests by them.
 //!
-//! A node keeps one call open to each peer. The answer is a stream of *parts*, each a list of rows with absolute values:
+//! A node keeps one call open to each peer. The answer is a stream of *parts*, each a list of rows with absolute
+//! values:
 //!
 //! 1. all amounts of the peer, and then an empty part;
 //! 2. the rows that have changed, with a short pause after each report;

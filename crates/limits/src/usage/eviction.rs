@@ -17,7 +17,8 @@ use tidegate_counters::usage::line::UsageLine;
 
 /// Options of eviction: the disk budget for usage, and the database that keeps the parts that exceed it.
 pub struct UsageEviction {
-    /// Maximum number of bytes of all parts and stubs. The last days, and the parts that the database lacks, may exceed it.
+    /// Maximum number of bytes of all parts and stubs. The last days, and the parts that the database lacks, may exceed
+    /// it.
     pub files_len_max: u64,
     pub stubs: Arc<dyn UsageFiles>,
     /// `None` for a node without a database. It evicts nothing, but may have stubs from a time when it had one.

@@ -39,7 +39,7 @@ pub struct PersisterPeer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerPresence {
-    /// It runs, and can be called.
+    /// The peer runs, and has a direct connection to this node.
     Connected,
     /// The peer has no connection, but may be running and connect soon.
     Expected,

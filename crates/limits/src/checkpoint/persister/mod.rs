@@ -4,8 +4,8 @@
 //! The disk, the database and the peers hold copies of the same grow-only totals. So every lost or late count is
 //! repaired in the same way: the copies are compared regularly (`peers`, `database`), and merged (`replica`).
 //!
-//! A state machine: the results of tasks and the time are inputs, and tasks are outputs. A request only sets a bit for its
-//! counter, and never waits.
+//! A state machine: the results of tasks and the time are inputs, and tasks are outputs. A request only sets a bit for
+//! its counter, and never waits.
 //!
 //! A starting node *opens* its proxy only when it has the counts of the database and its peers, or after a timeout.
 //! *Local* counts belong to limits with the policy `local`: they are not sent to peers, and a new process takes them

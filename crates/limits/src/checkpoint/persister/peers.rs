@@ -179,7 +179,8 @@ impl PeerExchange {
         }
     }
 
-    /// Records the end of a call with the length of its answer, and plans the next one. Returns whether it was a comparison.
+    /// Records the end of a call with the length of its answer, and plans the next one. Returns whether it was a
+    /// comparison.
     pub(super) fn on_answer(
         &mut self,
         node_id: &str,

@@ -7,8 +7,8 @@
 //!
 //! A batch is `HEADER`, the record of a checkpoint, and the record of a usage increment for each day.
 //!
-//! A process with a mesh first passes a *batch of totals*: `TOTALS_HEADER`, and the record of a checkpoint with the shared
-//! counts of short windows, by process. These are not increments, because the peers have most of them already.
+//! A process with a mesh first passes a *batch of totals*: `TOTALS_HEADER`, and the record of a checkpoint with the
+//! shared counts of short windows, by process. These are not increments, because the peers have most of them already.
 
 use crate::checkpoint::persister::increments::LateCounts;
 use crate::checkpoint::recall::current_counts;

@@ -173,7 +173,8 @@ impl CallPlanner {
             let _ = stock.segments.take(piece, false);
         }
 
-        // The offer can arrive before `set_peers` lists its sender. That call then plans to ask for the sender's versions.
+        // The offer can arrive before `set_peers` lists its sender. That call then plans to ask for the sender's
+        // versions.
         let Some(copy) = self.copies.get_mut(&Some(peer.to_owned())) else { return true };
         copy.learn(&offer.versions, &stock.segments, stock.first_day(now));
         if offer.invites {

@@ -12,8 +12,8 @@ use tidegate_counters::usage::day_of;
 
 /// Maximum number of UTC days that a quota period overlaps: a leap year that does not begin at midnight UTC.
 pub(super) const PERIOD_DAYS_MAX: u32 = 367;
-/// Number of days before today that are never evicted, so that the nodes can complete a database that is restored from one
-/// of its last daily backups.
+/// Number of days before today that are never evicted, so that the nodes can complete a database that is restored from
+/// one of its last daily backups.
 const KEPT_DAYS: u32 = 3;
 /// Maximum number of versions in the answer to a survey.
 const VERSIONS_MAX: usize = 200_000;
