@@ -21,7 +21,7 @@ pub(crate) struct Claims {
     pub waiting: u64,
     /// Whether the limit has room for the units that wait on all nodes.
     pub fit: bool,
-    /// Time since which this node has reported claims; `None` while it refuses nothing.
+    /// Time since which this node has reported its waiting requests to its peers; `None` while it refuses nothing.
     since_ms: Option<u64>,
 }
 
