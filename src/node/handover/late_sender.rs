@@ -109,7 +109,7 @@ impl LateSender {
         if must_end {
             self.must_end.cancel();
         }
-        self.counters.receive_answers(answers, unix_ms())
+        self.counters.receive_answers(answers)
     }
 }
 

@@ -77,7 +77,7 @@ impl LateFolder {
     /// Lets each draining process read its answers, and write what has changed.
     pub fn write(&mut self, unix_ms: u64) {
         for process in self.draining.values_mut() {
-            process.counters.receive_answers(process.answers.clone(), unix_ms);
+            process.counters.receive_answers(process.answers.clone());
             process.state = process.counters.drain_state();
             self.batches.extend(process.counts.take_batch(unix_ms).map(Batch::Increments));
             self.batches.push(Batch::Permits(process.counters.strict().take_returns()));

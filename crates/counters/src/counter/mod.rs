@@ -95,13 +95,13 @@ pub use crate::in_flight as in_progress;
 
 use crate::counter::admission::hit::HitKind;
 use crate::counter::admission::owners::Reservations;
+use crate::counter::admission::questions::OpenQuestions;
 use crate::counter::atomic::Counter;
 use crate::counter::consumption::CountQuery;
 use crate::counter::consumption::NodeCounts;
 use crate::counter::consumption::anchors::EarlierAnchors;
 use crate::counter::consumption::credits::Credits;
 use crate::counter::consumption::thresholds::Outbox;
-use crate::counter::decision::OpenQuestions;
 use crate::counter::estimated::{EstimatedCounters, RefusingLimits};
 use crate::counter::limit::AdjustedLimits;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};

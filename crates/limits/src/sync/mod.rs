@@ -13,7 +13,7 @@
 //! 5. The room that a sliding window gains over time is divided among the nodes that refuse hits (`pace`).
 //! 6. A request that only the forecast refuses waits. It passes after a round trip if the limit has room for all
 //!    waiting requests (`claims`), and otherwise gets a part of the rest (`caps`).
-//! 7. In short windows, a client that bursts at one node only is admitted there without a wait (`home`).
+//! 7. In windows below 10 s, a client that bursts at one node only is admitted there without a wait (`home`).
 //! 8. A client that was refused on several nodes, and waits for the next window, is admitted there only after
 //!    the nodes have asked each other (`returning`).
 //!
@@ -61,6 +61,7 @@ mod report;
 mod resync;
 mod returning;
 mod round;
+mod sent;
 mod settled_units;
 mod shared_counter;
 mod sources;

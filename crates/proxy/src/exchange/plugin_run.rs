@@ -19,7 +19,6 @@ use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelling::GivenSpelling;
 use tidegate_core::plugin::chain::{BodyFilters, ChainRun, Instance, PluginChain, Selected};
-use tidegate_core::plugin::directory::Directory;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::details::ResponseSource;
@@ -39,7 +38,7 @@ use tidegate_snapshot::plan::RoutePlan;
 
 /// The plugin phases of one exchange.
 pub struct PluginRun {
-    snapshot: SnapshotHandle,
+    pub(super) snapshot: SnapshotHandle,
     /// The matched route; `None` before a route has matched.
     matched: Option<RouteMatch>,
     /// Whether the phase `access` has started. If the exchange ends earlier, only global plugins process the response.
@@ -60,20 +59,6 @@ impl PluginRun {
 
     pub fn snapshot(&self) -> &SnapshotHandle {
         &self.snapshot
-    }
-
-    /// Whether the exchange keeps all customers in memory, although its remaining phases need only its own.
-    pub fn has_needless_customers(&self) -> bool {
-        let state = self.state();
-        let mut instances = self.scope().chain.selected_instances(&state.run);
-        // The guard of a rollout follows the exchange through its snapshot.
-        self.snapshot.has_customers()
-            && !self.snapshot.is_in_trial()
-            && !instances.any(|instance| instance.plugin.reads_customers_late())
-    }
-
-    pub fn keep_only(&mut self, directory: Directory) {
-        self.snapshot = self.snapshot.with_only(directory);
     }
 
     /// Sets the matched route, whose plugins run in the following phases.

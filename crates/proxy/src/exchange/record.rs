@@ -260,7 +260,18 @@ impl ExchangeRecord {
     /// Whether `drop_customers` is due, for an exchange whose response has begun.
     #[inline]
     pub(crate) fn should_drop_customers(&self) -> bool {
-        rarely(self.facts.connection.worker.shutdown.has_successor()) && self.plugins.has_needless_customers()
+        rarely(self.facts.connection.worker.shutdown.has_successor()) && self.has_needless_customers()
+    }
+
+    /// Whether the exchange keeps all customers in memory, although its remaining phases need only its own.
+    #[cold]
+    fn has_needless_customers(&self) -> bool {
+        let snapshot = self.plugins.snapshot();
+        let Some(plan) = self.plugins.plan() else { return false };
+        let state = self.plugins.state();
+        let mut instances = plan.chain.selected_instances(&state.run);
+        // The guard of a rollout follows the exchange through its snapshot.
+        snapshot.has_customers() && !snapshot.is_in_trial() && !instances.any(|it| it.plugin.reads_customers_late())
     }
 
     /// Lets a draining process free its customers while this response goes on.
@@ -271,7 +282,7 @@ impl ExchangeRecord {
         let credential = self.plugins.state().credential;
         let redaction = RequestRedaction { directory: &self.plugins.snapshot().directory, credential };
         let directory = redaction.needed_directory(&self.head);
-        self.plugins.keep_only(directory);
+        self.plugins.snapshot = self.plugins.snapshot.with_only(directory);
     }
 
     /// Takes the status of a gRPC call from its body, whose transfer has ended.

@@ -83,6 +83,13 @@ impl LedgerCopier {
 }
 
 impl Ledger {
+    /// Frees the catalog of a process that has handed the node over. Later writes fail.
+    pub async fn drop_entities(&self) {
+        self.waiting.close();
+        let _no_writer = self.write_lock.lock().await;
+        self.state.clear();
+    }
+
     /// Applies an update of a `LedgerCopier`. Changes only the memory, because the store has these changes. Blocks.
     pub fn read_update(&self, input: &mut impl BufRead) -> io::Result<()> {
         let mut line = String::new();

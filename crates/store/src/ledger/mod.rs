@@ -168,13 +168,6 @@ impl Ledger {
         merge::TOMBSTONE_LIMIT.store(max, Ordering::Relaxed);
     }
 
-    /// Frees the catalog of a process that has handed the node over. Later writes fail.
-    pub async fn drop_entities(&self) {
-        self.waiting.close();
-        let _no_writer = self.write_lock.lock().await;
-        self.state.clear();
-    }
-
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
     }

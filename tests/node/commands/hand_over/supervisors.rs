@@ -1,7 +1,6 @@
 //! What the parent of a node sees of a hand-over, and what happens to the other listeners.
 
 use std::fs::{self, File};
-use std::io::Write;
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::symlink;
@@ -13,7 +12,6 @@ use crate::commands::command::check;
 use crate::commands::hand_over::shop::{
     LONG_DRAIN, assert_counted, configuration, serving, status_at, upload, websocket,
 };
-use crate::harness::backend::read_head;
 use crate::harness::process::{Node, Running, START_LIMIT, free_address, free_addresses, program};
 use crate::harness::signal::{self, Signal};
 use crate::harness::streams::{LineClient, add_route, datagram_service, line_service};

@@ -82,6 +82,11 @@ impl Directory {
         Arc::make_mut(&mut self.credentials).blocks = blocks.map(Arc::new);
     }
 
+    /// Lets `find_credential_by_id` find a credential, in a directory without rows.
+    pub(crate) fn add_by_id(&mut self, credential: Arc<Credential>) {
+        self.credentials_by_id.insert(credential.reference.id, credential);
+    }
+
     /// Replaces all blocks by those of another directory.
     pub fn share_blocks_of(&mut self, other: &Self) {
         Arc::make_mut(&mut self.credentials).blocks.clone_from(&other.credentials.blocks);

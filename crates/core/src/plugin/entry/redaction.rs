@@ -112,7 +112,7 @@ impl RequestRedaction<'_> {
             if let Some(key) = stored.as_ref().and_then(|key| key.as_str()) {
                 keys.insert(key.into(), Arc::clone(&own));
             }
-            needed.credentials_by_id.insert(own.reference.id, own);
+            needed.add_by_id(own);
         }
         needed
     }

@@ -5,5 +5,6 @@ pub(crate) mod check;
 pub(crate) mod held;
 pub(crate) mod hit;
 pub(crate) mod owners;
+pub(crate) mod questions;
 pub(crate) mod retry_queues;
 pub(crate) mod running;

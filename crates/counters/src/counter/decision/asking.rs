@@ -1,12 +1,10 @@
 //! The draining process's side of a zero-downtime restart: it forwards each decision to its successor as a *question*,
 //! and keeps the question until the answer arrives.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_base::lock::Lock;
 use tokio::sync::oneshot;
 
 use crate::counter::Counters;
@@ -18,16 +16,9 @@ use crate::in_flight::HeldSlot;
 /// equals the time that a new process has to start.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The decisions that were forwarded to the successor and have no answer yet. Each belongs to a request that was
-/// running at the restart, which bounds their number.
-#[derive(Default)]
-pub(crate) struct OpenQuestions(Mutex<QuestionList>);
-
-#[derive(Default)]
-struct QuestionList {
-    last_number: u64,
-    /// A question stays even if its request has ended, because the answer may bring permits that have to go back.
-    by_number: BTreeMap<u64, (Question, oneshot::Sender<Grant>)>,
+struct OpenQuestion {
+    question: Question,
+    request: oneshot::Sender<Grant>,
 }
 
 /// The successor's answer, with the units and the slot that the request now holds. Dropping the value releases them.
@@ -71,32 +62,27 @@ impl Counters {
     pub fn drain_state(&self) -> DrainState {
         // Read the questions before the held amounts. A question that is answered in between then appears in both, and
         // never in neither.
-        let list = self.questions.0.locked();
-        let questions = list.by_number.iter().map(|(number, (question, _))| (*number, question.clone())).collect();
-        drop(list);
+        let questions = self.questions.read_all(|open: &OpenQuestion| open.question.clone());
         DrainState { amounts: self.running_amounts(), questions }
     }
 
     #[doc(hidden)]
     pub fn has_open_questions(&self) -> bool {
-        !self.questions.0.locked().by_number.is_empty()
+        !self.questions.is_empty()
     }
 
     /// Passes the successor's answers to the waiting requests. Returns whether any answer was new; repeated ones are
     /// ignored.
     #[doc(hidden)]
-    pub fn receive_answers(self: &Arc<Self>, answers: OwnerAnswers, unix_ms: u64) -> bool {
-        let mut list = self.questions.0.locked();
-        let open_before = list.by_number.len();
+    pub fn receive_answers(self: &Arc<Self>, answers: OwnerAnswers) -> bool {
+        let mut has_new = false;
         for (number, answer) in answers.0 {
-            let Some((question, request)) = list.by_number.remove(&number) else { continue };
-            for counts in &answer.counts {
-                self.follow_counts(counts, self.cluster_ms(unix_ms));
-            }
-            // If the request has ended, the send fails and drops the `Grant`, which releases what it holds.
-            let _ = request.send(self.adopt(&question, answer));
+            has_new |= self.questions.close(number, |OpenQuestion { question, request }| {
+                // If the request has ended, the send fails and drops the `Grant`, which releases what it holds.
+                let _ = request.send(self.adopt(&question, answer));
+            });
         }
-        list.by_number.len() < open_before
+        has_new
     }
 
     /// Queues a question for the successor. `conclude` turns the answer into the result for the caller.
@@ -105,21 +91,20 @@ impl Counters {
         question: Question,
         conclude: impl FnOnce(Grant) -> T + Send + 'static,
     ) -> SuccessorWait<T> {
-        let (sender, grant) = oneshot::channel();
+        let (request, grant) = oneshot::channel();
         let time_limit = Duration::from_millis(question.wait_ms()).saturating_add(ANSWER_TIMEOUT);
 
-        let mut list = self.questions.0.locked();
-        list.last_number += 1;
-        let number = list.last_number;
-        list.by_number.insert(number, (question, sender));
-        drop(list);
-
+        self.questions.add(OpenQuestion { question, request });
         self.in_progress.draining.on_change();
         SuccessorWait { counters: Arc::clone(self), grant, time_limit, conclude: Box::new(conclude) }
     }
 
     /// Registers the units and the slot that the successor has granted as held in this process.
     fn adopt(self: &Arc<Self>, question: &Question, answer: Answer) -> Grant {
+        for counts in &answer.counts {
+            self.follow_counts(counts);
+        }
+
         let mut hold = Hold::new(self);
         for &HeldPart { claim, term, spare } in &answer.held {
             hold.add(&mut self.reservations.of(claim.owner).held, claim, term, spare);
@@ -133,8 +118,9 @@ impl Counters {
 
     /// Raises a counter to the counts that the successor has sent. The increase is stored as the count of peers, so
     /// this process does not report it as its own.
-    fn follow_counts(&self, counts: &SharedCounts, now_ms: u64) {
+    fn follow_counts(&self, counts: &SharedCounts) {
         let SharedCounts { subject, window, limit, previous, current } = *counts;
+        let now_ms = window.start_s() * 1_000;
         let Some(handle) = self.open(Self::key(subject, window.period), window.period, limit, now_ms) else { return };
         let Some(reading) = self.read_any(handle, now_ms) else { return };
 

@@ -28,7 +28,6 @@ mod rate;
 mod slot;
 mod usage;
 
-pub(super) use crate::counter::decision::asking::OpenQuestions;
 pub use crate::counter::decision::asking::SuccessorWait;
 pub use crate::counter::decision::budget::BudgetAnswer;
 pub use crate::counter::decision::message::{DrainState, OwnerAnswers};

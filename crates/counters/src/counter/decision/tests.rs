@@ -37,7 +37,7 @@ impl Restart {
 
     fn exchange(&mut self) {
         let answers = self.answer(&OwnerAnswers::default());
-        self.old.receive_answers(answers, NOW_MS);
+        self.old.receive_answers(answers);
         self.answer(&OwnerAnswers::default());
     }
 }
@@ -61,7 +61,7 @@ fn an_answer_takes_room_until_its_request_gives_it_back_also_under_a_further_own
     let answers = restart.answer(&answers);
     assert!(!is_admitted_at_once(&restart.new));
 
-    assert!(restart.old.receive_answers(answers, NOW_MS));
+    assert!(restart.old.receive_answers(answers));
     let ruling = wait.retry(NOW_MS).unwrap();
     restart.exchange();
     assert!(ruling.verdict.admitted && !is_admitted_at_once(&restart.new));

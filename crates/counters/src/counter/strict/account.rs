@@ -101,6 +101,17 @@ pub(crate) struct ReturnedPermits {
     pub spent: u64,
 }
 
+/// The reservations that ended in a draining process after its permits went to its successor. Pass the value to
+/// `take_back` at most once. The successor may be of another release, so the serialized form must stay compatible.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PermitReturns(pub(super) Vec<ReturnedPermits>);
+
+impl PermitReturns {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 impl<P> WindowPermits<P> {
     /// Returns the permits that are neither spent nor given away.
     pub fn spare(&self) -> u64 {

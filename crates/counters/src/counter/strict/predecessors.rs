@@ -5,26 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use tidegate_base::lock::Lock;
 
 use crate::counter::calendar::AnyWindow;
 use crate::counter::keys::key_of;
 use crate::counter::strict::StrictCounters;
-use crate::counter::strict::account::{ReturnedPermits, STRICT_LIMIT_MAX};
+use crate::counter::strict::account::{PermitReturns, ReturnedPermits, STRICT_LIMIT_MAX};
 use crate::counter::strict::decision::StrictHitOutcome;
 use crate::counter::strict::shard::StrictShard;
-
-/// The reservations that ended in a draining process after its permits went to its successor. Pass the value to
-/// `take_back` at most once. The successor may be of another release, so the serialized form must stay compatible.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PermitReturns(Vec<ReturnedPermits>);
-
-impl PermitReturns {
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
 
 impl StrictCounters {
     /// Removes and returns the reservations that have ended since `close`, to be sent to the successor.
