@@ -155,11 +155,12 @@ impl SingleConnectionPool {
         let pool = self.clone();
         let (sender, opened) = tokio::sync::oneshot::channel();
         tokio::spawn(async move {
-            pool.connecting.locked().running_since = Some(Instant::now());
+            let began = Instant::now();
+            pool.connecting.locked().running_since = Some(began);
             let connected = pool.connect().await;
             pool.connecting.locked().stop();
             if connected.is_ok() {
-                pool.pooling.silence.on_answer();
+                pool.pooling.silence.on_connected(began.elapsed());
             }
             let leased = connected.map(|connection| pool.lease(connection, Instant::now(), slot));
             if let Err(Ok(unwanted)) = sender.send(leased) {

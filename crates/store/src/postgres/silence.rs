@@ -32,6 +32,8 @@ struct Silence {
     waiting: usize,
     /// `None` while the database is not silent.
     since: Option<Instant>,
+    /// Time that the latest new connection took.
+    connecting_time: Duration,
 }
 
 /// Counts as one of `Silence::waiting` until it is dropped.
@@ -74,6 +76,13 @@ impl SilenceWatch {
         state.since = (state.waiting > 0).then(Instant::now);
     }
 
+    /// Records a new connection. A database that is only slow to connect to, such as one that wakes up first, then no
+    /// longer counts as hanging. Otherwise each try would end before its connection is open.
+    pub fn on_connected(&self, connecting_time: Duration) {
+        self.state.locked().connecting_time = connecting_time;
+        self.on_answer();
+    }
+
     /// Completes when a database at this distance hangs.
     pub async fn until_hanging(&self, round_trip: Duration) {
         while !self.is_hanging(round_trip) {
@@ -82,7 +91,9 @@ impl SilenceWatch {
     }
 
     fn is_hanging(&self, round_trip: Duration) -> bool {
-        self.state.locked().since.is_some_and(|since| since.elapsed() >= STEP_MAX + round_trip * STEP_ROUND_TRIPS)
+        let state = self.state.locked();
+        let connecting_time = state.connecting_time.max(round_trip * STEP_ROUND_TRIPS);
+        state.since.is_some_and(|since| since.elapsed() >= STEP_MAX + connecting_time)
     }
 
     async fn until_skipped(&self, measured: Option<Duration>) {
