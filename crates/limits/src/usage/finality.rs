@@ -52,7 +52,8 @@ pub(super) struct Evidence<'a> {
 struct Processes<'a> {
     /// The latest head of each process, by node id and incarnation.
     latest: BTreeMap<(&'a str, u64), &'a PartHead>,
-    /// The greatest incarnation that an operator has declared ended, by node id.
+    /// The Unix time in milliseconds of each node's latest removal by an operator. An incarnation is the start time of a
+    /// process, so the processes up to this one have ended.
     removed: BTreeMap<&'a str, u64>,
 }
 

@@ -195,6 +195,14 @@ fn a_crash_closes_only_the_families_and_periods_that_the_disk_has_had() {
 }
 
 #[test]
+fn the_sample_of_an_unverified_stop_is_read_whole() {
+    let sample = include_str!("../../../../../tests/releases/strict-1-unverified.json");
+    let file = PersistedShares::from_text(sample).unwrap();
+    assert_eq!(file.to_text(), sample.trim());
+    assert_eq!((file.gone.get("c"), file.is_unverified), (Some(&2), true));
+}
+
+#[test]
 fn the_sample_with_families_is_read_whole() {
     let sample = include_str!("../../../../../tests/releases/strict-1-families.json");
     assert_eq!(PersistedShares::from_text(sample).map(|file| file.to_text()).as_deref(), Some(sample.trim()));
