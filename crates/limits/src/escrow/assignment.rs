@@ -164,7 +164,8 @@ impl ShareAssignment {
         self.shares.contains_key(node)
     }
 
-    /// Whether the assignment lists a node as gone, with this term or a later one.
+    /// Whether a node is gone for good: an operator has removed it, or it has left in this term or a later one and has
+    /// not got a share again.
     pub(super) fn retires(&self, node: &str, term: u64) -> bool {
         let has_left = self.automatic.listed.gone.get(node).is_some_and(|gone| term <= *gone);
         self.gone.contains(node) || has_left && !self.has_share(node)

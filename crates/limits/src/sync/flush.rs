@@ -38,7 +38,7 @@ const STREAM_LEN_MAX: usize = 48 << 10;
 /// Minimum time in ms between two empty batches. They show peers that this node counted nothing.
 const EMPTY_BATCH_INTERVAL_MS: u64 = 100;
 
-/// Peers that receive a slot.
+/// The peers to which this node sends its count of one counter.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Recipients {
     All,

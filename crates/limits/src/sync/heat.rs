@@ -60,8 +60,8 @@ impl SharedCounter {
     }
 }
 
-/// Whether a peer's slot is a reason to make its counter hot on this node: the peer refuses hits, or one second of its
-/// demand comes near its allowance, which is `room / divisor`.
+/// Whether a peer's report makes a counter hot on this node. It does if the peer refuses hits, or if one second of the
+/// peer's traffic would nearly use up what it may admit before it reports again. That allowance is `room / divisor`.
 pub fn is_heavy(slot: &Slot, period: AnyPeriod, room: u64, divisor: u64) -> bool {
     // Cold counters of windows below 10 s are never sent, so the whole count is new to this node.
     let count = if period.is_brief() { slot.count } else { 0 };

@@ -69,7 +69,8 @@ impl Pace {
         Some(self.admitted_max as u64)
     }
 
-    /// Keeps the bucket's tokens at the start of a new window, when the own count drops from `admitted` to 0.
+    /// The node may still admit `admitted_max` less its own count. In a new window that count drops from `admitted` to 0,
+    /// so the maximum drops by as much.
     pub fn end_window(&mut self, admitted: u64) {
         self.admitted_max -= admitted as f64;
     }
