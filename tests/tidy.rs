@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The source folders of the crates that the program consists of.
-const PRODUCT: [&str; 19] = [
+const PRODUCT: [&str; 20] = [
     "proto/src",
     "crates/base/src",
     "crates/counters/src",
@@ -21,6 +21,7 @@ const PRODUCT: [&str; 19] = [
     "crates/auth/src",
     "crates/ai/src",
     "crates/lua/src",
+    "crates/openapi/src",
     "crates/plugins/src",
     "crates/snapshot/src",
     "crates/proxy/src",
@@ -34,10 +35,10 @@ const PRODUCT: [&str; 19] = [
 const BENCH: &str = "bench/src";
 
 /// The crates of the two wings. No crate of one wing depends on a crate of the other.
-const REQUEST_WING: &[&str] = &["plugin-kit", "auth", "ai", "lua", "plugins", "snapshot", "proxy"];
+const REQUEST_WING: &[&str] = &["plugin-kit", "auth", "ai", "lua", "openapi", "plugins", "snapshot", "proxy"];
 const CLUSTER_WING: &[&str] = &["cluster", "store"];
 /// The crates with the code of plugins.
-const PLUGIN_CRATES: &[&str] = REQUEST_WING.split_at(5).0;
+const PLUGIN_CRATES: &[&str] = REQUEST_WING.split_at(6).0;
 
 /// Modules of `crates/core/src` and `src` by layer, from the lowest to the highest. A module may import from itself and
 /// from lower layers only. Cargo does the same for the crates.
@@ -345,7 +346,7 @@ fn the_wings_do_not_depend_on_each_other() {
             }
         }
     };
-    let independent = &["auth", "ai", "lua"][..];
+    let independent = &["auth", "ai", "lua", "openapi"][..];
     for (crates, others) in [(REQUEST_WING, CLUSTER_WING), (CLUSTER_WING, REQUEST_WING), (independent, independent)] {
         for name in crates {
             forbid(&format!("crates/{name}"), others);

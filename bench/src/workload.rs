@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 pub const KEY: &str = "bench-key";
 /// Usual length of the backend's response bodies in bytes.
 pub const RESPONSE_LEN: usize = 1024;
+const ORDER: &[u8] = include_bytes!("order/body.json");
+const ORDER_DOCUMENT: &str = include_str!("order/openapi.yaml");
 const ORIGIN: &str = "https://web.test";
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -31,6 +33,10 @@ pub enum Workload {
     Big,
     /// POST of 4 KiB
     Upload,
+    /// POST of an order of 1 kB in JSON
+    Json,
+    /// As json, with oas-validation
+    Validated,
     /// A connection for each request
     Connect,
 }
@@ -47,7 +53,8 @@ impl Workload {
         let limit = json!({"name": "rate-limiting", "config": {"minute": 1_000_000_000, "policy": "cluster"}});
         let limited_if = |condition: &str| json!([{"name": "key-auth", "condition": condition}, limit]);
         match self {
-            Self::Plain | Self::H2 | Self::Big | Self::Upload | Self::Connect => json!([]),
+            Self::Plain | Self::H2 | Self::Big | Self::Upload | Self::Json | Self::Connect => json!([]),
+            Self::Validated => json!([{"name": "oas-validation", "config": {"api_spec": ORDER_DOCUMENT}}]),
             Self::Limited => json!([key_auth, limit]),
             Self::ByRoute => limited_if("route.name != 'health' && (route.tags == null || !('open' in route.tags))"),
             Self::ByRequest => {
@@ -77,7 +84,7 @@ impl Workload {
     }
 
     pub fn method(self) -> &'static str {
-        if self == Self::Upload { "POST" } else { "GET" }
+        if self.body().is_empty() { "GET" } else { "POST" }
     }
 
     pub fn path(self) -> String {
@@ -92,13 +99,18 @@ impl Workload {
             Self::Limited | Self::ByRoute | Self::ByRequest | Self::Quota | Self::Metering => &[("apikey", KEY)],
             Self::Typical => &[("apikey", KEY), ("Origin", ORIGIN)],
             Self::Upload => &[("Content-Type", "text/plain"), ("Content-Length", &body_len)],
+            Self::Json | Self::Validated => &[("Content-Type", "application/json"), ("Content-Length", &body_len)],
             Self::Connect => &[("Connection", "close")],
         };
         usual.iter().chain(own).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
     pub fn body(self) -> &'static [u8] {
-        if self == Self::Upload { &[b'x'; 4096] } else { &[] }
+        match self {
+            Self::Upload => &[b'x'; 4096],
+            Self::Json | Self::Validated => ORDER,
+            _ => &[],
+        }
     }
 
     /// Returns the request as it is sent over HTTP/1.1.

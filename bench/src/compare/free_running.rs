@@ -28,7 +28,7 @@ pub fn send(
 }
 
 fn start(destination: &LoadDestination, workload: Workload, duration: Duration) -> BenchResult<Child> {
-    if matches!(workload, Workload::H2 | Workload::Upload | Workload::Connect) {
+    if matches!(workload, Workload::H2 | Workload::Connect) || !workload.body().is_empty() {
         return Err("--free-running needs GET requests on lasting connections of HTTP/1.1, as in plain".into());
     }
     let mut wrk = Command::new("wrk");

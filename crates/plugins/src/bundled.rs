@@ -26,6 +26,7 @@ use tidegate_entity::kinds::plugin::PluginInstance;
 use tidegate_entity::kinds::streams::has_stream_protocol;
 use tidegate_entity::{Doc, Entity, Kind, Reference};
 use tidegate_lua::{post_function, pre_function};
+use tidegate_openapi::plugins::{oas_validation, request_validator};
 
 use crate::inert;
 use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
@@ -85,6 +86,8 @@ plugins! {
     metering::PLUGIN => metering::FACTS,
     concurrency_limiting::PLUGIN => concurrency_limiting::FACTS,
     connection_limiting::PLUGIN => connection_limiting::FACTS,
+    request_validator::PLUGIN => request_validator::FACTS,
+    oas_validation::PLUGIN => oas_validation::FACTS,
     request_transformer::ADVANCED => request_transformer::ADVANCED_FACTS,
     request_transformer::PLUGIN => request_transformer::FACTS,
     response_transformer::ADVANCED => response_transformer::ADVANCED_FACTS,

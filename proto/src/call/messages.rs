@@ -206,6 +206,25 @@ pub struct ShadowRow {
     pub last_ms: u64,
 }
 
+/// A `ShadowRow`, with the further members of a validation that only notifies.
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DetailedShadowRow {
+    #[serde(flatten)]
+    pub row: ShadowRow,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    /// What was wrong with the last request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+impl From<ShadowRow> for DetailedShadowRow {
+    fn from(row: ShadowRow) -> Self {
+        Self { row, operation: None, reason: None }
+    }
+}
+
 /// What a node reports about a target or an upstream, each by its id.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

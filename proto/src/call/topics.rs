@@ -11,9 +11,10 @@ use uuid::Uuid;
 use crate::VersionVector;
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
-    AcmeQuery, AcmeValue, AcmeValues, BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch,
-    InFlightRow, KeyUse, KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, OfRoutes, PlaceRow,
-    PurgeProgress, PurgeRecord, SessionAnswer, SessionQuery, ShadowRow, TrafficQuery, UpstreamFinding, UserQuery,
+    AcmeQuery, AcmeValue, AcmeValues, BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, DetailedShadowRow,
+    EventBatch, InFlightRow, KeyUse, KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, OfRoutes,
+    PlaceRow, PurgeProgress, PurgeRecord, SessionAnswer, SessionQuery, ShadowRow, TrafficQuery, UpstreamFinding,
+    UserQuery,
 };
 use crate::call::{Call, Extent, Priority, Topic};
 use crate::rollout::{RolloutQuery, RolloutReport};
@@ -227,6 +228,10 @@ pub const fn models<Use: Message>() -> Call<u64, Vec<Use>> {
 /// Returns the requests that limits in shadow mode would have refused.
 pub const SHADOW: Call<(), Vec<ShadowRow>> =
     Call { topic: shown("shadow"), request: Format::JSON, response: Format::ROWS };
+
+/// The same call as `SHADOW`, with all members of its rows.
+pub const DETAILED_SHADOW: Call<(), Vec<DetailedShadowRow>> =
+    Call { topic: SHADOW.topic, request: Format::JSON, response: Format::ROWS };
 
 /// Returns the fullest counters of the peer, for a list of the given length.
 pub const FULLEST_COUNTERS: Call<usize, Vec<CounterRow>> =

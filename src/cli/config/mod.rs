@@ -52,7 +52,7 @@ pub(crate) fn run(global: &GlobalOptions, command: ConfigCommand) -> Result<(), 
             }
             print("parse successful\n");
         }
-        ConfigCommand::FromOpenapi { file, url } => openapi::run(&file, url.as_deref(), &load(global)?)?,
+        ConfigCommand::FromOpenapi(arguments) => openapi::run(&arguments, &load(global)?)?,
         ConfigCommand::DbImport { file } => db_import(&file, &load(global)?)?,
         ConfigCommand::DbExport(options) => db_export(global, &options)?,
     }

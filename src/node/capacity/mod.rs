@@ -109,7 +109,8 @@ impl CapacityWatch {
 
     fn update(&self) {
         let limit_bytes = follow_limit();
-        let configuration_bytes = self.ledger.read(Catalog::memory_bytes) as u64;
+        let configuration_bytes =
+            self.ledger.read(Catalog::memory_bytes) as u64 + memory::CompiledMemory::total_bytes();
         memory::set_other_processes_bytes(self.others.used_bytes());
         let used_bytes = memory::node_used_bytes();
         let budget = MemoryBudget::new(limit_bytes, configuration_bytes, used_bytes);

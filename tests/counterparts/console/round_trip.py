@@ -69,6 +69,8 @@ CONFIGS: dict[str, dict[str, Any]] = {
     "rate-limiting-advanced": LIMITS,
     "redirect": {"location": "http://round.test"},
     "request-termination": {"body": LUA},
+    "oas-validation": {"api_spec": "openapi: 3.1.0\npaths: {/a: {get: {}}}\n"},
+    "request-validator": {"body_schema": '[{"a": {"type": "string"}}]'},
     "response-ratelimiting": {"limits": {"a.0": {"second": 1}, "b c": {"year": 2}}},
     "service-protection": LIMITS,
     "standard-webhooks": {"secret_v1": "a"},

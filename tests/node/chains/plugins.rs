@@ -48,6 +48,8 @@ pub const TABLE: &[Row] = &[
     ("response-ratelimiting", 1, response_ratelimiting),
     ("metering", 2, metering),
     ("concurrency-limiting", 1, |_, _| Instance::new(json!({"limit": 100}))),
+    ("request-validator", 2, request_validator),
+    ("oas-validation", 2, oas_validation),
     ("request-transformer-advanced", 5, request_transformer_advanced),
     ("request-transformer", 10, request_transformer),
     ("response-transformer-advanced", 6, response_transformer_advanced),
@@ -299,6 +301,26 @@ fn acl(random: &mut Random, _: Ports) -> Instance {
 fn standard_webhooks(_: &mut Random, _: Ports) -> Instance {
     let config = json!({"secret_v1": SIGNING_SECRET, "tolerance_second": i32::MAX});
     Instance::new(config).promise(Guards).facet(|random, request| request.is_signed = random.chance(0.8))
+}
+
+fn request_validator(_: &mut Random, _: Ports) -> Instance {
+    let parameter = json!({"in": "query", "name": "page", "required": false, "schema": r#"{"type": "integer"}"#});
+    validation(json!({"parameter_schema": [parameter]}))
+}
+
+fn oas_validation(_: &mut Random, _: Ports) -> Instance {
+    let page = json!({"in": "query", "name": "page", "schema": {"type": "integer"}});
+    let item = json!({"parameters": [page], "get": {}, "post": {}, "put": {}, "delete": {}});
+    let paths = json!({"/": item, "/{a}": item, "/{a}/{b}": item, "/{a}/{b}/{c}": item});
+    validation(json!({"api_spec": json!({"openapi": "3.1.0", "paths": paths}).to_string()}))
+}
+
+fn validation(config: Value) -> Instance {
+    const INVALID: &str = "the-invalid-page";
+    Instance::new(config)
+        .promise(GuardsBy(Body))
+        .promise(Forbids(INVALID))
+        .facet(|random, request| request.add_argument("page", random.pick(&["1", "2", INVALID])))
 }
 
 fn request_termination(random: &mut Random, _: Ports) -> Instance {

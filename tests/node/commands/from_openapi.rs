@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::commands::command::check;
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
+use crate::harness::requests;
 use crate::scenario::client::Client;
 
 const DOCUMENT: &str = "openapi: 3.0.3
@@ -82,4 +83,44 @@ fn an_operation_without_security_is_not_public_on_purpose() {
     let output = command.stdin(File::open(node.prefix().join("openapi.yaml")).unwrap()).output().unwrap();
     std::fs::write(node.prefix().join("tidegate.yml"), output.stdout).unwrap();
     check(&node, "routes tidegate.yml --check", 1, "OPEN", "routes that are or may be open");
+}
+
+#[test]
+fn a_validated_document_refuses_strangers_before_it_validates() {
+    let document = "openapi: 3.1.0
+components: {securitySchemes: {token: {type: http, scheme: bearer}}}
+paths:
+  /a:
+    parameters: [{name: n, in: query, required: true, schema: {type: integer}}]
+    get: {}
+    put: {security: [{token: []}], x-kong-plugin-cors: {}}
+    delete: {security: [{undecided: []}]}";
+    let service = Backend::responding_ok();
+    let mut node = Node::new([("database", "off")]);
+    std::fs::write(node.prefix().join("openapi.yaml"), document).unwrap();
+    let options = format!("--url {} --name shop --security token=key-auth --validate", service.url());
+    let mut command = node.command(&format!("config from-openapi - {options}"));
+    let output = command.stdin(File::open(node.prefix().join("openapi.yaml")).unwrap()).output().unwrap();
+    let consumers = "consumers: [{username: ann, keyauth_credentials: [{key: ann}]}]";
+    let configuration = String::from_utf8(output.stdout).unwrap() + consumers;
+    std::fs::write(node.prefix().join("tidegate.yml"), &configuration).unwrap();
+    check(&node, "routes tidegate.yml --check", 0, "shop_get-a", "");
+    node.change_setting("declarative_config_string", &configuration);
+    let node = node.into_ready();
+
+    let key = [("Authorization", "Bearer ann")];
+    let preflight = |method| [("Origin", "https://web.test"), ("Access-Control-Request-Method", method)];
+    for (method, target, headers, status) in [
+        ("GET", "/a?n=1", &[][..], 200),
+        ("GET", "/a", &[], 400),
+        ("PUT", "/a", &[], 401),
+        ("PUT", "/a", &key, 400),
+        ("PUT", "/a?n=1", &key, 200),
+        ("DELETE", "/a", &key, 403),
+        ("OPTIONS", "/a", &preflight("PUT"), 200),
+        ("OPTIONS", "/a", &preflight("DELETE"), 404),
+        ("OPTIONS", "/a", &[], 404),
+    ] {
+        assert_eq!(requests::send(node.proxy, method, target, headers, b"").status, status, "{method} {target}");
+    }
 }

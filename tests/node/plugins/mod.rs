@@ -21,3 +21,4 @@ mod prometheus;
 pub mod reference;
 mod response_cache;
 mod unseen_fields;
+mod validation;

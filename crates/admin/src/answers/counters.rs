@@ -152,6 +152,14 @@ pub(crate) struct ShadowedClient {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     pub user: Option<String>,
+    /// The operation or the route whose requests were invalid; absent for a limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub operation: Option<String>,
+    /// What was wrong with the last of these requests; absent for a limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub reason: Option<String>,
     /// The number of requests that would have been refused.
     pub requests: u64,
     /// These requests by region.

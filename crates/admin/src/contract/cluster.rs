@@ -61,7 +61,7 @@ pub(crate) const LIMITS: ApiOperation<'static> = ApiOperation::own(
 pub(crate) const SHADOW: PathOperations = &[ApiOperation::own(
     "GET",
     "list_shadow_refusals",
-    "Lists the clients that limits in shadow mode would have refused, summed over all nodes.",
+    "Lists the clients that shadow limits and validations that only notify would have refused, summed over all nodes.",
     &[json(200, "The clients, those with the most such requests first.", SHADOW_REPORT)],
 )
 .query(&[optional("plugin", Text, "The id of the only plugin to show."), SIZE])];
@@ -138,7 +138,7 @@ pub(super) const MISSING: JsonMember =
 const SHADOW_REPORT: JsonShape = Named(
     "ShadowReport",
     &Object(&[
-        member("data", List(&shape_of::<ShadowedClient>()), "One element for each plugin and client."),
+        member("data", List(&shape_of::<ShadowedClient>()), "One element for each plugin, client and operation."),
         member("missing", List(&Text), "The ids of the alive nodes that did not answer in time."),
     ]),
 );

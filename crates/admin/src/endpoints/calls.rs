@@ -1,7 +1,7 @@
 //! Answers the calls with which the endpoints of peers collect the data of all nodes.
 
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_proto::call::topics::{CREDIT, FULLEST_COUNTERS, SHADOW, STRICT_BEGIN, UPSTREAM_STATES, USERS};
+use tidegate_proto::call::topics::{CREDIT, DETAILED_SHADOW, FULLEST_COUNTERS, STRICT_BEGIN, UPSTREAM_STATES, USERS};
 
 use crate::endpoints::overview::{counters, timeline, upstreams};
 use crate::endpoints::{shadow, strict, usage};
@@ -15,7 +15,7 @@ pub fn add_handlers(handles: &AdminHandles, handlers: &mut Handlers) {
     });
     handlers.on(FULLEST_COUNTERS, &handles.cluster, counters::answer);
     handlers.on_read(UPSTREAM_STATES, &handles.live, |live, ()| upstreams::answer(live));
-    handlers.on_read(SHADOW, &handles.cluster, |cluster, ()| shadow::answer(&**cluster));
+    handlers.on_read(DETAILED_SHADOW, &handles.cluster, |cluster, ()| shadow::answer(&**cluster));
     handlers.on(STRICT_BEGIN, &strict::FirstWriter::new(handles), strict::FirstWriter::answer);
     if let Some(counters) = handles.cluster.counters() {
         handlers.on_read(usage::reading::USAGE, counters, |counters, query| counters.node_usage(&query));

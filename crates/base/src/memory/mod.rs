@@ -22,6 +22,13 @@ static TABLE_SCALE: AtomicU64 = AtomicU64::new(TableScale::WHOLE.0);
 /// The loan of the client connections of this process.
 pub static CLIENT_LOAN: MemoryLoan = MemoryLoan::new();
 
+/// The sum of all `CompiledMemory`.
+static COMPILED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// Memory that the compiled form of an entity takes beyond the entity. It counts as configuration until it is dropped.
+#[derive(Debug)]
+pub struct CompiledMemory(usize);
+
 /// Memory that a part of the node borrows from the budget.
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -30,6 +37,23 @@ pub struct MemoryLoan {
     pub held_bytes: AtomicUsize,
     /// What the borrower may hold. The task that enforces the budget sets this number.
     pub room_bytes: AtomicUsize,
+}
+
+impl CompiledMemory {
+    pub fn new(bytes: usize) -> Self {
+        COMPILED_BYTES.fetch_add(bytes, Relaxed);
+        Self(bytes)
+    }
+
+    pub fn total_bytes() -> u64 {
+        COMPILED_BYTES.load(Relaxed) as u64
+    }
+}
+
+impl Drop for CompiledMemory {
+    fn drop(&mut self) {
+        COMPILED_BYTES.fetch_sub(self.0, Relaxed);
+    }
 }
 
 impl MemoryLoan {

@@ -69,7 +69,7 @@ pub use crate::counter::limit::Limit;
 pub use crate::counter::limit::LimitHit;
 pub use crate::counter::limit::Verdict;
 pub use crate::counter::period::{Consistency, Period};
-pub use crate::counter::shadow::{ShadowRefusals, ShadowedSubject};
+pub use crate::counter::shadow::{ShadowEntry, ShadowRefusals, ShadowedOperation, ShadowedSubject};
 pub use crate::counter::sliding::WindowCounts;
 pub use crate::counter::table::recall::StoredCount;
 pub use crate::counter::table::received::{ReceivedCount, Sender};

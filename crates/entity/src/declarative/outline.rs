@@ -66,6 +66,8 @@ pub(super) struct OutlineReader {
     finds_entities: bool,
     /// Whether a name that occurs twice in an object below the root is an error. If not, the last value counts.
     rejects_repeated_members: bool,
+    /// Whether `yes`, `no`, `on`, `off`, `y` and `n` are strings, as in YAML 1.2. Kong reads them as booleans.
+    pub(super) has_strict_booleans: bool,
 }
 
 impl Outline {
@@ -97,7 +99,13 @@ impl OutlineReader {
             is_exhausted: Cell::new(false),
             finds_entities: true,
             rejects_repeated_members: false,
+            has_strict_booleans: false,
         }
+    }
+
+    /// Like `of_tree`, for YAML 1.2.
+    pub(super) fn of_strict_tree(len: usize) -> Self {
+        Self { has_strict_booleans: true, ..Self::of_tree(len) }
     }
 
     /// Like `new`, but the whole document becomes one tree in `Outline::members`.

@@ -57,17 +57,26 @@ pub fn parse(text: &[u8]) -> Result<Doc, ConfigErrors> {
 /// Parses a YAML or JSON file of another format, such as OpenAPI. Returns its object, and the warnings about its text.
 /// A repeated name below the top level is an error in JSON too, and errors in JSON have their line as well.
 pub fn parse_tree(file: &[u8]) -> Result<(Doc, Vec<String>), String> {
+    tree(file, OutlineReader::of_tree)
+}
+
+/// As `parse_tree`, for YAML 1.2, in which `yes`, `no`, `on`, `off`, `y` and `n` are strings.
+pub fn parse_strict_tree(file: &[u8]) -> Result<(Doc, Vec<String>), String> {
+    tree(file, OutlineReader::of_strict_tree)
+}
+
+fn tree(file: &[u8], new_reader: NewReader) -> Result<(Doc, Vec<String>), String> {
     let text = saved_text::read(file)?;
     if !text.lines().any(has_content) {
         return Err("the text is empty".to_owned());
     }
 
-    let reader = OutlineReader::of_tree(text.len()).rejecting_repeated_members();
+    let reader = new_reader(text.len()).rejecting_repeated_members();
     let mut document = serde_json::Deserializer::from_str(&text);
     let outline = match reader.read(&mut document).and_then(|outline| document.end().map(|()| outline)) {
         Ok(outline) => outline.ok_or(NO_OBJECT)?,
         Err(error) if error.is_data() => return Err(error.to_string()),
-        Err(_) => yaml_with_causes(&text, OutlineReader::of_tree)?,
+        Err(_) => yaml_with_causes(&text, new_reader)?,
     };
     Ok((outline.members, outline.warnings))
 }
@@ -213,6 +222,7 @@ fn yaml_with(text: &str, reader: &OutlineReader, repeated_keys: DuplicateKeyPoli
         },
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: ALIASED_EVENTS_MAX },
         duplicate_keys: repeated_keys,
+        strict_booleans: reader.has_strict_booleans,
         with_snippet: false,
     };
     serde_saphyr::with_deserializer_from_str_with_options(text, options, |yaml| reader.read(yaml))

@@ -70,11 +70,7 @@ const LACKING_PLUGINS: &[(Option<&str>, &str)] = &[
         "ai-aws-guardrails ai-azure-content-safety ai-custom-guardrail ai-gcp-model-armor ai-lakera-guard ai-sanitizer \
          ai-semantic-prompt-guard",
     ),
-    (
-        Some("pre-function"),
-        "canary datakit injection-protection oas-validation opa request-callout request-validator route-by-header \
-         upstream-oauth",
-    ),
+    (Some("pre-function"), "canary datakit injection-protection opa request-callout route-by-header upstream-oauth"),
     (
         None,
         "ace ai-a2a-proxy ai-llm-as-judge ai-mcp-proxy ai-prompt-compressor ai-semantic-response-guard \

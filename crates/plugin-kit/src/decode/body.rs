@@ -243,7 +243,9 @@ fn read_part(body: &[u8], whole: usize, content: usize, next: usize) -> Option<M
             if name.is_some() || names.count() != 1 {
                 return None;
             }
-            name = Some(parameter(parameters, "name")?);
+            // Beside a `filename`, some parsers replace an empty name by that.
+            let is_only_empty_name = parameters.trim() == "name=\"\"";
+            name = Some(if is_only_empty_name { Cow::Borrowed("") } else { parameter(parameters, "name")? });
         }
     }
     let value = body[at..next].strip_suffix(b"\n").unwrap_or_default();

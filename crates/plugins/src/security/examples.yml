@@ -84,6 +84,50 @@ ip-restriction:
   guides:
     Allow or deny IP addresses: docs/recipes/allow-deny-ips.md
 
+oas-validation:
+  purpose: >-
+    Lets only `GET /orders` reach the service `shop`, with a `limit` of at most 100, and tells other callers what is
+    wrong.
+  file: |
+    services:
+      - name: shop
+        url: http://shop.internal:8080
+        routes:
+          - name: shop
+            paths: [/]
+        plugins:
+          - name: oas-validation
+            config:
+              verbose_response: true
+              api_spec: |
+                openapi: 3.1.0
+                paths:
+                  /orders:
+                    get:
+                      parameters:
+                        - {name: limit, in: query, schema: {type: integer, maximum: 100}}
+  guides:
+    Protect an API from its OpenAPI document: docs/recipes/from-openapi.md
+    Request validation: docs/reference/validation.md
+
+request-validator:
+  purpose: >-
+    Lets a request reach the route `signup` only if its body is a JSON object with an email address.
+  file: |
+    services:
+      - name: app
+        url: http://app.internal:8080
+        routes:
+          - name: signup
+            paths: [/signup]
+            plugins:
+              - name: request-validator
+                config:
+                  version: draft7
+                  body_schema: '{"type": "object", "required": ["email"], "properties": {"email": {"type": "string", "format": "email"}}}'
+  guides:
+    Request validation: docs/reference/validation.md
+
 standard-webhooks:
   purpose: >-
     Lets a webhook reach the service `hooks` only if the sender has signed it with your shared secret within the last

@@ -40,7 +40,9 @@ impl SmallestMember {
     /// `changes` include the `earlier` ones of other writers in the transaction.
     pub(super) fn check(&self, catalog: &Catalog, earlier: &[Change], changes: &[Change]) -> Result<(), Rejection> {
         let added: i64 = changes.iter().map(|change| added_bytes(catalog, change)).sum();
-        let needed = (catalog.memory_bytes() as u64).saturating_add_signed(added);
+        // The validation of the write has already compiled its schemas, and every member will compile the same.
+        let present = catalog.memory_bytes() as u64 + memory::CompiledMemory::total_bytes();
+        let needed = present.saturating_add_signed(added);
         if needed <= self.room.max_bytes {
             return Ok(());
         }

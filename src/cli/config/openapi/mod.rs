@@ -1,41 +1,28 @@
 //! `tidegate config from-openapi`: prints a declarative configuration for an OpenAPI document.
-//!
-//! Only this file reads and prints; `translation` is a pure function of the document's text. It lists the `operations`
-//! with their `servers`, `security` and `plugins`. Each becomes a route, whose regex comes from its path `template`, and
-//! whose `precedence` decides the requests that fit several operations.
 
-mod document;
-mod names;
-mod operations;
-mod plugins;
-mod precedence;
-mod remarks;
-mod security;
-mod servers;
-mod template;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
-mod translation;
 
 use std::fs::File;
 use std::io::{self, Read, Write};
 
-use crate::cli::config::openapi::document::DOCUMENT_BYTES_MAX;
-use crate::cli::config::openapi::servers::UrlOption;
-use crate::cli::config::openapi::translation::translate;
+use tidegate_openapi::import::{DOCUMENT_BYTES_MAX, ImportOptions, translate};
+
+use crate::cli::arguments::openapi::OpenapiArguments;
 use crate::cli::config::output::write_new;
 use crate::cli::terminal::{print_error, without_controls};
 use crate::node::stores::read_declarative;
 use crate::settings::Settings;
 
-pub(super) fn run(file: &str, url: Option<&str>, settings: &Settings) -> Result<(), String> {
-    let url = url.map(UrlOption::parse).transpose()?;
+pub(super) fn run(arguments: &OpenapiArguments, settings: &Settings) -> Result<(), String> {
+    let file = &arguments.file;
+    let options = options(arguments).map_err(|error| without_controls(&error))?;
     settings.load_plugins().map_err(|problems| problems.join("\n"))?;
     let plugins = settings.node.declarations();
 
     let text = read(file)?;
-    let translated = translate(&text, url.as_ref(), &plugins);
+    let translated = translate(&text, &options, &plugins);
     let translated = translated.map_err(|error| without_controls(&format!("cannot translate {file}: {error}")))?;
     let checked = read_declarative(translated.yaml.as_bytes(), &plugins);
     checked.map_err(|report| format!("the configuration for {file} would be invalid:\n{report}"))?;
@@ -43,6 +30,15 @@ pub(super) fn run(file: &str, url: Option<&str>, settings: &Settings) -> Result<
     write_new("-", |out| out.write_all(translated.yaml.as_bytes()).map_err(|error| error.to_string()))?;
     print_error(&translated.report);
     Ok(())
+}
+
+fn options(arguments: &OpenapiArguments) -> Result<ImportOptions, String> {
+    let mut options = ImportOptions::default();
+    arguments.url.iter().try_for_each(|url| options.set_url(url))?;
+    arguments.name.iter().try_for_each(|name| options.set_name(name))?;
+    arguments.security.iter().try_for_each(|option| options.add_security(option))?;
+    arguments.validate.iter().try_for_each(|config| options.set_validate(config))?;
+    Ok(options)
 }
 
 /// Reads a file or stdin, up to one byte more than a document may have.

@@ -223,6 +223,8 @@ fn served_metrics() -> BTreeMap<String, ServedMetric> {
         "auth": { "header_name": "x-key", "header_value": "the-secret" },
         "model": { "provider": "openai", "name": "m", "options": options },
     });
+    let document = "{openapi: 3.1.0, paths: {/orders: {get: {}}}}";
+    let watched = json!({ "api_spec": document, "notify_only_request_validation_failure": true });
     for (path, entity) in [
         ("/upstreams", json!({ "name": "pool" })),
         ("/upstreams/pool/targets", json!({ "target": backend.address.to_string() })),
@@ -230,6 +232,7 @@ fn served_metrics() -> BTreeMap<String, ServedMetric> {
         ("/services/orders/routes", json!({ "name": "orders", "paths": ["/"] })),
         ("/services/orders/routes", json!({ "name": "chat", "paths": ["/chat"] })),
         ("/routes/chat/plugins", json!({ "name": "ai-proxy", "config": model })),
+        ("/routes/orders/plugins", json!({ "name": "oas-validation", "config": watched })),
         ("/services", json!({ "name": "raw", "protocol": "tcp", "host": "pool" })),
         ("/services/raw/routes", json!({ "protocols": ["tcp"], "destinations": [{ "port": streams[0].port() }] })),
         ("/plugins", json!({ "name": "prometheus", "protocols": ["http", "tcp"], "config": all })),

@@ -17,6 +17,7 @@ mod rollouts;
 mod streams;
 mod targets;
 mod upstreams;
+mod validation;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -128,6 +129,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     mesh::render(page, handles, handles.ledger.epochs_adopted());
     mesh::problems(page, handles);
     rollouts::render(page, handles);
+    validation::render(page, &*handles.cluster);
     lists(page, handles);
     page.gauge("tidegate_admin_exposed", "Whether the Admin API is open beyond loopback without a token.")
         .value(u64::from(node_info.exposed));

@@ -38,6 +38,8 @@ pub(super) fn capacity(page: &mut MetricsPage, ledger: &Ledger) {
     .value(memory::other_processes_bytes());
     page.gauge("tidegate_configuration_bytes", "Estimated memory of all entities.")
         .value(ledger.read(Catalog::memory_bytes));
+    page.gauge("tidegate_compiled_schemas_bytes", "Estimated memory of the schemas that validate requests.")
+        .value(memory::CompiledMemory::total_bytes());
     page.gauge("tidegate_configuration_max_bytes", "Memory for entities on the member that has least of it.")
         .value(ledger.room().max_bytes);
 

@@ -12,4 +12,5 @@ pub mod request_edits;
 pub mod response_control;
 pub mod settlement;
 pub mod summary;
+pub mod validation_note;
 pub mod variables;

@@ -54,20 +54,27 @@ impl PcrePattern {
         Self::compile(pattern, |pattern| format!("^(?:{pattern})$"))
     }
 
+    /// As `anywhere`, for a pattern that is already in the syntax of the engines.
+    pub fn in_own_syntax(pattern: &str) -> Result<Self, PatternError> {
+        Self::of_readings(pattern, pattern)
+    }
+
     fn compile(pattern: &str, anchor: fn(&str) -> String) -> Result<Self, PatternError> {
+        Self::of_readings(&anchor(pattern), &anchor(&translate(pattern)))
+    }
+
+    fn of_readings(unchanged: &str, translated: &str) -> Result<Self, PatternError> {
         let linear = |pattern: &str| BoundedRegex::compile_unanchored(pattern).map_err(PatternError::Unsupported);
-        let unchanged = anchor(pattern);
-        let translated = anchor(&translate(pattern));
-        if let Some(pattern) = [&unchanged, &translated].into_iter().find(|pattern| is_linear(pattern)) {
+        if let Some(pattern) = [unchanged, translated].into_iter().find(|pattern| is_linear(pattern)) {
             return linear(pattern).map(Self::Linear);
         }
         // The engine passes the parts without look-around to the linear engine, so their bound applies here, too.
-        let plain = without_look_around(&translated);
+        let plain = without_look_around(translated);
         if is_linear(&plain) {
             linear(&plain)?;
         }
         let build = |steps: &u32| {
-            let mut builder = RegexBuilder::new(&translated);
+            let mut builder = RegexBuilder::new(translated);
             builder.delegate_size_limit(COMPILED_BYTES_MAX).delegate_dfa_size_limit(CACHE_BYTES_MAX);
             builder.backtrack_limit(*steps as usize).build().map_err(|error| classify(&error))
         };
@@ -127,7 +134,7 @@ pub(super) fn backtrack<T>(
 }
 
 /// Replaces look-around and atomic groups by ordinary groups.
-pub(super) fn without_look_around(pattern: &str) -> String {
+pub fn without_look_around(pattern: &str) -> String {
     let openers = ["(?=", "(?!", "(?<=", "(?<!", "(?>"];
     openers.iter().fold(pattern.to_owned(), |pattern, opener| pattern.replace(opener, "(?:"))
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidegate_core::plugin::chain::Selected;
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
+use tidegate_core::plugin::exchange::validation_note::ValidationNote;
 use tidegate_core::router::RequestOrigin;
 use tidegate_core::traffic::cause::{RequestCause, Responder};
 use tidegate_core::traffic::failures::FailureClass;
@@ -93,6 +94,12 @@ fn cause(record: &ExchangeRecord, answer: &NotedAnswer) -> RequestCause {
         Responder::Plugin => redacted(),
         Responder::Service => redacted().or_else(|| error_of_service(record)),
     };
+    let reason = match (record.plugins.state().extensions.find::<ValidationNote>(), reason) {
+        (Some(ValidationNote::Passed(note)), Some(reason)) => Some(format!("{reason}; {note}")),
+        (Some(ValidationNote::Passed(note) | ValidationNote::Refused(note)), _) => Some(note.clone()),
+        (_, reason) => reason,
+    };
+
     let scheme = if record.is_https() { "https" } else { "http" };
     let named_port = RequestHost::of(&record.head).as_str().rsplit_once(':').and_then(|(_, port)| port.parse().ok());
     let port = named_port.unwrap_or(record.facts.connection.listener.port);

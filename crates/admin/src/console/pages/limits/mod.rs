@@ -43,11 +43,13 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     let reads = try_join3(
         visit.shared::<ClusterRows<FullCounter>>("/cluster/limits/fullest?size=15"),
         OptionFuture::from(visit.may_read(Right::TRAFFIC).then_some(timeline)).map(Option::transpose),
-        visit.shared::<ClusterRows<ShadowedClient>>("/cluster/limits/shadow?size=15"),
+        visit.shared::<ClusterRows<ShadowedClient>>("/cluster/limits/shadow?size=200"),
     );
     let of_client = OptionFuture::from((!client.0.is_empty()).then(|| usage::card(visit, &client)));
     let (reads, of_client, credits) = join3(reads, of_client, credits::card(visit, &client)).await;
     let (counters, timeline, shadow) = reads?;
+    let listed = |has_operation| shadow.data.iter().filter(move |row| row.operation.is_some() == has_operation);
+    let [over_limit, invalid] = [false, true].map(|has_operation| Vec::from_iter(listed(has_operation).take(15)));
     let content = html! {
         (search::form(visit))
         div #limits .stack data-live {
@@ -64,7 +66,10 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
                     (chart::timeline("Refused requests per second over time", timeline, &REFUSALS))
                 }
             }
-            section #shadow .card.counters { h2 { "Shadow limits" } (shadowed(visit, &shadow.data)) }
+            section #shadow .card.counters { h2 { "Shadow limits" } (shadowed(visit, &over_limit)) }
+            @if !invalid.is_empty() {
+                section #invalid .card.counters { h2 { "Invalid requests that passed" } (invalid_requests(visit, &invalid)) }
+            }
         }
     };
     Ok(Page::new(Section::Limits, "Limits", content).live())
@@ -111,7 +116,7 @@ fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
     )
 }
 
-fn shadowed(visit: &Visit, clients: &[ShadowedClient]) -> Markup {
+fn shadowed(visit: &Visit, clients: &[&ShadowedClient]) -> Markup {
     let Some(most) = clients.iter().map(|row| row.requests).max() else {
         let next_step = html! {
             "Set " code { "config.shadow" } " on a limit to see whom it would refuse, before you enforce it."
@@ -140,6 +145,29 @@ fn shadowed(visit: &Visit, clients: &[ShadowedClient]) -> Markup {
         &["Client", "Applies to", "Requests by region", ">Would be refused", "Plugin", "Last"],
         rows,
     )
+}
+
+/// Returns the table of what validations that only notify would have refused.
+fn invalid_requests(visit: &Visit, clients: &[&ShadowedClient]) -> Markup {
+    let rows = html! {
+        @for row in clients {
+            @let operation = parts::name(row.operation.as_deref().unwrap_or_default());
+            tr {
+                th scope="row" {
+                    @if row.identifier.is_empty() {
+                        span.muted { "Without a login" }
+                    } @else {
+                        (cells::client(visit, &row.limit_by, &row.identifier, row.user.as_deref()))
+                    }
+                }
+                td { (visit.link(&format!("/console/config/plugins/{}", row.plugin.id), operation)) }
+                td.wide { (row.reason.as_deref().unwrap_or_default()) }
+                td.num { strong { (units::count(row.requests)) } span.below { "requests" } }
+                td.minor.muted { (parts::time(row.last_at * 1000)) }
+            }
+        }
+    };
+    parts::table("Invalid requests", &["Client", "Operation", "Last reason", ">Would be refused", "Last"], rows)
 }
 
 /// Returns a bar of `total` requests with a piece for each of the busiest regions, and their figures. `unit`: the part of

@@ -3,17 +3,17 @@
 //! The base path of a server becomes part of each route, and not of the service. So clients send the paths that the
 //! document describes, and the service receives them unchanged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use http::Uri;
 
-use crate::cli::config::openapi::document::{DocumentObject, DocumentPart};
-use crate::cli::config::openapi::remarks::Remarks;
+use crate::document::part::{DocumentObject, DocumentPart};
+use crate::document::remarks::Remarks;
 
 const USE_THE_OPTION: &str = "give the address of your service with --url, as in --url http://localhost:3000";
 
 #[derive(Clone)]
-pub(super) struct ApiServer {
+pub(crate) struct ApiServer {
     /// The scheme, the host and the port, such as `https://api.example.com`.
     pub origin: String,
     /// Empty, or a path without a final slash.
@@ -21,14 +21,14 @@ pub(super) struct ApiServer {
 }
 
 /// The option `--url`. Its origin replaces that of every server.
-pub(super) struct UrlOption {
+pub(crate) struct UrlOption {
     origin: String,
     /// Replaces the base path of the server at the top level. `None` if the URL has no path, not even `/`.
-    base_path: Option<String>,
+    pub base_path: Option<String>,
 }
 
 impl UrlOption {
-    pub(super) fn parse(url: &str) -> Result<Self, String> {
+    pub(crate) fn parse(url: &str) -> Result<Self, String> {
         let invalid = |problem| format!("invalid --url: {problem}");
         let (origin, path) = split_url(url);
         let origin = checked_origin(origin).map_err(invalid)?;
@@ -39,7 +39,7 @@ impl UrlOption {
 
 impl ApiServer {
     /// Returns the server of the operations that have none of their own.
-    pub(super) fn of_document(
+    pub(crate) fn of_document(
         root: &DocumentObject<'_>,
         url: Option<&UrlOption>,
         remarks: &mut Remarks,
@@ -55,7 +55,7 @@ impl ApiServer {
     }
 
     /// Returns the server that a path or an operation names for itself.
-    pub(super) fn of_override(
+    pub(crate) fn of_override(
         object: &DocumentObject<'_>,
         url: Option<&UrlOption>,
         remarks: &mut Remarks,
@@ -80,6 +80,17 @@ impl ApiServer {
         };
         Ok(Self { origin, base_path: checked_base_path(path).map_err(|problem| part.error(problem))? })
     }
+}
+
+/// Returns the different base paths of the servers that the document, a path or an operation names.
+pub(crate) fn base_paths(object: &DocumentObject<'_>) -> Result<BTreeSet<String>, String> {
+    let base_path = |part: &DocumentPart<'_>| {
+        let url = expanded_url(part, &part.object()?)?;
+        checked_base_path(split_url(url.trim()).1).map_err(|problem| part.error(problem))
+    };
+    // Routes use only the first server, so a mistake in another one is no reason to refuse the document.
+    let paths = object.list("servers")?.into_iter().map(|part| base_path(&part)).enumerate();
+    paths.filter(|(at, path)| *at == 0 || path.is_ok()).map(|(_, path)| path).collect()
 }
 
 /// Further servers are usually other environments, such as a sandbox. So they become no targets of a load balancer.
@@ -149,7 +160,7 @@ fn checked_origin(origin: &str) -> Result<String, String> {
     Ok(lower_case)
 }
 
-fn checked_base_path(path: &str) -> Result<String, String> {
+pub(crate) fn checked_base_path(path: &str) -> Result<String, String> {
     if path.contains(['{', '}']) {
         return Err(format!("the path '{path}' has a variable without a default: add one, or give --url a path"));
     }

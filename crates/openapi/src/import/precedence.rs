@@ -8,11 +8,11 @@
 //! The first two rules can form a cycle of four or more operations. Then protection wins, and an operation is hidden.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use tidegate_base::order::Order;
 
-use crate::cli::config::openapi::template::PathTemplate;
+use crate::document::template::{PathTemplate, is_literal};
 
 /// The greatest `regex_priority` that the router keeps apart from the other parts of a route's priority.
 const PRIORITY_MAX: usize = 1_023;
@@ -53,7 +53,7 @@ pub(super) fn rank(claims: &[RequestClaim<'_>]) -> Result<Vec<ClaimRank>, usize>
     // Only claims with the same method and the same number of segments can share a request.
     let mut groups = BTreeMap::<_, Vec<usize>>::new();
     for at in positions {
-        groups.entry((claims[at].method, claims[at].template.segment_count())).or_default().push(at);
+        groups.entry((claims[at].method, claims[at].template.segments().len())).or_default().push(at);
     }
 
     let mut ranks = vec![ClaimRank::Priority(0); claims.len()];
@@ -80,15 +80,29 @@ struct Group<'a> {
 
 impl<'a> Group<'a> {
     fn new(claims: Vec<RequestClaim<'a>>) -> Result<Self, usize> {
-        let mut rivals = vec![Vec::new(); claims.len()];
+        // The claims by the position of a segment and its text, which is `None` if it has a parameter.
+        let mut by_segment = HashMap::<(usize, Option<&str>), Vec<usize>>::new();
         for (at, claim) in claims.iter().enumerate() {
-            for other in (at + 1..claims.len()).filter(|other| claim.template.overlaps(claims[*other].template)) {
-                rivals[at].push(other);
-                rivals[other].push(at);
+            for (position, segment) in claim.template.segments().iter().enumerate() {
+                by_segment.entry((position, is_literal(segment).then_some(segment))).or_default().push(at);
             }
-            if rivals[at].len() > RIVALS_MAX {
+        }
+
+        let all = Vec::from_iter(0..claims.len());
+        let mut rivals = Vec::new();
+        for (at, claim) in claims.iter().enumerate() {
+            // A rival has the same text or a parameter in each segment, so the rarest text leaves the fewest to compare.
+            let literals = claim.template.segments().iter().enumerate().filter(|(_, segment)| is_literal(segment));
+            let having = |key| by_segment.get(&key).map_or(&[][..], Vec::as_slice);
+            let fitting = literals.map(|(position, text)| [having((position, Some(text))), having((position, None))]);
+            let candidates = fitting.min_by_key(|[same, open]| same.len() + open.len()).unwrap_or([&all, &[]]);
+
+            let is_rival = |other: &usize| *other != at && claim.template.overlaps(claims[*other].template);
+            let own = BTreeSet::from_iter(candidates.into_iter().flatten().copied().filter(is_rival));
+            if own.len() > RIVALS_MAX {
                 return Err(at);
             }
+            rivals.push(Vec::from_iter(own));
         }
         Ok(Self { claims, rivals })
     }

@@ -5,14 +5,12 @@ use std::fmt;
 
 use tidegate_entity::syntax::excerpt::shorten;
 
-use crate::cli::terminal::without_controls;
-
 /// The places by warning. A place is an operation such as `GET /pets`, or a JSON pointer.
 #[derive(Default)]
-pub(super) struct Remarks(BTreeMap<String, BTreeSet<String>>);
+pub(crate) struct Remarks(BTreeMap<String, BTreeSet<String>>);
 
 impl Remarks {
-    pub(super) fn add(&mut self, warning: impl Into<String>, place: &str) {
+    pub(crate) fn add(&mut self, warning: impl Into<String>, place: &str) {
         self.0.entry(warning.into()).or_default().insert(shorten(place).into_owned());
     }
 }
@@ -27,4 +25,9 @@ impl fmt::Display for Remarks {
         }
         Ok(())
     }
+}
+
+/// Returns a text of the document in a form that cannot control a terminal.
+pub(crate) fn without_controls(text: &str) -> String {
+    text.replace(char::is_control, "")
 }

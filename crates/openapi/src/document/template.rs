@@ -11,7 +11,10 @@ const PARAMETER: char = '\0';
 /// Maximum length of a group's name before a number makes it unique. PCRE allows 32 characters.
 const GROUP_NAME_CHARS_MAX: usize = 28;
 
-pub(super) struct PathTemplate {
+/// Greater for the more concrete segment.
+pub(crate) type SegmentSpecificity = (bool, usize, Reverse<usize>);
+
+pub(crate) struct PathTemplate {
     /// In the normalised form that the router compares, with `PARAMETER` for each parameter.
     segments: Vec<String>,
     /// The names of the parameters, as written.
@@ -20,10 +23,18 @@ pub(super) struct PathTemplate {
 
 impl PathTemplate {
     /// Parses a template that begins with a slash. `warn` gets what the route cannot do as the template says.
-    pub(super) fn parse(text: &str, warn: &mut dyn FnMut(&str)) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, warn: &mut dyn FnMut(&str)) -> Result<Self, String> {
         let (path, parameters) = split_off_parameters(text, warn)?;
         if parameters.iter().any(|name| name.contains(['+', '*', '/'])) {
             warn("a parameter matches no slash: if its values have slashes, change its group in the regex to .+");
+        }
+
+        let segments = || path.split('/');
+        if let Some(name) = segments().find_map(|segment| segment.strip_prefix(':').filter(|name| !name.is_empty())) {
+            warn(&format!("':{name}' matches only this text: if it is a parameter, write it as {{{name}}}"));
+        }
+        if segments().any(|segment| segment.starts_with('*') || segment.ends_with('*')) {
+            warn("'*' matches only a star: for any value, write {name}; for slashes too, change its group to .+");
         }
 
         let normal = request_path(path.as_bytes());
@@ -38,7 +49,7 @@ impl PathTemplate {
     }
 
     /// Returns the entry for the `paths` of a route. Parameters are named groups, which plugins can read.
-    pub(super) fn route_path(&self) -> String {
+    pub(crate) fn route_path(&self) -> String {
         let mut groups = group_names(&self.parameters).into_iter();
         let mut regex = "~/".to_owned();
         for character in self.segments.join("/").chars() {
@@ -54,27 +65,27 @@ impl PathTemplate {
         regex + "$"
     }
 
-    pub(super) fn segment_count(&self) -> usize {
-        self.segments.len()
+    pub(crate) fn segments(&self) -> &[String] {
+        &self.segments
+    }
+
+    pub(crate) fn parameters(&self) -> &[String] {
+        &self.parameters
     }
 
     /// Returns a key that is greater for the template with the first more concrete segment. So it is greater than the
     /// key of each other template that covers this one.
-    pub(super) fn specificity(&self) -> Vec<(bool, usize, Reverse<usize>)> {
-        let of_segment = |segment: &String| {
-            let parameters = segment.matches(PARAMETER).count();
-            (parameters == 0, segment.len(), Reverse(parameters))
-        };
-        self.segments.iter().map(of_segment).collect()
+    pub(crate) fn specificity(&self) -> Vec<SegmentSpecificity> {
+        self.segments.iter().map(|segment| segment_specificity(segment)).collect()
     }
 
     /// Whether this template matches every path that `other` matches.
-    pub(super) fn covers(&self, other: &Self) -> bool {
+    pub(crate) fn covers(&self, other: &Self) -> bool {
         self.holds_for_each_segment(other, segment_covers)
     }
 
     /// Whether some path matches both templates.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
         self.holds_for_each_segment(other, segments_overlap)
     }
 
@@ -82,6 +93,32 @@ impl PathTemplate {
         self.segments.len() == other.segments.len()
             && self.segments.iter().zip(&other.segments).all(|(own, other)| relation(own, other))
     }
+}
+
+pub(crate) fn is_literal(segment: &str) -> bool {
+    !segment.contains(PARAMETER)
+}
+
+pub(crate) fn segment_specificity(segment: &str) -> SegmentSpecificity {
+    let parameters = segment.matches(PARAMETER).count();
+    (parameters == 0, segment.len(), Reverse(parameters))
+}
+
+/// Matches a segment of a request against one with parameters, and appends their values. As in the regex of a route,
+/// earlier parameters take as much as they can.
+pub(crate) fn push_values<'s>(pattern: &str, segment: &'s str, values: &mut Vec<&'s str>) -> Option<()> {
+    let mut literals = pattern.split(PARAMETER);
+    let mut rest = segment.strip_prefix(literals.next()?)?.strip_suffix(literals.next_back()?)?;
+    let first = values.len();
+    for literal in literals.rev() {
+        let (last_character, _) = rest.char_indices().next_back()?;
+        let start = rest[..last_character].rfind(literal)?;
+        values.push(&rest[start + literal.len()..]);
+        rest = &rest[..start];
+    }
+    values.push(Some(rest).filter(|value| !value.is_empty())?);
+    values[first..].reverse();
+    Some(())
 }
 
 /// Returns the path with `PARAMETER` for each parameter, and the names of the parameters.

@@ -1,100 +1,8 @@
-use std::sync::Arc;
-
-use http::HeaderMap;
 use serde_json::{Value, json};
-use tidegate_base::random::Random;
-use tidegate_core::router::compiled::compile;
-use tidegate_core::router::{RouteQuery, RouteRule, Router};
-use tidegate_entity::declarative::{self, Outline};
-use tidegate_entity::syntax::path_readings::request_path;
+use tidegate_openapi::import::{DOCUMENT_BYTES_MAX, ImportOptions, translate};
 use tidegate_plugins::bundled;
-use uuid::Uuid;
 
-use super::*;
-
-const HEAD: &str = "openapi: 3.1.0
-info: {title: Pet Shop}
-components:
-  securitySchemes:
-    key: {type: apiKey, in: header, name: X-Key}
-    alias: {$ref: '#/components/securitySchemes/key'}
-    second: {type: apiKey, in: header, name: X-Second}
-    query: {type: apiKey, in: query, name: token}
-    twin: {type: apiKey, in: query, name: X-Key}
-    cookie: {type: apiKey, in: cookie, name: id}
-    odd: {type: apiKey, in: query, name: '{vault://env/key}'}
-    bearer: {type: http, scheme: bearer}
-    oauth: {type: oauth2}
-    mtls: {type: mutualTLS}
-    remote: {$ref: 'schemes.yaml#/key'}
-  schemas:
-    Pet: {$ref: 'https://example.test/pet.json'}
-    Loop: {$ref: '#/components/schemas/Loop'}
-";
-const SERVER: &str = "servers: [{url: 'http://app.test'}]";
-
-/// A translation, with the router for its routes.
-struct Outcome {
-    services: Vec<Value>,
-    routes: Vec<Value>,
-    router: Router,
-    report: String,
-}
-
-impl Outcome {
-    fn of(rest: &str) -> Self {
-        Self::with_url(&format!("{SERVER}\n{rest}"), None).unwrap()
-    }
-
-    fn with_url(rest: &str, url: Option<&str>) -> Result<Self, String> {
-        let url = url.map(UrlOption::parse).transpose()?;
-        let plugins = bundled::declarations();
-        let translated = translate(format!("{HEAD}{rest}").as_bytes(), url.as_ref(), &plugins)?;
-        let file = translated.yaml.as_bytes();
-        Outline::of_file(file).unwrap().check(&plugins, 1).unwrap();
-
-        let services = declarative::parse(file).unwrap()["services"].as_array().unwrap().clone();
-        let routes = Vec::from_iter(services.iter().flat_map(|it| it["routes"].as_array().unwrap().clone()));
-        let rules = routes.iter().enumerate().map(|(at, route)| {
-            let rule = RouteRule {
-                id: Uuid::from_u128(at as u128),
-                methods: vec![route["methods"][0].as_str().unwrap().to_owned()],
-                paths: vec![route["paths"][0].as_str().unwrap().to_owned()],
-                regex_priority: route["regex_priority"].as_i64().unwrap_or(0),
-                ..RouteRule::default()
-            };
-            (at, Some(Arc::new(compile(&rule).unwrap())))
-        });
-        let router = Router::default().with_changes(&Vec::from_iter(rules));
-        Ok(Self { services, routes, router, report: translated.report })
-    }
-
-    /// Returns the name of the route that gets a GET request, without the name of the API.
-    fn find(&self, path: &str) -> Option<&str> {
-        let path = request_path(path.as_bytes());
-        let headers = HeaderMap::new();
-        let query =
-            RouteQuery { method: "GET", host: "a", path: &path, headers: &headers, sni: None, port: 80, origin: None };
-        self.routes[self.router.find(&query)?.rule]["name"].as_str()?.strip_prefix("pet-shop_")
-    }
-
-    fn assert_reports(&self, text: &str) {
-        assert!(self.report.contains(text), "{text:?} is missing in:\n{}", self.report);
-        assert!(!text.is_empty() || !self.report.contains("warning"), "{}", self.report);
-    }
-}
-
-/// Describes the plugins of a route or a service, with the names and locations of keys.
-fn plugins_of(entity: &Value) -> String {
-    let describe = |plugin: &Value| {
-        let config = &plugin["config"];
-        let locations = ["header", "query"].into_iter().filter(|it| config[format!("key_in_{it}")] == true);
-        let names = config["key_names"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let state = (plugin["enabled"] == false).then_some("off");
-        Vec::from_iter(plugin["name"].as_str().into_iter().chain(locations).chain(names).chain(state)).join(" ")
-    };
-    Vec::from_iter(entity["plugins"].as_array().into_iter().flatten().map(describe)).join(", ")
-}
+use crate::cli::config::openapi::tests::outcome::{Outcome, SERVER, plugins_of};
 
 #[test]
 fn a_route_matches_exactly_the_paths_of_its_template() {
@@ -106,7 +14,8 @@ fn a_route_matches_exactly_the_paths_of_its_template() {
         ("/{name}.{ext}", "/a.tar.gz", "/readme", ""),
         ("/v1/{name}:cancel", "/v1/job:cancel", "/v1/:cancel", ""),
         ("/a.b+(c)*[d]|^$", "/a.b+(c)*[d]%7C%5E$", "/axb+(c)*[d]%7C%5E$", ""),
-        ("/:id/*", "/:id/*", "/7/a", ""),
+        ("/:id/*", "/:id/*", "/7/a", "if it is a parameter, write it as {id}"),
+        ("/files/*", "/files/*", "/files/a", "'*' matches only a star"),
         ("/größe/a b", "/gr%C3%B6%C3%9Fe/a%20b", "/grosse/a%20b", ""),
         ("/gr%c3%b6/%41%2f%7Bx%7D%0A", "/grö/A%2F%7Bx%7D%0a", "/grö/A/%7Bx%7D%0a", ""),
         ("/100%/{id}", "/100%25/7", "/100/7", ""),
@@ -149,7 +58,7 @@ fn the_base_path_belongs_to_the_route() {
 
 #[test]
 fn each_host_has_a_service_with_the_plugins_of_the_document() {
-    let rest = "x-kong-plugin-cors:
+    let rest = "x-kong-plugin-prometheus:
 paths:
   /a: {get: }
   /b:
@@ -159,7 +68,7 @@ paths:
 ";
     let outcome = Outcome::of(rest);
     let services = Vec::from_iter(outcome.services.iter().map(|it| format!("{} {}", it["name"], plugins_of(it))));
-    assert_eq!(services, ["\"pet-shop\" cors", "\"pet-shop_https-files.test\" cors"]);
+    assert_eq!(services, ["\"pet-shop\" prometheus", "\"pet-shop_https-files.test\" prometheus"]);
     let paths = Vec::from_iter(outcome.routes.iter().map(|route| route["paths"][0].clone()));
     assert_eq!(paths, ["~/a$", "~/v2/b$", "~/up/b$"]);
 
@@ -195,7 +104,7 @@ fn security_is_translated_or_closes_the_operation() {
     const CLOSED: &str = "request-termination";
     for (operation, plugins, warning) in [
         ("", KEY, ""),
-        ("security: [{bearer: []}]", CLOSED, "x-kong-plugin-key-auth with 'key_names: [Authorization]'"),
+        ("security: [{bearer: []}]", CLOSED, "--security bearer=jwt or another plugin"),
         ("security: []", "", ""),
         ("security: [{}]", "", ""),
         ("security: [{key: []}, {}]", "", "credentials are optional"),
@@ -205,7 +114,7 @@ fn security_is_translated_or_closes_the_operation() {
         ("security: [{key: []}, {twin: []}]", "key-auth header query X-Key", ""),
         ("security: [{key: []}, {query: []}]", KEY, "does not accept query (API key in the query 'token')"),
         ("security: [{oauth: [read]}, {key: []}]", KEY, "does not accept oauth (oauth2)"),
-        ("security: [{oauth: []}]", CLOSED, "closed: cannot translate oauth (oauth2): add an authentication plugin"),
+        ("security: [{oauth: []}]", CLOSED, "closed: cannot translate oauth (oauth2): say what checks it"),
         ("security: [{bearer: []}, {mtls: []}]", CLOSED, "bearer (http bearer) or mtls (mutualTLS)"),
         ("security: [{cookie: []}]", CLOSED, "API key in the cookie 'id'"),
         ("security: [{odd: []}]", CLOSED, "a name that key-auth does not accept"),
@@ -314,7 +223,9 @@ fn errors_name_the_place_and_the_way_out() {
 
 #[test]
 fn files_are_read_as_people_save_them() {
-    let yaml_of = |file: &[u8]| translate(file, None, &bundled::declarations()).map(|translated| translated.yaml);
+    let yaml_of = |file: &[u8]| {
+        translate(file, &ImportOptions::default(), &bundled::declarations()).map(|translated| translated.yaml)
+    };
     let text = format!("openapi: 3.0\n{SERVER}\npaths:\n  /zoë:\n    get:\n      responses:\n        200: {{}}\n");
     let json = r#"{"openapi": "3.0.3", "servers": [{"url": "http://app.test"}], "paths": {"\/zo\u00eb": {"get": {}}}}"#;
     let utf16 = Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
@@ -328,89 +239,12 @@ fn files_are_read_as_people_save_them() {
         (b"{\n\"paths\": {", "the JSON is cut off in line 2"),
         (b"<html></html>", "cannot be read as YAML or JSON"),
         (b"swagger: '2.0'", "at #/swagger: this is Swagger 2: convert it"),
-        (b"openapi: 3.2.0", "version 3.2.0 is not supported"),
+        (b"openapi: 3.3.0", "version 3.3.0 is not supported"),
         (b"_format_version: '3.0'", "no field 'openapi'"),
         (b"{\"paths\": {\"/a\": {},\n\"/a\": {}}}", "at line 2"),
         (&vec![0; DOCUMENT_BYTES_MAX + 1], "larger than 64 MiB"),
     ] {
         let error = yaml_of(file).unwrap_err();
         assert!(error.contains(expected), "{error}");
-    }
-}
-
-#[test]
-fn protection_decides_between_equal_templates_and_in_a_cycle() {
-    let protected = "{get: {operationId: protected, security: [{key: []}]}}";
-    let outcome = Outcome::of(&format!("paths: {{'/{{a}}': {{get: }}, '/{{b}}': {protected}}}"));
-    assert_eq!((outcome.routes.len(), outcome.find("/7")), (1, Some("protected")));
-    outcome.assert_reports("no route, because GET /{b} gets the same requests");
-
-    let outcome = Outcome::of(&format!(
-        "paths: {{'/a/{{x}}/{{y}}/{{z}}': {protected}, '/{{w}}/b/{{y}}/{{z}}': {protected},
-           '/{{w}}/b/c/{{z}}': {{get: }}, '/a/{{x}}/{{y}}/d': {{get: }}}}"
-    ));
-    for path in ["/a/b/c/z", "/a/b/y/d", "/a/b/c/d"] {
-        assert!(outcome.find(path).unwrap().starts_with("protected"), "{path}");
-    }
-    outcome.assert_reports("no route, because");
-}
-
-/// An operation of a generated document.
-struct Generated {
-    /// The path, with `*` for each parameter.
-    pattern: String,
-    /// 0 for open, 1 for an API key, 2 for closed.
-    strictness: usize,
-    /// For each of the tried paths, whether it fits.
-    fits: Vec<bool>,
-}
-
-/// Matches a path against a pattern in which `*` stands for one or more characters of a segment.
-fn fits(pattern: &[u8], path: &[u8]) -> bool {
-    match (pattern, path) {
-        ([b'*', after @ ..], [first, rest @ ..]) => *first != b'/' && (fits(after, rest) || fits(pattern, rest)),
-        ([expected, after @ ..], [first, rest @ ..]) => expected == first && fits(after, rest),
-        _ => pattern.is_empty() && path.is_empty(),
-    }
-}
-
-#[test]
-fn each_operation_gets_its_requests_and_none_of_a_better_protected_one() {
-    let values = ["a", "b", "z", "a.b", "z.b", "a.z", "z.z", "z:b", "a.z:b", "z.z:b"];
-    let paths = Vec::from_iter(values.iter().flat_map(|one| values.map(|other| format!("/{one}/{other}"))));
-    for seed in 0..40 {
-        let mut random = Random(seed);
-        let mut document = json!({});
-        let mut operations = Vec::new();
-        for at in 0..8 {
-            let mut segment = || random.pick(&["a", "b", "a.b", "*", "*", "*.b", "a.*", "*.*", "*:b"]);
-            let pattern = format!("/{}/{}", segment(), segment());
-            let strictness = random.below(3);
-            let security = [json!([]), json!([{"key": []}]), json!([{"oauth": []}])][strictness].clone();
-            let key = format!("{}#{at}", pattern.replace('*', "{id}"));
-            document[key] = json!({"get": {"operationId": at, "security": security}});
-            let fits = paths.iter().map(|path| fits(pattern.as_bytes(), path.as_bytes())).collect();
-            operations.push(Generated { pattern, strictness, fits });
-        }
-        let outcome = Outcome::of(&format!("paths: {document}"));
-        let winner = |path: &str| outcome.find(path).map(|name| name.parse::<usize>().unwrap());
-
-        for (at, path) in paths.iter().enumerate() {
-            for operation in operations.iter().filter(|operation| operation.fits[at]) {
-                let winner = &operations[winner(path).unwrap()];
-                let is_within = winner.fits.iter().zip(&operation.fits).all(|(own, other)| *other || !own);
-                let is_narrower = is_within && winner.fits != operation.fits;
-                assert!(winner.strictness >= operation.strictness || is_narrower, "{path} in {document}");
-            }
-            assert!(winner(path).is_none_or(|winner| operations[winner].fits[at]), "{path} in {document}");
-        }
-        for (at, operation) in operations.iter().enumerate() {
-            let winner = winner(&operation.pattern.replace('*', "z")).unwrap();
-            if winner != at {
-                assert!(operations[winner].strictness >= operation.strictness, "{at} in {document}");
-                assert!(outcome.routes.iter().all(|it| it["name"] != format!("pet-shop_{at}")), "{at} in {document}");
-                outcome.assert_reports("no route, because");
-            }
-        }
     }
 }

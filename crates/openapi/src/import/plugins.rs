@@ -11,8 +11,8 @@ use tidegate_entity::kind::plugin_facts::reach::has_any;
 use tidegate_entity::kinds::plugin::is_for_streams_only;
 use tidegate_entity::syntax::bounded_tree::LIST_BYTES_PER_BYTE;
 
-use crate::cli::config::openapi::document::{DocumentObject, DocumentPart};
-use crate::cli::config::openapi::remarks::Remarks;
+use crate::document::part::{DocumentObject, DocumentPart};
+use crate::document::remarks::Remarks;
 
 pub(super) const PLUGIN_PREFIX: &str = "x-kong-plugin-";
 /// The fields of a plugin that name entities. The place of the extension decides where the plugin applies.
@@ -31,7 +31,7 @@ pub(super) struct StatedPlugin<'d> {
     pub loophole: Option<&'static str>,
     /// Whether it may serve a request in place of the service, before `request-termination` has its turn.
     pub may_serve: bool,
-    part: DocumentPart<'d>,
+    pub part: DocumentPart<'d>,
 }
 
 impl<'d> StatedPlugin<'d> {
@@ -104,14 +104,16 @@ fn entity(name: &str, part: &DocumentPart<'_>) -> Result<Doc, String> {
             let way_out = "remove the field, or add this plugin to the configuration yourself";
             return Err(member.error(format!("a plugin of the document cannot have the field {field}: {way_out}")));
         }
-        member.charge(member.value.to_string().len() * LIST_BYTES_PER_BYTE)?;
-        entity.insert(field.to_owned(), member.value.clone());
+        let mut text = String::new();
+        member.value.write(&mut text, &|_| false);
+        member.charge(text.len() * LIST_BYTES_PER_BYTE)?;
+        entity.insert(field.to_owned(), member.value.to_value());
     }
     Ok(entity)
 }
 
 /// Validates a plugin as the only entity of a configuration.
-fn with_defaults(plugin: Doc, plugins: &Plugins) -> Result<Doc, String> {
+pub(super) fn with_defaults(plugin: Doc, plugins: &Plugins) -> Result<Doc, String> {
     let members = [("_format_version".to_owned(), json!("3.0")), ("plugins".to_owned(), json!([plugin]))];
     match Outline::of_doc(Doc::from_iter(members)).and_then(|outline| outline.check(plugins, ANY_TIME_S)) {
         Ok((loaded, _)) => Ok(loaded.checked.first().map(|checked| checked.doc()).unwrap_or_default()),

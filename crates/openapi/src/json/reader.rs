@@ -1,0 +1,329 @@
+//! Reads JSON (RFC 8259), and refuses what parsers read differently: a repeated name, half a surrogate pair, a number
+//! beyond the range of a double, and any encoding but UTF-8 without a byte order mark (RFC 7493).
+//!
+//! Not `serde_json`, whose tree for a body of 1 kB costs more than forwarding the request, and which keeps the last of
+//! repeated names.
+
+use foldhash::HashSet;
+
+use crate::json::tree::{JsonKind, JsonToken, JsonTree, ROOT, TokenSource};
+
+/// Number of members up to which a name is compared with each earlier one. Larger objects use a hash set.
+const PAIRWISE_MEMBERS_MAX: u32 = 64;
+/// Number of characters up to which an integer is surely within the range of a double.
+const FINITE_DIGITS: usize = 300;
+
+#[derive(Clone, Copy)]
+pub(crate) struct JsonBounds {
+    /// Maximum number of arrays and objects around a value.
+    pub depth_max: usize,
+    /// Maximum number of values and names. Each takes 16 bytes.
+    pub values_max: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct JsonError {
+    pub mistake: JsonMistake,
+    /// Offset in bytes.
+    pub at: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JsonMistake {
+    Syntax,
+    Encoding,
+    RepeatedName,
+    TooDeep,
+    TooManyValues,
+}
+
+struct Reader<'t> {
+    tree: JsonTree<'t>,
+    bytes: &'t [u8],
+    values_max: usize,
+}
+
+/// The offset after what was read, or the error.
+type Progress = Result<usize, JsonError>;
+
+/// Reads a text of less than 4 GiB.
+pub(crate) fn read(bytes: &[u8], bounds: JsonBounds) -> Result<JsonTree<'_>, JsonError> {
+    let text = str::from_utf8(bytes).map_err(|error| JsonMistake::Encoding.at(error.valid_up_to()))?;
+    let mut tokens = Vec::with_capacity(ROOT + 1 + (bytes.len() / 8).min(bounds.values_max));
+    tokens.resize(ROOT, JsonToken { kind: JsonKind::Null, source: TokenSource::Text, start: 0, len: 0, next: 0 });
+    let tree = JsonTree { text, unescaped: String::new(), tokens, label: "" };
+
+    let mut reader = Reader { tree, bytes, values_max: bounds.values_max };
+    let end = reader.value(reader.skip_blanks(0), bounds.depth_max)?;
+    match reader.skip_blanks(end) {
+        end if end == bytes.len() => Ok(reader.tree),
+        at => Err(JsonMistake::Syntax.at(at)),
+    }
+}
+
+impl JsonMistake {
+    #[cold]
+    fn at(self, at: usize) -> JsonError {
+        JsonError { mistake: self, at }
+    }
+}
+
+impl Reader<'_> {
+    /// Inlined, so that only arrays and objects cost a call.
+    #[inline(always)]
+    fn value(&mut self, at: usize, depth_left: usize) -> Progress {
+        match self.byte(at) {
+            b'"' => self.string(at),
+            b'-' | b'0'..=b'9' => self.number(at),
+            b'{' | b'[' if depth_left == 0 => Err(JsonMistake::TooDeep.at(at)),
+            b'{' => self.object(at, depth_left - 1),
+            b'[' => self.array(at, depth_left - 1),
+            b't' => self.word(at, b"true", JsonKind::True),
+            b'f' => self.word(at, b"false", JsonKind::False),
+            _ => self.word(at, b"null", JsonKind::Null),
+        }
+    }
+
+    #[inline(never)]
+    fn array(&mut self, start: usize, depth_left: usize) -> Progress {
+        let own = self.push(JsonKind::Array, TokenSource::Text, start, 0);
+        let mut count = 0;
+        let mut at = self.skip_blanks(start + 1);
+        while count > 0 || self.byte(at) != b']' {
+            at = self.value(at, depth_left)?;
+            count += 1;
+            at = self.skip_blanks(at);
+            match self.byte(at) {
+                b',' => at = self.next_entry(at)?,
+                b']' => break,
+                _ => return Err(JsonMistake::Syntax.at(at)),
+            }
+        }
+        self.close(own, count);
+        Ok(at + 1)
+    }
+
+    #[inline(never)]
+    fn object(&mut self, start: usize, depth_left: usize) -> Progress {
+        let own = self.push(JsonKind::Object, TokenSource::Text, start, 0);
+        let mut count = 0;
+        // A Bloom filter of the names, with which few of them need a comparison.
+        let mut seen = 0_u64;
+        let mut at = self.skip_blanks(start + 1);
+        while count > 0 || self.byte(at) != b'}' {
+            if self.byte(at) != b'"' {
+                return Err(JsonMistake::Syntax.at(at));
+            }
+            let name_end = self.string(at)?;
+            let bits = self.bits_of_last_name();
+            if seen & bits == bits && count < PAIRWISE_MEMBERS_MAX && self.is_last_name_repeated(own) {
+                return Err(JsonMistake::RepeatedName.at(at));
+            }
+            seen |= bits;
+
+            at = self.skip_blanks(name_end);
+            if self.byte(at) != b':' {
+                return Err(JsonMistake::Syntax.at(at));
+            }
+            at = self.value(self.skip_blanks(at + 1), depth_left)?;
+            count += 1;
+            at = self.skip_blanks(at);
+            match self.byte(at) {
+                b',' => at = self.next_entry(at)?,
+                b'}' => break,
+                _ => return Err(JsonMistake::Syntax.at(at)),
+            }
+        }
+
+        self.close(own, count);
+        if count > PAIRWISE_MEMBERS_MAX && self.has_repeated_name(own) {
+            return Err(JsonMistake::RepeatedName.at(start));
+        }
+        Ok(at + 1)
+    }
+
+    /// Skips the comma between two elements or members.
+    #[inline(always)]
+    fn next_entry(&self, comma: usize) -> Progress {
+        if self.tree.tokens.len() > self.values_max {
+            return Err(JsonMistake::TooManyValues.at(comma));
+        }
+        Ok(self.skip_blanks(comma + 1))
+    }
+
+    #[inline(always)]
+    fn string(&mut self, quote: usize) -> Progress {
+        let end = self.skip_plain(quote + 1);
+        if self.byte(end) != b'"' {
+            return self.string_with_escapes(quote);
+        }
+        self.push(JsonKind::String, TokenSource::Text, quote + 1, end - quote - 1);
+        Ok(end + 1)
+    }
+
+    #[inline(never)]
+    fn string_with_escapes(&mut self, quote: usize) -> Progress {
+        let start = self.tree.unescaped.len();
+        let mut at = quote + 1;
+        loop {
+            let end = self.skip_plain(at);
+            self.tree.unescaped.push_str(&self.tree.text[at..end]);
+            if self.byte(end) == b'"' {
+                self.push(JsonKind::String, TokenSource::Unescaped, start, self.tree.unescaped.len() - start);
+                return Ok(end + 1);
+            }
+            let (character, len) = escape(&self.bytes[end..]).ok_or_else(|| JsonMistake::Syntax.at(end))?;
+            self.tree.unescaped.push(character);
+            at = end + len;
+        }
+    }
+
+    #[inline(always)]
+    fn number(&mut self, start: usize) -> Progress {
+        let first = start + usize::from(self.byte(start) == b'-');
+        let integer_end = if self.byte(first) == b'0' { first + 1 } else { self.digits(first)? };
+        let fraction_end = if self.byte(integer_end) == b'.' { self.digits(integer_end + 1)? } else { integer_end };
+        let mut end = fraction_end;
+        if matches!(self.byte(end), b'e' | b'E') {
+            end = self.digits(end + 1 + usize::from(matches!(self.byte(end + 1), b'+' | b'-')))?;
+        }
+
+        let may_overflow = end > fraction_end || end - start > FINITE_DIGITS;
+        if may_overflow && !self.tree.text[start..end].parse().is_ok_and(f64::is_finite) {
+            return Err(JsonMistake::Syntax.at(start));
+        }
+        let kind = if end == integer_end { JsonKind::Integer } else { JsonKind::Number };
+        self.push(kind, TokenSource::Text, start, end - start);
+        Ok(end)
+    }
+
+    /// Skips one or more digits.
+    #[inline(always)]
+    fn digits(&self, start: usize) -> Progress {
+        let mut at = start;
+        while self.byte(at).is_ascii_digit() {
+            at += 1;
+        }
+        if at > start { Ok(at) } else { Err(JsonMistake::Syntax.at(at)) }
+    }
+
+    #[inline(always)]
+    fn word(&mut self, at: usize, word: &[u8], kind: JsonKind) -> Progress {
+        if !self.bytes.get(at..).is_some_and(|rest| rest.starts_with(word)) {
+            return Err(JsonMistake::Syntax.at(at));
+        }
+        self.push(kind, TokenSource::Text, at, 0);
+        Ok(at + word.len())
+    }
+
+    /// Returns the offset of the next quote, backslash or control character, or the end of the text.
+    #[inline(always)]
+    fn skip_plain(&self, mut at: usize) -> usize {
+        const ONES: u64 = u64::from_le_bytes([1; 8]);
+        while let Some(chunk) = self.bytes.get(at..at + 8).and_then(<[u8]>::as_array) {
+            // Subtracting sets the top bit of a byte that is too small. Flipping bit 1 makes the quote the successor of
+            // the control characters. A borrow can set bits of later bytes too, so only the first one counts.
+            let word = u64::from_le_bytes(*chunk);
+            let quote_or_control = (word ^ (ONES * 0x02)).wrapping_sub(ONES * 0x21);
+            let backslash = (word ^ (ONES * u64::from(b'\\'))).wrapping_sub(ONES);
+            let found = (quote_or_control | backslash) & !word & (ONES * 0x80);
+            if found != 0 {
+                return at + found.trailing_zeros() as usize / 8;
+            }
+            at += 8;
+        }
+        while !matches!(self.byte(at), b'"' | b'\\' | ..0x20) {
+            at += 1;
+        }
+        at
+    }
+
+    #[inline(always)]
+    fn skip_blanks(&self, mut at: usize) -> usize {
+        while self.byte(at) <= b' ' && matches!(self.byte(at), b' ' | b'\n' | b'\r' | b'\t') {
+            at += 1;
+        }
+        at
+    }
+
+    /// Returns 0 after the end, which is valid nowhere in JSON.
+    #[inline(always)]
+    fn byte(&self, at: usize) -> u8 {
+        self.bytes.get(at).copied().unwrap_or(0)
+    }
+
+    /// Appends a token, and returns its position.
+    #[inline(always)]
+    fn push(&mut self, kind: JsonKind, source: TokenSource, start: usize, len: usize) -> usize {
+        let position = self.tree.tokens.len();
+        self.tree.tokens.push(JsonToken {
+            kind,
+            source,
+            start: start as u32,
+            len: len as u32,
+            next: position as u32 + 1,
+        });
+        position
+    }
+
+    fn close(&mut self, container: usize, count: u32) {
+        let next = self.tree.tokens.len() as u32;
+        let token = &mut self.tree.tokens[container];
+        token.len = count;
+        token.next = next;
+    }
+
+    /// Returns two bits that depend only on the text of the last token.
+    #[inline(always)]
+    fn bits_of_last_name(&self) -> u64 {
+        let name = self.tree.tokens.last().map_or("", |name| self.tree.text_of(*name)).as_bytes();
+        let (Some(first), Some(last)) = (name.first(), name.last()) else { return 1 };
+        let len = name.len() as u32;
+        1_u64.rotate_left(u32::from(*first) + 7 * len) | 1_u64.rotate_left(u32::from(*last) * 5 + len)
+    }
+
+    #[inline(never)]
+    fn is_last_name_repeated(&self, object: usize) -> bool {
+        let last = self.tree.tokens.len() - 1;
+        let name = self.tree.text_of(self.tree.tokens[last]);
+        self.names(object, last).any(|other| other.len as usize == name.len() && self.tree.text_of(other) == name)
+    }
+
+    #[inline(never)]
+    fn has_repeated_name(&self, object: usize) -> bool {
+        let mut seen = HashSet::default();
+        self.names(object, self.tree.tokens.len()).any(|name| !seen.insert(self.tree.text_of(name)))
+    }
+
+    /// Returns the names of an object before the position `end`.
+    fn names(&self, object: usize, end: usize) -> impl Iterator<Item = JsonToken> {
+        let tokens = &self.tree.tokens[..end];
+        let mut position = object + 1;
+        std::iter::from_fn(move || {
+            let name = *tokens.get(position)?;
+            position = tokens.get(position + 1)?.next as usize;
+            Some(name)
+        })
+    }
+}
+
+/// Returns the character for which the escape at the start of `bytes` stands, and the length of the escape.
+fn escape(bytes: &[u8]) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let digits = bytes.get(at..at + 6)?.strip_prefix(b"\\u")?;
+        digits.iter().try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)? as u16))
+    };
+    let character = match bytes.strip_prefix(b"\\")?.first()? {
+        same @ (b'"' | b'\\' | b'/') => char::from(*same),
+        b'b' => '\u{8}',
+        b'f' => '\u{c}',
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        _ => {
+            let character = char::decode_utf16([unit(0)?].into_iter().chain(unit(6))).next()?.ok()?;
+            return Some((character, 6 * character.len_utf16()));
+        }
+    };
+    Some((character, 2))
+}

@@ -1,0 +1,6 @@
+mod bodies;
+mod calls;
+mod documents;
+mod parameters;
+mod random;
+mod routes;

@@ -1,0 +1,4 @@
+mod documents;
+mod options;
+mod outcome;
+mod precedence;
