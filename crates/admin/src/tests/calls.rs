@@ -89,7 +89,17 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::USERS),
         check(topics::UPSTREAM_STATES),
     ]);
-    assert_eq!(checked.len(), DECLARATIONS.matches("\npub const ").count());
+    // Two declarations have this topic.
+    assert!(checked.contains(check(topics::DETAILED_SHADOW)));
+    assert_eq!(checked.len() + 1, DECLARATIONS.matches("\npub const ").count());
+}
+
+#[test]
+fn an_older_node_reads_the_shadow_rows_of_a_validation() {
+    let sample = br#"[{"plugin":"00000000-0000-0000-0000-000000000001","subject":18446744073709551615,"limit_by":"consumer","identifier":"ann","requests":3,"first_ms":1,"last_ms":2,"operation":"GET /a","reason":"r"}]"#;
+    let rows = topics::DETAILED_SHADOW.read_response(vec![sample.to_vec()]).unwrap();
+    assert_eq!(topics::DETAILED_SHADOW.write_response(&rows), [sample]);
+    assert_eq!(topics::SHADOW.read_response(vec![sample.to_vec()]).unwrap()[0].requests, 3);
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ pub static PLUGIN: PluginDefinition =
 pub static FACTS: PluginFacts = PluginFacts {
     category: PluginCategory::Security,
     keywords: "openapi swagger specification contract validate schema malformed invalid",
-    main_fields: &[],
+    main_fields: &["api_spec", "include_base_path", "verbose_response", NOTIFY_ONLY],
     reach: Reach::OwnRequests,
     secrets: SecretUse::Contained,
     skips_streams: false,
