@@ -1,19 +1,18 @@
 //! Rewrites the schemas of OpenAPI as JSON Schema 2020-12, in the meaning that they have for requests.
 //!
-//! The result has only the schemas that requests use, each as one *definition* under `$defs`, and only the keywords
+//! The result has only the schemas that requests use, each as one numbered *definition*, and only the keywords
 //! that validate. Most of a document describes responses, or is prose.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
-use referencing::Draft;
 use serde_json::{Map, Value, json};
 
 use crate::api::discriminator::{ALTERNATIVES, SchemaFamily};
 use crate::api::references::{LocatedSchema, SchemaReferences, flaw};
 use crate::document::part::{OpenapiDocument, error_at};
 use crate::json::{JsonKind, JsonNode};
-use crate::schema::{SchemaEntry, SchemaSet, SchemaSources, SourceFlaw};
+use crate::schema::{DEFINITIONS, SchemaEntry, SchemaSet, SourceFlaw};
 
 /// Estimated memory in bytes of a value or a name in a definition.
 const VALUE_BYTES: usize = 100;
@@ -26,9 +25,8 @@ pub(super) struct SchemaConverter<'d> {
     numbers: HashMap<(usize, Usage), usize>,
     /// By the position of the parent.
     families: HashMap<usize, Rc<SchemaFamily<'d>>>,
-    /// By the number of a definition, and whether it has a shape.
-    entries: HashMap<(usize, bool), SchemaEntry>,
-    sources: SchemaSources,
+    /// The definitions by which texts are read.
+    shaped: HashSet<SchemaEntry>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -47,36 +45,34 @@ struct Including<'d> {
 
 impl<'d> SchemaConverter<'d> {
     pub(super) fn new(document: &'d OpenapiDocument<'d>) -> Self {
-        let mut sources = SchemaSources::default();
-        sources.checks_formats = true;
         Self {
             references: SchemaReferences::new(document),
             origins: Vec::new(),
             numbers: HashMap::new(),
             families: HashMap::new(),
-            entries: HashMap::new(),
-            sources,
+            shaped: HashSet::new(),
         }
     }
 
     /// Adds the schema of a parameter or a body. `needs_shape`: whether texts are read by it.
     pub(super) fn entry(&mut self, schema: JsonNode<'d>, needs_shape: bool) -> SchemaEntry {
-        let number = self.number(LocatedSchema::outermost(schema), Usage::Whole);
-        let add = || self.sources.add_entry(0, format!("/$defs/{number}"), needs_shape);
-        self.entries.entry((number, needs_shape)).or_insert_with(add).clone()
+        let schema = LocatedSchema::outermost(schema);
+        // A schema that is only a reference needs no definition of its own. A broken one is reported with the others.
+        let target = self.references.target(schema).ok().flatten().filter(|_| schema.node.len() == 1);
+        let entry = SchemaEntry(self.number(target.unwrap_or(schema), Usage::Whole));
+        self.shaped.extend(needs_shape.then_some(entry));
+        entry
     }
 
     pub(super) fn compile(mut self) -> Result<SchemaSet, String> {
-        let mut definitions = Map::new();
+        let mut definitions = Vec::new();
         while let Some(&(schema, usage)) = self.origins.get(definitions.len()) {
-            definitions.insert(definitions.len().to_string(), self.convert(schema, usage, None)?);
+            definitions.push(self.convert(schema, usage, None)?);
         }
-        self.sources.files.push((Value::from_iter([("$defs", definitions)]), Draft::Draft202012));
 
-        self.sources.compile().map_err(|SourceFlaw { pointer, problem, .. }| {
-            let mut steps = pointer.split('/').skip(2);
-            let origin = steps.next().and_then(|number| self.origins.get(number.parse::<usize>().ok()?));
-            let Some((LocatedSchema { node, .. }, _)) = origin else { return problem };
+        SchemaSet::of_definitions(definitions, &self.shaped).map_err(|SourceFlaw { schema, pointer, problem }| {
+            let Some((LocatedSchema { node, .. }, _)) = self.origins.get(schema.0) else { return problem };
+            let steps = pointer.split('/').skip(1);
             // The steps that the conversion has added are not in the document.
             let document = self.references.document;
             let inner = steps.fold(*node, |node, step| document.find(node, &format!("/{step}")).unwrap_or(node));
@@ -92,7 +88,7 @@ impl<'d> SchemaConverter<'d> {
     }
 
     fn reference(&mut self, schema: LocatedSchema<'d>, usage: Usage) -> Value {
-        format!("#/$defs/{}", self.number(schema, usage)).into()
+        format!("{DEFINITIONS}{}", self.number(schema, usage)).into()
     }
 
     fn convert(

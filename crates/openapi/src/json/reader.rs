@@ -6,7 +6,7 @@
 
 use foldhash::HashSet;
 
-use crate::json::tree::{JsonKind, JsonToken, JsonTree, ROOT, TokenSource};
+use crate::json::tree::{JsonKind, JsonToken, JsonTree};
 
 /// Number of members up to which a name is compared with each earlier one. Larger objects use a hash set.
 const PAIRWISE_MEMBERS_MAX: u32 = 64;
@@ -38,7 +38,10 @@ pub(crate) enum JsonMistake {
 }
 
 struct Reader<'t> {
-    tree: JsonTree<'t>,
+    text: &'t str,
+    tokens: Vec<JsonToken>,
+    /// What will follow the text in `JsonTree::text`.
+    unescaped: String,
     bytes: &'t [u8],
     values_max: usize,
 }
@@ -46,19 +49,18 @@ struct Reader<'t> {
 /// The offset after what was read, or the error.
 type Progress = Result<usize, JsonError>;
 
-/// Reads a text of less than 4 GiB.
+/// Reads a text of less than 2 GiB.
 pub(crate) fn read(bytes: &[u8], bounds: JsonBounds) -> Result<JsonTree<'_>, JsonError> {
     let text = str::from_utf8(bytes).map_err(|error| JsonMistake::Encoding.at(error.valid_up_to()))?;
-    let mut tokens = Vec::with_capacity(ROOT + 1 + (bytes.len() / 8).min(bounds.values_max));
-    tokens.resize(ROOT, JsonToken { kind: JsonKind::Null, source: TokenSource::Text, start: 0, len: 0, next: 0 });
-    let tree = JsonTree { text, unescaped: String::new(), tokens, label: "" };
-
-    let mut reader = Reader { tree, bytes, values_max: bounds.values_max };
+    let tokens = Vec::with_capacity(1 + (bytes.len() / 8).min(bounds.values_max));
+    let mut reader = Reader { text, tokens, unescaped: String::new(), bytes, values_max: bounds.values_max };
     let end = reader.value(reader.skip_blanks(0), bounds.depth_max)?;
-    match reader.skip_blanks(end) {
-        end if end == bytes.len() => Ok(reader.tree),
-        at => Err(JsonMistake::Syntax.at(at)),
+    let end = reader.skip_blanks(end);
+    if end < bytes.len() {
+        return Err(JsonMistake::Syntax.at(end));
     }
+    let text = if reader.unescaped.is_empty() { text.into() } else { [text, &reader.unescaped].concat().into() };
+    Ok(JsonTree { text, tokens: reader.tokens })
 }
 
 impl JsonMistake {
@@ -86,7 +88,7 @@ impl Reader<'_> {
 
     #[inline(never)]
     fn array(&mut self, start: usize, depth_left: usize) -> Progress {
-        let own = self.push(JsonKind::Array, TokenSource::Text, start, 0);
+        let own = self.push(JsonKind::Array, start, 0);
         let mut count = 0;
         let mut at = self.skip_blanks(start + 1);
         while count > 0 || self.byte(at) != b']' {
@@ -105,7 +107,7 @@ impl Reader<'_> {
 
     #[inline(never)]
     fn object(&mut self, start: usize, depth_left: usize) -> Progress {
-        let own = self.push(JsonKind::Object, TokenSource::Text, start, 0);
+        let own = self.push(JsonKind::Object, start, 0);
         let mut count = 0;
         // A Bloom filter of the names, with which few of them need a comparison.
         let mut seen = 0_u64;
@@ -145,7 +147,7 @@ impl Reader<'_> {
     /// Skips the comma between two elements or members.
     #[inline(always)]
     fn next_entry(&self, comma: usize) -> Progress {
-        if self.tree.tokens.len() > self.values_max {
+        if self.tokens.len() > self.values_max {
             return Err(JsonMistake::TooManyValues.at(comma));
         }
         Ok(self.skip_blanks(comma + 1))
@@ -157,23 +159,23 @@ impl Reader<'_> {
         if self.byte(end) != b'"' {
             return self.string_with_escapes(quote);
         }
-        self.push(JsonKind::String, TokenSource::Text, quote + 1, end - quote - 1);
+        self.push(JsonKind::String, quote + 1, end - quote - 1);
         Ok(end + 1)
     }
 
     #[inline(never)]
     fn string_with_escapes(&mut self, quote: usize) -> Progress {
-        let start = self.tree.unescaped.len();
+        let start = self.unescaped.len();
         let mut at = quote + 1;
         loop {
             let end = self.skip_plain(at);
-            self.tree.unescaped.push_str(&self.tree.text[at..end]);
+            self.unescaped.push_str(&self.text[at..end]);
             if self.byte(end) == b'"' {
-                self.push(JsonKind::String, TokenSource::Unescaped, start, self.tree.unescaped.len() - start);
+                self.push(JsonKind::String, self.bytes.len() + start, self.unescaped.len() - start);
                 return Ok(end + 1);
             }
             let (character, len) = escape(&self.bytes[end..]).ok_or_else(|| JsonMistake::Syntax.at(end))?;
-            self.tree.unescaped.push(character);
+            self.unescaped.push(character);
             at = end + len;
         }
     }
@@ -189,11 +191,11 @@ impl Reader<'_> {
         }
 
         let may_overflow = end > fraction_end || end - start > FINITE_DIGITS;
-        if may_overflow && !self.tree.text[start..end].parse().is_ok_and(f64::is_finite) {
+        if may_overflow && !self.text[start..end].parse().is_ok_and(f64::is_finite) {
             return Err(JsonMistake::Syntax.at(start));
         }
         let kind = if end == integer_end { JsonKind::Integer } else { JsonKind::Number };
-        self.push(kind, TokenSource::Text, start, end - start);
+        self.push(kind, start, end - start);
         Ok(end)
     }
 
@@ -212,7 +214,7 @@ impl Reader<'_> {
         if !self.bytes.get(at..).is_some_and(|rest| rest.starts_with(word)) {
             return Err(JsonMistake::Syntax.at(at));
         }
-        self.push(kind, TokenSource::Text, at, 0);
+        self.push(kind, at, 0);
         Ok(at + word.len())
     }
 
@@ -254,21 +256,15 @@ impl Reader<'_> {
 
     /// Appends a token, and returns its position.
     #[inline(always)]
-    fn push(&mut self, kind: JsonKind, source: TokenSource, start: usize, len: usize) -> usize {
-        let position = self.tree.tokens.len();
-        self.tree.tokens.push(JsonToken {
-            kind,
-            source,
-            start: start as u32,
-            len: len as u32,
-            next: position as u32 + 1,
-        });
+    fn push(&mut self, kind: JsonKind, start: usize, len: usize) -> usize {
+        let position = self.tokens.len();
+        self.tokens.push(JsonToken { kind, start: start as u32, len: len as u32, next: position as u32 + 1 });
         position
     }
 
     fn close(&mut self, container: usize, count: u32) {
-        let next = self.tree.tokens.len() as u32;
-        let token = &mut self.tree.tokens[container];
+        let next = self.tokens.len() as u32;
+        let token = &mut self.tokens[container];
         token.len = count;
         token.next = next;
     }
@@ -276,28 +272,36 @@ impl Reader<'_> {
     /// Returns two bits that depend only on the text of the last token.
     #[inline(always)]
     fn bits_of_last_name(&self) -> u64 {
-        let name = self.tree.tokens.last().map_or("", |name| self.tree.text_of(*name)).as_bytes();
+        let name = self.tokens.last().map_or(&[][..], |name| self.text_of(*name));
         let (Some(first), Some(last)) = (name.first(), name.last()) else { return 1 };
         let len = name.len() as u32;
         1_u64.rotate_left(u32::from(*first) + 7 * len) | 1_u64.rotate_left(u32::from(*last) * 5 + len)
     }
 
+    #[inline(always)]
+    fn text_of(&self, string: JsonToken) -> &[u8] {
+        let (start, len) = (string.start as usize, string.len as usize);
+        self.bytes
+            .get(start..start + len)
+            .unwrap_or_else(|| &self.unescaped.as_bytes()[start - self.bytes.len()..][..len])
+    }
+
     #[inline(never)]
     fn is_last_name_repeated(&self, object: usize) -> bool {
-        let last = self.tree.tokens.len() - 1;
-        let name = self.tree.text_of(self.tree.tokens[last]);
-        self.names(object, last).any(|other| other.len as usize == name.len() && self.tree.text_of(other) == name)
+        let last = self.tokens.len() - 1;
+        let name = self.text_of(self.tokens[last]);
+        self.names(object, last).any(|other| other.len as usize == name.len() && self.text_of(other) == name)
     }
 
     #[inline(never)]
     fn has_repeated_name(&self, object: usize) -> bool {
         let mut seen = HashSet::default();
-        self.names(object, self.tree.tokens.len()).any(|name| !seen.insert(self.tree.text_of(name)))
+        self.names(object, self.tokens.len()).any(|name| !seen.insert(self.text_of(name)))
     }
 
     /// Returns the names of an object before the position `end`.
     fn names(&self, object: usize, end: usize) -> impl Iterator<Item = JsonToken> {
-        let tokens = &self.tree.tokens[..end];
+        let tokens = &self.tokens[..end];
         let mut position = object + 1;
         std::iter::from_fn(move || {
             let name = *tokens.get(position)?;

@@ -1,37 +1,25 @@
 //! A JSON text that was read, and the values in it.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
 
-/// Position of the first value of the text. The tokens before it are those of `JsonTree::labelled`.
-pub(super) const ROOT: usize = 2;
-
 pub(crate) struct JsonTree<'t> {
-    pub(super) text: &'t str,
-    /// The strings that have escapes in `text`, without them.
-    pub(super) unescaped: String,
+    /// The text, followed by the strings that have escapes in it, without those.
+    pub(super) text: Cow<'t, str>,
     /// One for each value and each name, in the order of the text.
     pub(super) tokens: Vec<JsonToken>,
-    pub(super) label: &'t str,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct JsonToken {
     pub kind: JsonKind,
-    pub source: TokenSource,
     /// Offset in bytes of a string's content or of a number.
     pub start: u32,
     /// Length in bytes of a string or a number, or the number of elements or members.
     pub len: u32,
     /// Position of the first token that is not part of this value.
     pub next: u32,
-}
-
-/// The field of `JsonTree` that has the text of a token.
-#[derive(Clone, Copy)]
-pub(super) enum TokenSource {
-    Text,
-    Unescaped,
-    Label,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,61 +55,40 @@ pub(crate) struct JsonMembers<'a>(JsonElements<'a>);
 impl<'t> JsonTree<'t> {
     /// Returns a tree whose root is this string.
     pub(crate) fn of_string(text: &'t str) -> Self {
-        let len = text.len() as u32;
-        let token =
-            JsonToken { kind: JsonKind::String, source: TokenSource::Text, start: 0, len, next: ROOT as u32 + 1 };
-        Self { text, unescaped: String::new(), tokens: vec![token; ROOT + 1], label: "" }
+        let token = JsonToken { kind: JsonKind::String, start: 0, len: text.len() as u32, next: 1 };
+        Self { text: text.into(), tokens: vec![token] }
     }
 
     pub(crate) fn root(&self) -> JsonNode<'_> {
-        JsonNode { tree: self, position: ROOT }
+        self.at(0)
     }
 
     /// The inverse of `JsonNode::position`.
     pub(crate) fn at(&self, position: usize) -> JsonNode<'_> {
         JsonNode { tree: self, position }
     }
-
-    /// Returns the object `{label: root}`.
-    pub(crate) fn labelled(&mut self, label: &'t str) -> JsonNode<'_> {
-        let source = TokenSource::Label;
-        self.label = label;
-        self.tokens[0] = JsonToken { kind: JsonKind::Object, source, start: 0, len: 1, next: self.tokens.len() as u32 };
-        self.tokens[1] = JsonToken { kind: JsonKind::String, source, start: 0, len: label.len() as u32, next: 2 };
-        JsonNode { tree: self, position: 0 }
-    }
-
-    #[inline]
-    pub(super) fn text_of(&self, token: JsonToken) -> &str {
-        let range = token.start as usize..token.start as usize + token.len as usize;
-        match token.source {
-            TokenSource::Text => &self.text[range],
-            TokenSource::Unescaped => &self.unescaped[range],
-            TokenSource::Label => self.label,
-        }
-    }
 }
 
 impl<'a> JsonNode<'a> {
-    #[inline]
+    #[inline(always)]
     pub(crate) fn kind(self) -> JsonKind {
         self.token().kind
     }
 
     /// Returns a number that no other node of the tree has.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn position(self) -> usize {
         self.position
     }
 
     /// Returns a number that no other living node has.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn address(self) -> usize {
         self.tree.tokens.as_ptr().wrapping_add(self.position).addr()
     }
 
     /// Returns the number of bytes of a string or a number, or of the elements or members of an array or an object.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn len(self) -> usize {
         self.token().len as usize
     }
@@ -147,25 +114,25 @@ impl<'a> JsonNode<'a> {
         self.kind() == JsonKind::Object
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn as_str(self) -> Option<&'a str> {
         (self.kind() == JsonKind::String).then(|| self.text())
     }
 
     /// Returns a number as it is written.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn as_numeral(self) -> Option<&'a str> {
         matches!(self.kind(), JsonKind::Integer | JsonKind::Number).then(|| self.text())
     }
 
     /// Returns the elements of an array. Other values have none.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn elements(self) -> JsonElements<'a> {
         self.children(JsonKind::Array)
     }
 
     /// Returns the members of an object. Other values have none.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn members(self) -> JsonMembers<'a> {
         JsonMembers(self.children(JsonKind::Object))
     }
@@ -176,7 +143,7 @@ impl<'a> JsonNode<'a> {
     }
 
     /// Returns a member of an object. Takes time in proportion to the number of members.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn get(self, name: &str) -> Option<Self> {
         let mut children = self.children(JsonKind::Object);
         loop {
@@ -240,17 +207,18 @@ impl<'a> JsonNode<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn token(self) -> JsonToken {
         self.tree.tokens[self.position]
     }
 
-    #[inline]
+    #[inline(always)]
     fn text(self) -> &'a str {
-        self.tree.text_of(self.token())
+        let JsonToken { start, len, .. } = self.token();
+        &self.tree.text[start as usize..start as usize + len as usize]
     }
 
-    #[inline]
+    #[inline(always)]
     fn children(self, kind: JsonKind) -> JsonElements<'a> {
         let token = self.token();
         let end = if token.kind == kind { token.next as usize } else { 0 };
@@ -261,7 +229,7 @@ impl<'a> JsonNode<'a> {
 impl<'a> Iterator for JsonElements<'a> {
     type Item = JsonNode<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         let node = self.next;
         if node.position >= self.end {
@@ -275,7 +243,7 @@ impl<'a> Iterator for JsonElements<'a> {
 impl<'a> Iterator for JsonMembers<'a> {
     type Item = (&'a str, JsonNode<'a>);
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         let name = self.0.next;
         if name.position >= self.0.end {

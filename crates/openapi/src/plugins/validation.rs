@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Method;
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
+use tidegate_base::pace::run_in_background;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::exchange::body_members::{MemberUse, MembersRead, RestrictedNames};
 use tidegate_core::plugin::exchange::validation_note::ValidationNote;
@@ -32,8 +33,8 @@ pub(super) const NOTIFY_ONLY: &str = "notify_only_request_validation_failure";
 pub(super) const DETAILS_MAX: usize = 5;
 pub(super) const ALL_DETAILS_MAX: usize = 50;
 
-/// Checks that are too long for a worker run on other threads. Each may take 40 MB.
-static THOROUGH_CHECKS: Semaphore = Semaphore::const_new(2);
+/// Checks that are too long for a worker run on another thread. One at a time, because each may take 50 MB.
+static THOROUGH_CHECKS: Semaphore = Semaphore::const_new(1);
 
 /// An instance of either plugin.
 pub(super) struct ValidationPlugin(pub Arc<RequestValidation>);
@@ -122,7 +123,7 @@ impl RequestValidation {
                 let _turn = turn;
                 check(checking.source.rules(), &input, &checking.options, CheckEffort::Thorough)
             };
-            tokio::task::spawn_blocking(work).await.unwrap_or(Err(TooCostly))
+            run_in_background(work).await.unwrap_or(Err(TooCostly))
         };
         wait_then(thorough, move |exchange, outcome| {
             let too_costly = || Some(Rejection::new(RejectionKind::TooLarge, "its validation would take too long"));

@@ -78,13 +78,13 @@ impl RequestCheck<'_> {
 
     fn parameter(&mut self, (position, rule): (usize, &ParameterRule), query: &QueryPairs) -> Result<(), Unreadable> {
         let subject = Subject::Parameter(rule);
-        let shape = rule.schema.as_ref().map_or_else(ValueShape::of_anything, |entry| self.rules.schemas.shape(entry));
+        let shape = rule.schema.map_or_else(ValueShape::of_anything, |entry| self.rules.schemas.shape(entry));
         let values = parameters::values((position, rule), &shape, self.input, query)?;
         if values.is_empty() && rule.is_required {
             return Err("is required");
         }
 
-        let Some(entry) = &rule.schema else { return Ok(()) };
+        let Some(entry) = rule.schema else { return Ok(()) };
         for value in &values {
             let texts = if let SentValue::Texts(texts) = value { &texts[..] } else { &[] };
             match texts {
@@ -121,7 +121,7 @@ impl RequestCheck<'_> {
         let rules = self.rules;
         let Some(rule) = &rules.operations[self.input.operation].body else { return Ok(()) };
         let media = &rule.media[reading.media];
-        let Some(entry) = &media.schema else { return Ok(()) };
+        let Some(entry) = media.schema else { return Ok(()) };
 
         let is_brief = work::effort() == CheckEffort::Brief;
         let bytes_max = if is_brief { BRIEF_BODY_BYTES_MAX } else { BODY_BYTES_MAX };
@@ -161,7 +161,7 @@ impl RequestCheck<'_> {
     fn texts(
         &mut self,
         subject: Subject<'_>,
-        entry: &SchemaEntry,
+        entry: SchemaEntry,
         shape: &ValueShape<'_>,
         value: &SentValue,
     ) -> Result<(), Unreadable> {
@@ -169,7 +169,7 @@ impl RequestCheck<'_> {
         for (reading, text) in [TextReading::Typed, TextReading::Plain].into_iter().zip(&mut written) {
             value.write(shape, reading, text)?;
             let tree = json::read(text.as_bytes(), REQUEST_BOUNDS);
-            if tree.is_ok_and(|mut tree| self.rules.schemas.accepts(entry, &mut tree)) {
+            if tree.is_ok_and(|tree| self.rules.schemas.accepts(entry, tree.root())) {
                 return Ok(());
             }
         }
@@ -177,19 +177,19 @@ impl RequestCheck<'_> {
         Ok(())
     }
 
-    fn json(&mut self, subject: Subject<'_>, entry: &SchemaEntry, text: &[u8]) {
+    fn json(&mut self, subject: Subject<'_>, entry: SchemaEntry, text: &[u8]) {
         let schemas = &self.rules.schemas;
-        let mut tree = match json::read(text, REQUEST_BOUNDS) {
+        let tree = match json::read(text, REQUEST_BOUNDS) {
             Ok(tree) => tree,
             Err(error) => return self.unreadable(subject, error),
         };
-        if schemas.accepts(entry, &mut tree) {
+        if schemas.accepts(entry, tree.root()) {
             return;
         }
 
         // The verdict stands even if the search for its reasons costs too much.
         self.rejection.get_or_insert(Rejection { kind: subject.kind(), details: Vec::new() });
-        for mismatch in schemas.mismatches(entry, &mut tree) {
+        for mismatch in schemas.mismatches(entry, tree.root()) {
             let place = if mismatch.pointer.is_empty() { "" } else { " at " };
             self.add(subject.kind(), format!("{subject}{place}{} {}", mismatch.pointer, mismatch.reason));
         }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, COOKIE};
 use http::{HeaderName, Method};
+use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
 use tidegate_plugin_kit::decode::body::has_foreign_charset;
 use tidegate_plugin_kit::decode::content_coding::ContentCoding;
@@ -107,8 +108,9 @@ impl BodyInput {
             }
             presence => presence == BodyPresence::Required,
         };
-        let has_type = exchange.header_bytes(&CONTENT_TYPE).next().is_some();
-        Self { is_required, has_type, reading: reading(exchange, rule).transpose(), content: None }
+        let lines = SmallVec::<[_; 2]>::from_iter(forwarded_values(exchange, &CONTENT_TYPE).take(2));
+        let reading = reading(exchange, &lines, rule).transpose();
+        Self { is_required, has_type: !lines.is_empty(), reading, content: None }
     }
 
     /// Returns the length in bytes up to which the check needs the content; `None` if it does not.
@@ -122,17 +124,17 @@ impl BodyInput {
     }
 }
 
-/// Returns how a body with the headers of this request is read; `None` if it is not.
-fn reading(exchange: &Exchange<'_>, rule: &BodyRule) -> Result<Option<BodyReading>, Rejection> {
+/// Returns how a body with the headers of this request is read; `None` if it is not. `lines`: those of
+/// `Content-Type`.
+fn reading(exchange: &Exchange<'_>, lines: &[&[u8]], rule: &BodyRule) -> Result<Option<BodyReading>, Rejection> {
     let refusal = |detail: &str| Rejection::new(RejectionKind::MediaType, detail);
     let unlisted = || {
         let listed = Vec::from_iter(rule.media.iter().map(|media| media.range.essence())).join(" or ");
         refusal(&format!("the body needs one Content-Type, which must be {listed}"))
     };
 
-    let mut lines = forwarded_values(exchange, &CONTENT_TYPE);
-    let line = lines.next().unwrap_or_default();
-    let sent = str::from_utf8(line).ok().filter(|_| lines.next().is_none()).and_then(MediaType::parse);
+    let line = lines.first().copied().unwrap_or_default();
+    let sent = str::from_utf8(line).ok().filter(|_| lines.len() < 2).and_then(MediaType::parse);
     let sent = sent.ok_or_else(unlisted)?;
     let fitting = rule.media.iter().enumerate().rev().filter_map(|(at, media)| {
         let closeness = media.range.closeness(&sent)?;

@@ -143,7 +143,7 @@ fn add_cookies(
 
 /// Returns the shape of an object whose members appear in the query under their own names.
 fn spread_shape<'r>(rule: &ParameterRule, rules: &'r RequestRules) -> Option<ValueShape<'r>> {
-    let entry = rule.schema.as_ref().filter(|_| rule.style == ParameterStyle::Form && rule.explodes)?;
+    let entry = rule.schema.filter(|_| rule.style == ParameterStyle::Form && rule.explodes)?;
     Some(rules.schemas.shape(entry)).filter(|shape| shape.expects(JsonType::Object))
 }
 

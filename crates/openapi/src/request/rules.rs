@@ -103,7 +103,7 @@ impl RequestRules {
         // A file can have any bytes and any size, so it streams to the service.
         let bodies = operations.iter_mut().filter_map(|operation| operation.body.as_mut());
         for rule in bodies.flat_map(|body| &mut body.media).filter(|rule| !rule.range.has_fields()) {
-            rule.schema.take_if(|entry| within(CheckEffort::Thorough, || schemas.shape(entry).is_file()) == Ok(true));
+            rule.schema.take_if(|entry| within(CheckEffort::Thorough, || schemas.shape(*entry).is_file()) == Ok(true));
         }
         Self { schemas, operations, credential_names }
     }

@@ -10,7 +10,7 @@ use crate::json::{self, JsonBounds, JsonMistake};
 use crate::request::media::MediaType;
 use crate::request::rules::{BodyPresence, BodyRule, MediaRule, OperationRules, ParameterRule, RequestRules};
 use crate::route::kong_schema;
-use crate::schema::{SchemaSources, SourceFlaw};
+use crate::schema::{SchemaEntry, SchemaSet, SourceFlaw};
 
 const BOUNDS: JsonBounds = JsonBounds { depth_max: 128, values_max: 1_000_000 };
 
@@ -44,17 +44,18 @@ impl RouteSchemas {
     pub(crate) fn compile(&self) -> Result<RequestRules, FieldProblem> {
         let in_body = |problem| ("config.body_schema", problem);
         let in_parameter = |name: &str, problem| ("config.parameter_schema", format!("parameter '{name}': {problem}"));
-        let mut sources = SchemaSources::default();
+        let mut files = Vec::new();
+        let mut checks_formats = false;
         // For each file, the parameter whose schema it is.
         let mut owners = Vec::new();
 
         let mut body = None;
         if let Some(text) = &self.body_schema {
             let (schema, draft) = self.body_file(text).map_err(in_body)?;
-            sources.checks_formats = matches!(draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7);
-            sources.files.push((schema, draft));
+            checks_formats = matches!(draft, Draft::Draft4 | Draft::Draft6 | Draft::Draft7);
+            files.push((schema, draft));
             owners.push(None);
-            body = Some(self.body_rule(&mut sources)?);
+            body = Some(self.body_rule()?);
         }
 
         let mut parameters = Vec::new();
@@ -63,20 +64,21 @@ impl RouteSchemas {
             let mut rule = ParameterRule::new(name, place, style.as_deref(), *explode).map_err(in_parameter)?;
             rule.is_required = *required;
             if let Some(text) = schema {
-                rule.schema = Some(sources.add_entry(owners.len(), String::new(), true));
-                sources.files.push(with_draft(parse(text).map_err(in_parameter)?, Draft::Draft4));
+                rule.schema = Some(SchemaEntry(files.len()));
+                files.push(with_draft(parse(text).map_err(in_parameter)?, Draft::Draft4));
                 owners.push(Some(name));
             }
             parameters.push(rule);
         }
 
-        let schemas = sources.compile().map_err(|SourceFlaw { file, pointer, problem }| {
-            let problem = error_at(&format!("#{pointer}"), problem);
-            match owners.get(file).copied().flatten() {
-                Some(name) => in_parameter(name, problem),
-                None => in_body(problem),
-            }
-        })?;
+        let schemas =
+            SchemaSet::of_files(&files, checks_formats).map_err(|SourceFlaw { schema, pointer, problem }| {
+                let problem = error_at(&format!("#{pointer}"), problem);
+                match owners.get(schema.0).copied().flatten() {
+                    Some(name) => in_parameter(name, problem),
+                    None => in_body(problem),
+                }
+            })?;
         Ok(RequestRules::new(schemas, vec![OperationRules { label: "".into(), parameters, body }], Vec::new()))
     }
 
@@ -94,13 +96,12 @@ impl RouteSchemas {
     }
 
     /// The schema of the body is the first file.
-    fn body_rule(&self, sources: &mut SchemaSources) -> Result<BodyRule, FieldProblem> {
+    fn body_rule(&self) -> Result<BodyRule, FieldProblem> {
         let field = "config.allowed_content_types";
-        let entry = sources.add_entry(0, String::new(), true);
         let rule = |text: &String| {
             let invalid = || (field, format!("'{text}' is not one media type: write it as application/json"));
             let range = MediaType::parse(text).filter(|range| range.essence().contains('/')).ok_or_else(invalid)?;
-            let schema = range.is_readable().then(|| entry.clone());
+            let schema = range.is_readable().then_some(SchemaEntry(0));
             Ok(MediaRule { range: range.into_owned(), schema, delimiters: Vec::new() })
         };
         let media = self.allowed_content_types.iter().map(rule).collect::<Result<Vec<_>, _>>()?;

@@ -6,18 +6,13 @@ use referencing::{Draft, Resolver};
 use serde_json::Value;
 use smallvec::SmallVec;
 
+use crate::schema::compiler::{COMPILED_BYTES_MAX, too_large};
 use crate::schema::patterns::PatternBook;
 
 /// Maximum number of schemas in a chain in which each applies the next one to the same value.
 const CHAIN_MAX: usize = 48;
 /// Maximum number of schemas that apply to one value, counting each way to a schema.
 const APPLIED_MAX: usize = 100_000;
-/// Maximum estimated memory in bytes of a compiled set.
-const COMPILED_BYTES_MAX: usize = 128 << 20;
-/// Estimated memory in bytes of a compiled schema, and of each of its keywords and of the entries of their lists.
-const SCHEMA_BYTES: usize = 250;
-const KEYWORD_BYTES: usize = 150;
-const ENTRY_BYTES: usize = 100;
 
 /// The keywords whose schemas describe the same value as their parent.
 const DESCRIBING: [&str; 5] = ["allOf", "anyOf", "oneOf", "then", "else"];
@@ -85,18 +80,15 @@ impl<'r> SchemaGraph<'r> {
         }
     }
 
-    /// Checks all schemas, and compiles their patterns. Returns the estimated memory of the compiled set in bytes.
+    /// Checks all schemas, and compiles their patterns. Returns the estimated memory of those in bytes.
     pub(super) fn check(&self, patterns: &PatternBook) -> Result<usize, SchemaFlaw<'r>> {
         let mut reaches = vec![Reach::Unknown; self.schemas.len()];
         let mut bytes = 0_usize;
         for schema in &self.schemas {
             self.reach(schema, 0, &mut reaches)?;
-            bytes = bytes.saturating_add(compiled_bytes(schema)).saturating_add(compile_patterns(schema, patterns)?);
+            bytes = bytes.saturating_add(compile_patterns(schema, patterns)?);
             if bytes > COMPILED_BYTES_MAX {
-                let limit_mib = COMPILED_BYTES_MAX >> 20;
-                let text =
-                    format!("the compiled schemas and patterns need more than {limit_mib} MiB: split the document");
-                return Err(SchemaFlaw(schema, text));
+                return Err(SchemaFlaw(schema, too_large()));
             }
         }
         Ok(bytes)
@@ -158,15 +150,6 @@ pub(super) fn listed<'r>(schema: &'r Value, keyword: &str) -> &'r [Value] {
         Some(Value::Array(elements)) => elements,
         other => other.map_or(&[], std::slice::from_ref),
     }
-}
-
-fn compiled_bytes(schema: &Value) -> usize {
-    let of_keyword = |value: &Value| match value {
-        Value::Array(entries) => KEYWORD_BYTES + entries.len() * ENTRY_BYTES,
-        Value::Object(entries) => KEYWORD_BYTES + entries.len() * ENTRY_BYTES,
-        _ => KEYWORD_BYTES,
-    };
-    SCHEMA_BYTES + schema.as_object().into_iter().flat_map(|it| it.values()).map(of_keyword).sum::<usize>()
 }
 
 /// Compiles the patterns of one schema. Returns the estimated bytes of those that are new.

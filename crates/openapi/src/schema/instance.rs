@@ -31,8 +31,8 @@ impl Json for ChargedJson {
     type PreparedKey = Box<str>;
     type StringBuffer = ();
 
-    // A lookup is a pass over the members, so one pass is always better than several lookups.
-    const KEYS_PER_LOOKUP: usize = 1 << 16;
+    // A lookup is a pass over the members, so one pass is better than a lookup for each property. A few required names
+    // are still looked up, because that compares only the lengths of most members.
     const MEMBERS_PER_PROPERTY: usize = 1 << 16;
     const ACYCLIC: bool = true;
 
@@ -204,7 +204,7 @@ impl<'a> Array<'a, ChargedJson> for JsonNode<'a> {
 impl<'a> Iterator for Charged<JsonElements<'a>> {
     type Item = JsonNode<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         charge(1);
         self.0.next()
@@ -214,7 +214,7 @@ impl<'a> Iterator for Charged<JsonElements<'a>> {
 impl<'a> Iterator for Charged<JsonMembers<'a>> {
     type Item = (&'a str, JsonNode<'a>);
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         let (name, value) = self.0.next()?;
         charge(1 + name.len() / BYTES_PER_STEP);

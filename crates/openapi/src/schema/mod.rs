@@ -3,13 +3,16 @@
 //!
 //! Not `boon`, which builds faster: it reads only a `serde_json::Value`, and its validation cannot be stopped.
 
+mod compiler;
 mod graph;
 mod instance;
+mod links;
 mod patterns;
 mod reasons;
 mod set;
 mod shape;
 pub(crate) mod work;
 
-pub(crate) use crate::schema::set::{SchemaEntry, SchemaSet, SchemaSources, SourceFlaw};
+pub(crate) use crate::schema::links::DEFINITIONS;
+pub(crate) use crate::schema::set::{SchemaEntry, SchemaSet, SourceFlaw};
 pub(crate) use crate::schema::shape::ValueShape;

@@ -8,12 +8,15 @@ use jsonschema::{JsonType, ValidationError};
 use referencing::unescape_segment;
 use serde_json::Value;
 
-use crate::json::{JsonKind, JsonNode, escaped_name};
+use crate::json::{JsonNode, escaped_name};
+use crate::schema::links::{LINK_KEYWORD, LINKED};
+use crate::schema::work::{charge, with_few_errors};
 
 /// Maximum number of the values of an `enum` that a reason lists.
 const LISTED_MAX: usize = 10;
 /// Stands for a name that the client has chosen.
 const OTHER_NAME: &str = "*";
+const NO_MATCH: &str = "does not match the schema";
 
 /// A part of a value that its schema does not allow.
 #[derive(Debug)]
@@ -22,60 +25,104 @@ pub(crate) struct SchemaMismatch {
     pub pointer: String,
     /// The rest of a sentence about the part, such as `must be at least 0`.
     pub reason: String,
+    /// If the part has the wrong type: those that it may have.
+    types: Vec<&'static str>,
 }
 
-pub(super) struct Wording<'a> {
-    pub root: JsonNode<'a>,
+struct Wording<'w> {
     /// The names of the properties in the schemas.
-    pub known_names: &'a HashSet<Box<str>>,
+    known_names: &'w HashSet<Box<str>>,
+    /// Otherwise the search ends at the first error.
+    lists_all: bool,
+}
+
+/// Returns at least one reason why the linked validator with this number does not accept a value.
+pub(super) fn mismatches(number: usize, value: JsonNode<'_>, known_names: &HashSet<Box<str>>) -> Vec<SchemaMismatch> {
+    let search = |lists_all| with_few_errors(|| Wording { known_names, lists_all }.of_schema(number, value, ""));
+    let found = search(true).or_else(|| search(false)).filter(|found| !found.is_empty());
+    found.unwrap_or_else(|| vec![mismatch(String::new(), NO_MATCH.to_owned())])
 }
 
 impl Wording<'_> {
-    pub(super) fn add(&self, error: &ValidationError<'_>, mismatches: &mut Vec<SchemaMismatch>) {
-        if let Kind::AnyOf { context } | Kind::OneOfNotValid { context } = error.kind() {
-            let wrong_type = |errors: &Vec<ValidationError<'_>>| {
-                errors.iter().find_map(|inner| match inner.kind() {
-                    Kind::Type { kind } if inner.instance_path() == error.instance_path() => Some(named_types(kind)),
-                    _ => None,
-                })
+    /// `outer`: the pointer of `value`.
+    fn of_schema(&self, number: usize, value: JsonNode<'_>, outer: &str) -> Vec<SchemaMismatch> {
+        LINKED.with(|validators| {
+            let validator = &validators[number];
+            let errors: Vec<_> = if self.lists_all {
+                validator.iter_errors(value).collect()
+            } else {
+                validator.validate(value).err().into_iter().collect()
             };
-            match Vec::from_iter(context.iter().filter(|errors| wrong_type(errors).is_none()))[..] {
-                // Of "a pet or null", a caller who sent an object wants to know what is wrong with the pet.
-                [errors] if !errors.is_empty() => return errors.iter().for_each(|inner| self.add(inner, mismatches)),
-                [] if !context.is_empty() => {
-                    let mut types = Vec::from_iter(context.iter().filter_map(wrong_type).flatten());
-                    types.dedup();
-                    let pointer = self.masked(error.instance_path().as_str());
-                    return mismatches
-                        .push(SchemaMismatch { pointer, reason: format!("must be {}", types.join(" or ")) });
-                }
-                _ => {}
-            }
-        }
-
-        let mut pointer = self.masked(error.instance_path().as_str());
-        if let Kind::Required { property: Value::String(name) } = error.kind() {
-            pointer.extend(["/", &escaped_name(name)]);
-        }
-        mismatches.push(SchemaMismatch { pointer, reason: reason(error.kind()) });
+            self.of_errors(&errors, value, outer)
+        })
     }
 
-    /// Returns a pointer without its first step, the label, and without the names that no schema has.
-    fn masked(&self, pointer: &str) -> String {
-        let mut masked = String::new();
-        let mut outer = Some(self.root);
-        for step in pointer.split('/').skip(2) {
+    fn of_errors(&self, errors: &[ValidationError<'_>], value: JsonNode<'_>, outer: &str) -> Vec<SchemaMismatch> {
+        errors.iter().flat_map(|error| self.of_error(error, value, outer)).collect()
+    }
+
+    fn of_error(&self, error: &ValidationError<'_>, value: JsonNode<'_>, outer: &str) -> Vec<SchemaMismatch> {
+        let (part, pointer) = self.follow(value, outer, error.instance_path().as_str());
+        match error.kind() {
+            Kind::Custom { keyword, message } if keyword == LINK_KEYWORD => {
+                let target = message.parse().ok().zip(part);
+                target.map(|(number, part)| self.of_schema(number, part, &pointer)).unwrap_or_default()
+            }
+            Kind::AnyOf { context } | Kind::OneOfNotValid { context } => {
+                of_alternatives(context.iter().map(|errors| self.of_errors(errors, value, outer)), pointer)
+            }
+            Kind::Type { kind } => vec![wrong_type(pointer, named_types(kind))],
+            kind @ Kind::Required { property: Value::String(name) } => {
+                vec![mismatch(format!("{pointer}/{}", escaped_name(name)), reason(kind))]
+            }
+            kind => vec![mismatch(pointer, reason(kind))],
+        }
+    }
+
+    /// Returns the part of `value` at a pointer, and its whole pointer without the names that no schema has.
+    fn follow<'v>(&self, value: JsonNode<'v>, outer: &str, pointer: &str) -> (Option<JsonNode<'v>>, String) {
+        let mut masked = outer.to_owned();
+        let mut part = Some(value);
+        for step in pointer.split('/').skip(1) {
             let name = unescape_segment(step);
-            let array = outer.filter(|outer| outer.kind() == JsonKind::Array);
+            let array = part.filter(|part| part.is_array());
             let is_shown = array.is_some() || self.known_names.contains(&*name);
             masked.extend(["/", if is_shown { step } else { OTHER_NAME }]);
-            outer = match array {
+            charge(part.map_or(0, JsonNode::len) / 4);
+            part = match array {
                 Some(array) => step.parse().ok().and_then(|at| array.elements().nth(at)),
-                None => outer.and_then(|object| object.get(&name)),
+                None => part.and_then(|object| object.get(&name)),
             };
         }
-        masked
+        (part, masked)
     }
+}
+
+/// Of "a pet or null", a caller who sent an object wants to know what is wrong with the pet. So the alternatives for
+/// other types than that of the value are left out.
+fn of_alternatives(alternatives: impl Iterator<Item = Vec<SchemaMismatch>>, pointer: String) -> Vec<SchemaMismatch> {
+    let mut types = Vec::new();
+    let mut fitting = Vec::new();
+    for found in alternatives {
+        match found.iter().find(|it| it.pointer == pointer && !it.types.is_empty()) {
+            Some(wrong) => types.extend(&wrong.types),
+            None => fitting.push(found),
+        }
+    }
+    types.dedup();
+    match fitting.pop() {
+        Some(only) if fitting.is_empty() && !only.is_empty() => only,
+        None if !types.is_empty() => vec![wrong_type(pointer, types)],
+        _ => vec![mismatch(pointer, "matches none of the alternatives".to_owned())],
+    }
+}
+
+fn mismatch(pointer: String, reason: String) -> SchemaMismatch {
+    SchemaMismatch { pointer, reason, types: Vec::new() }
+}
+
+fn wrong_type(pointer: String, types: Vec<&'static str>) -> SchemaMismatch {
+    SchemaMismatch { pointer, reason: format!("must be {}", types.join(" or ")), types }
 }
 
 fn reason(kind: &Kind) -> String {
@@ -90,7 +137,7 @@ fn reason(kind: &Kind) -> String {
         }
         Kind::Format { format } => format!("must have the format {format}"),
         Kind::Pattern { pattern } => format!("must match the pattern {pattern}"),
-        Kind::Custom { message, .. } => message.clone(),
+        Kind::Custom { keyword, message } if keyword != LINK_KEYWORD => message.clone(),
         Kind::Minimum { limit } => format!("must be at least {limit}"),
         Kind::Maximum { limit } => format!("must be at most {limit}"),
         Kind::ExclusiveMinimum { limit } => format!("must be greater than {limit}"),
@@ -114,8 +161,7 @@ fn reason(kind: &Kind) -> String {
         Kind::MaxContains { .. } => "has too many items of one kind".to_owned(),
         Kind::FalseSchema | Kind::Not { .. } => "is not allowed".to_owned(),
         Kind::OneOfMultipleValid { .. } => "matches several alternatives, but must match exactly one".to_owned(),
-        Kind::AnyOf { .. } | Kind::OneOfNotValid { .. } => "matches none of the alternatives".to_owned(),
-        _ => "does not match the schema".to_owned(),
+        _ => NO_MATCH.to_owned(),
     }
 }
 

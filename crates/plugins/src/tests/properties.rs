@@ -125,7 +125,8 @@ pub(super) fn random_config(name: &str, seed: u64) -> Option<Value> {
         config["aws_secret"] = "secret".into();
     }
     if name == "oas-validation" {
-        config["api_spec"] = "{openapi: 3.1.0, paths: {/path: {get: {requestBody: {content: {'*/*': {schema: {}}}}}}}}".into();
+        config["api_spec"] =
+            "{openapi: 3.1.0, paths: {/path: {get: {requestBody: {content: {'*/*': {schema: {}}}}}}}}".into();
     }
     if name == "request-validator" {
         config["body_schema"] = r#"[{"a": {"type": "string"}}]"#.into();

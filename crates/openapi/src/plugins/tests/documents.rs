@@ -1,6 +1,7 @@
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::plugins::oas_validation::PLUGIN;
+use crate::plugins::request_validator;
 use crate::plugins::tests::calls::{TestedPlugin, assert_outcome};
 
 fn to(name: &str) -> String {
@@ -12,6 +13,7 @@ fn the_keywords_of_openapi_have_their_meaning_for_requests() {
     let components =
         "{Id: {type: integer, readOnly: true}, Base: {properties: {id: {$ref: '#/components/schemas/Id'}}}}";
     let inherited = format!("{{allOf: [{}, {{required: [id, name]}}]}}", to("Base"));
+    let closed = format!("{{allOf: [{}], unevaluatedProperties: false}}", to("Base"));
     let sibling = "{$ref: '#/components/schemas/Id', maximum: 1}";
     for (version, schema, body, expected) in [
         ("3.0.3", "{type: string}", "null", "must be a string"),
@@ -24,6 +26,10 @@ fn the_keywords_of_openapi_have_their_meaning_for_requests() {
         ("3.0.3", "{enum: [yes, no]}", r#""no""#, ""),
         ("3.0.3", r"{pattern: '^{[\w-/]{2}\p{L}}\Z'}", r#""{-/ä}""#, ""),
         ("3.0.3", r"{pattern: '^[\w-/]$'}", r#"".""#, "must match the pattern"),
+        ("3.1.0", &closed, r#"{"id": 1}"#, ""),
+        ("3.1.0", &closed, r#"{"id": true}"#, "/id must be an integer"),
+        ("3.1.0", &closed, r#"{"other": 1}"#, "1 field that the schema does not allow"),
+        ("3.1.0", &format!("{{anyOf: [{}, {{type: 'null'}}]}}", to("Id")), "{}", "must be an integer or null"),
         ("3.0.3", sibling, "2", ""),
         ("3.1.0", sibling, "2", "at most 1"),
         ("3.0.3", &inherited, r#"{"name": 1}"#, ""),
@@ -97,4 +103,20 @@ fn a_write_names_the_place_of_each_mistake() {
         let plugin = TestedPlugin::new(&PLUGIN, json!({"api_spec": document})).unwrap();
         assert_outcome(&plugin.send("GET /a%20b", &[], ""), "", document);
     }
+}
+
+#[test]
+fn schemas_that_refer_to_each_other_compile_in_a_document_and_are_bounded_on_a_route() {
+    let schemas = |prefix: &str| {
+        let property = |own: usize, at: usize| json!({"$ref": format!("{prefix}{}", (own * 7 + at) % 1_000)});
+        let schema = |own| Value::from_iter((0..5).map(|at| (format!("p{at}"), property(own, at))));
+        Value::from_iter((0..1_000).map(|own| (own.to_string(), json!({"type": "object", "properties": schema(own)}))))
+    };
+    let plugin = TestedPlugin::of_schema("3.1.0", &to("0"), &schemas("#/components/schemas/").to_string()).unwrap();
+    assert_outcome(&plugin.post(r#"{"p1": {"p2": {"p3": 1}}}"#), "/p1/p2/p3 must be an object", "document");
+
+    let schema = json!({"$ref": "#/$defs/0", "$defs": schemas("#/$defs/")});
+    let config = json!({"version": "draft202012", "body_schema": schema.to_string()});
+    let error = TestedPlugin::new(&request_validator::PLUGIN, config).err().unwrap();
+    assert!(error.contains("needs more than 128 MiB"), "{error}");
 }
