@@ -25,6 +25,7 @@ use uuid::Uuid;
 
 use crate::effects::harm::Harm;
 use crate::effects::labels::{self, Labels, RelabelledClient};
+use crate::effects::parsed_configs::config_of;
 use crate::effects::transition::{Attachment, STEP_COST, ScopedWrite, WriteSide, linked};
 
 pub(super) type AttachedPlugins = Rc<[Rc<AttachedPlugin>]>;
@@ -41,7 +42,7 @@ pub(super) struct AttachedPlugin {
     pub traffic: [bool; 2],
     /// `None` also for a condition of a newer release, which fails each request and so lets none pass.
     pub condition: Option<Arc<PluginCondition>>,
-    config: OnceCell<Value>,
+    config: OnceCell<Arc<Value>>,
     layer: OnceCell<PluginLayer>,
 }
 
@@ -87,7 +88,7 @@ impl AttachedPlugin {
     }
 
     pub(super) fn config(&self) -> &Value {
-        self.config.get_or_init(|| self.entity.members(&["config"]).remove("config").unwrap_or_default())
+        self.config.get_or_init(|| config_of(&self.entity))
     }
 
     /// Whether at most one of the two runs for a request. Shadows and stacked quotas run beside the ordinary instance.

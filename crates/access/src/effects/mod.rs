@@ -21,6 +21,7 @@ mod labels;
 mod membership;
 #[doc(hidden)]
 pub mod opened_routes;
+mod parsed_configs;
 mod receivers;
 mod regex_paths;
 mod reordering;

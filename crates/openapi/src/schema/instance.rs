@@ -31,8 +31,8 @@ impl Json for ChargedJson {
     type PreparedKey = Box<str>;
     type StringBuffer = ();
 
-    // A lookup is a pass over the members, so one pass is better than a lookup for each property. A few required names
-    // are still looked up, because that compares only the lengths of most members.
+    // A lookup is a pass over the members, so one pass is better than a lookup for each property.
+    const KEYS_PER_LOOKUP: usize = 1 << 16;
     const MEMBERS_PER_PROPERTY: usize = 1 << 16;
     const ACYCLIC: bool = true;
 
