@@ -49,6 +49,8 @@ def run_steps(program: Path, steps: list[Step], folder: Path) -> str:
     (folder / "arrivals").touch()
     (folder / "bin").mkdir()
     (folder / "bin/tidegate").symlink_to(program)
+    # A page runs its example files by their path from the root of the repository.
+    (folder / "docs").symlink_to(DOCS)
     (folder / ".curlrc").write_text(CURL_OPTIONS)
     (folder / "page.sh").write_text(script_of(steps))
     variables = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder), "TZ": "UTC"}

@@ -93,7 +93,7 @@ run_lints() {
     check on_files '.*\.lua' luacheck --quiet
     check "$python" -m ruff check --no-cache
     check "$python" -m ruff format --no-cache --check
-    check on_files '(bench|crates|packaging/site)/.*\.py' "$python" -m mypy --strict --cache-dir /dev/null
+    check on_files '(bench|crates|docs|packaging/site)/.*\.py' "$python" -m mypy --strict --cache-dir /dev/null
     check "$python" -m mypy --strict --cache-dir /dev/null tests/fly
     NODE_PATH=$modules check "$modules/.bin/eslint" --max-warnings 0
     check on_files 'crates/.*\.js' "$modules/.bin/tsc" \
