@@ -50,6 +50,8 @@ impl SchemaCompiler {
                 .should_validate_formats(true)
                 // Frameworks give this format to a time of day, and most of them accept no offset in it.
                 .with_format("time", |text| formats::is_valid_time(text) || formats::is_valid_time(&format!("{text}Z")))
+                // Frameworks write durations of ISO 8601, such as `PT1.5S`, which the grammar of JSON Schema lacks.
+                .with_format("duration", |text| text.trim_start_matches('-').starts_with('P'))
                 .with_number_format("int32", |number| is_between(number, i32::MIN.into(), i32::MAX.into()))
                 .with_number_format("int64", |number| is_between(number, i64::MIN, i64::MAX));
         }
