@@ -116,6 +116,10 @@ impl NodeClient {
         self.exchange(Method::POST, path, Some((content_type, body))).await
     }
 
+    pub(crate) async fn patch(&self, path: &str, body: &Value) -> Result<NodeResponse, String> {
+        self.exchange(Method::PATCH, path, Some(("application/json", body.to_string()))).await
+    }
+
     pub(crate) async fn delete(&self, path: &str) -> Result<NodeResponse, String> {
         self.exchange(Method::DELETE, path, None).await
     }

@@ -15,8 +15,8 @@ const WITH_SINGLE_VALUES: [&str; 9] =
     ["block", "explain", "history", "limits", "rollout", "tail", "token", "top", "usage"];
 
 /// Words for which the most similar command does something else: the parent command, the word, and what is meant.
-const MEANT_COMMANDS: [(Option<&str>, &str, &str); 2] =
-    [(None, "status", "health"), (Some("rollout"), "status", "show")];
+const MEANT_COMMANDS: [(Option<&str>, &str, &str); 3] =
+    [(None, "status", "health"), (None, "unblock", "block lift"), (Some("rollout"), "status", "show")];
 
 /// The reason why no command is executed, with the text to print.
 #[derive(Debug, PartialEq, Eq)]

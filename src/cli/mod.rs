@@ -112,6 +112,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Block { command, options } => {
             block_on(changes::block::run(global, command.map(|command| *command), &options))?
         }
+        ProgramCommand::Key(command) => block_on(changes::key::run(global, &command))?,
         ProgramCommand::Token { command } => block_on(changes::token::run(global, *command))?,
         ProgramCommand::Rollout { command } => {
             block_on(async { Ok(changes::rollout::run(global, *command).await) })??;

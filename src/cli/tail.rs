@@ -30,6 +30,7 @@ pub(crate) async fn run(global: &GlobalOptions, options: &TailOptions) -> Result
         ("route", &options.route),
         ("service", &options.service),
         ("consumer", &options.consumer),
+        ("ip", &options.ip),
         ("status", &options.status),
         ("min_latency_ms", &options.min_latency_ms),
         ("region", &options.region),
@@ -148,8 +149,8 @@ fn responder(cause: &RequestCause) -> String {
     printable(cause.plugin.as_deref().unwrap_or(cause.answered_by.word()))
 }
 
-/// Returns the line of a request. To fit `width`, it loses the request's id, then the end of the URL, and then its own
-/// end.
+/// Returns the line of a request. To fit `width`, it loses the request's id and names the client only once, then loses
+/// the end of the URL, and then its own end.
 fn request_line(
     reported: &ReportedRequest,
     user: Option<&str>,
@@ -157,7 +158,7 @@ fn request_line(
     width: Option<usize>,
     with_date: bool,
 ) -> String {
-    let ShownRequest { time_ms, status, latency_ms, method, host, uri, route, consumer, request_id, .. } =
+    let ShownRequest { time_ms, status, latency_ms, method, host, uri, route, consumer, client_ip, request_id, .. } =
         &reported.request;
     let time = jiff::Timestamp::from_millisecond(time_ms.cast_signed()).ok().map_or_else(String::new, |time| {
         let format = if with_date { "%Y-%m-%d %H:%M:%S" } else { "%H:%M:%S%.3f" };
@@ -172,10 +173,15 @@ fn request_line(
         (None, Some(user)) => format!("user={}", printable(user)),
         (Some(_), Some(user)) => format!("consumer={} user={}", cell(consumer), printable(user)),
     };
-    let after = format!("  by={} route={} {client}", cell(&responder), cell(route));
-    let whole = format!("{before}{url}{after} id={}", printable(request_id));
+    let outcome = format!("  by={} route={}", cell(&responder), cell(route));
+    let whole = format!("{before}{url}{outcome} {client} id={} ip={client_ip}", printable(request_id));
 
     let Some(width) = width.filter(|width| whole.chars().count() > *width) else { return whole };
+    let after = if consumer.is_none() && user.is_none() {
+        format!("{outcome} ip={client_ip}")
+    } else {
+        format!("{outcome} {client}")
+    };
     let room = width.saturating_sub(before.chars().count() + after.chars().count());
     shortened(&format!("{before}{}{after}", shortened(&url, room.max(URL_CHARS_MIN))), width)
 }
@@ -197,15 +203,15 @@ mod tests {
     #[test]
     fn events_of_other_versions_are_shown() {
         let without_cause = request(json!({ "route": "r", "later": true }));
-        assert!(format_event(&without_cause, None, false).ends_with("by=- route=r consumer=- id=-"));
+        assert!(format_event(&without_cause, None, false).ends_with("by=- route=r consumer=- id=- ip=::1"));
         assert_eq!(format_event(&json!({ "paused": true }), None, false), r#"{"paused":true}"#);
     }
 
     #[test]
     fn a_user_is_shown_by_its_subject() {
         for (members, expected) in [
-            (json!({ "user": "auth0|\u{1b}42" }), "route=- user=auth0|42 id=-"),
-            (json!({ "user": "ann", "consumer": "app" }), "route=- consumer=app user=ann id=-"),
+            (json!({ "user": "auth0|\u{1b}42" }), "route=- user=auth0|42 id=- ip=::1"),
+            (json!({ "user": "ann", "consumer": "app" }), "route=- consumer=app user=ann id=- ip=::1"),
         ] {
             assert!(format_event(&request(members), None, false).ends_with(expected), "{expected}");
         }
@@ -223,9 +229,9 @@ mod tests {
             assert_eq!(line.split_once(" fra 200     12.3 ms GET ").unwrap().1, expected);
             assert!(width.is_none_or(|width| line.chars().count() <= width), "{line}");
         };
-        check(None, "a.test/orders/1234567890/items  by=service route=r consumer=- id=1f");
-        check(Some(101), "a.test/orders/1234567890/items  by=service route=r consumer=-");
-        check(Some(91), "a.test/orders/12345678…  by=service route=r consumer=-");
+        check(None, "a.test/orders/1234567890/items  by=service route=r consumer=- id=1f ip=::1");
+        check(Some(101), "a.test/orders/1234567890/items  by=service route=r ip=::1");
+        check(Some(87), "a.test/orders/12345678…  by=service route=r ip=::1");
         check(Some(79), "a.test/orders/12345…  by=service route=r …");
         assert_eq!(
             format_event(&json!({ "left_out": 3, "node": "a", "region": "fra" }), None, false),
@@ -240,9 +246,11 @@ mod tests {
         let event = request(json!({ "status": 502, "answered_by": "gateway", "reason": "closed\n; tries: 3",
             "tries": [tried("[::a]:1", "refused"), tried("[::a]:1", "refused"), tried("[::b]:1", "closed")] }));
         let details = ["gateway: closed; tries: 3", "2 tries [::a]:1: refused, 3.0 ms", "try [::b]:1: closed, 1.5 ms"];
-        assert!(format_event(&event, None, false).ends_with(&format!(" id=- | {}", details.join(" | "))));
-        assert!(format_event(&event, Some(200), false).ends_with(&format!(" id=-\n    {}", details.join("\n    "))));
+        assert!(format_event(&event, None, false).ends_with(&format!(" id=- ip=::1 | {}", details.join(" | "))));
+        assert!(
+            format_event(&event, Some(200), false).ends_with(&format!(" id=- ip=::1\n    {}", details.join("\n    ")))
+        );
         let refused = request(json!({ "answered_by": "plugin", "plugin": "acl", "reason": "no", "tries": [] }));
-        assert!(format_event(&refused, None, false).ends_with("by=acl route=- consumer=- id=- | acl: no"));
+        assert!(format_event(&refused, None, false).ends_with("by=acl route=- consumer=- id=- ip=::1 | acl: no"));
     }
 }

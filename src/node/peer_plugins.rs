@@ -20,6 +20,8 @@ const PLAN_OPTIONS: &str = "quota.stack";
 const IPV6_PREFIX: &str = "limits.ipv6_prefix";
 /// A published entry that is no plugin: the node applies the blocks of users to `jwt`, `oauth2` and `mtls-auth`.
 const VERIFIED_USERS: &str = "blocks.verified_users";
+/// A published entry that is no plugin: `key-auth` knows `forward_name_and_tags`.
+const KEY_TAGS: &str = "key-auth.tags";
 
 /// Compares written plugins with those of the peers.
 struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);
@@ -28,7 +30,7 @@ struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);
 pub fn share(plugins: Plugins, cluster: &Arc<dyn Cluster>) -> Plugins {
     let names = plugins.iter().map(|plugin| plugin.name).filter(|name| installed::can_run(name));
     let names: Vec<&str> = names
-        .chain([plugin_lists::HASHED_KEYS, plugin_lists::BLOCKS, PLAN_OPTIONS, IPV6_PREFIX, VERIFIED_USERS])
+        .chain([plugin_lists::HASHED_KEYS, plugin_lists::BLOCKS, PLAN_OPTIONS, IPV6_PREFIX, VERIFIED_USERS, KEY_TAGS])
         .collect();
     let custom: Vec<&str> = registry::all().iter().map(|plugin| plugin.declaration.name).collect();
     cluster.publish(plugin_lists::KEY, plugin_lists::published_form(&names, &custom));
@@ -81,6 +83,15 @@ impl ConfigReview for PeerPlugins {
             return vec![format!(
                 "the earlier version on {nodes} ignores ipv6_prefix, and counts each IPv6 address separately: upgrade \
                  these nodes"
+            )];
+        }
+        if plugin == "key-auth"
+            && config.get("forward_name_and_tags") == Some(&Value::Bool(true))
+            && let Some(nodes) = plugin_lists::some_nodes(&lists.lacking(KEY_TAGS))
+        {
+            return vec![format!(
+                "the earlier version on {nodes} passes on the X-Credential-Name and X-Credential-Tags that a client \
+                 sends: upgrade these nodes before your app trusts these headers"
             )];
         }
         Vec::from_iter(lacking.map(|nodes| {

@@ -16,6 +16,7 @@ use tidegate_entity::history::retention::HistoryLimits;
 use tidegate_entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use tidegate_entity::kinds::route;
 use tidegate_entity::secrets::Secrets;
+use tidegate_entity::syntax::key_hint;
 use tidegate_plugins::installed;
 use tidegate_plugins::traffic::quota::webhook::NotifyReview;
 
@@ -44,6 +45,8 @@ pub struct NodeSettings {
     pub(super) stream_ports: Arc<StreamPorts>,
     /// `ClusterSettings::describes_cluster`.
     pub(super) is_in_cluster: bool,
+    /// The beginning of generated API keys.
+    pub(super) api_key_prefix: String,
     /// What happens to enabled plugins that this version cannot run.
     pub unsupported_plugins: UnsupportedPlugins,
     pub router_flavor: RouterFlavor,
@@ -103,6 +106,7 @@ impl NodeSettings {
         let plugins = installed::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
         let plugins = plugins.with_review(Arc::new(TraceReview(self.traces)));
         let plugins = plugins.with_review(Arc::new(NotifyReview(self.secrets.clone())));
+        let plugins = plugins.with_key_prefix(self.api_key_prefix.clone());
         let routes = self.route_kind();
         plugins.with_kind(routes).with_entity_review(self.stream_ports.clone()).with_cluster(self.is_in_cluster)
     }
@@ -141,6 +145,13 @@ impl NodeSettings {
             plugins: plugins(reader),
             stream_ports: Arc::default(),
             is_in_cluster: false,
+            api_key_prefix: reader
+                .parsed(
+                    "api_key_prefix",
+                    "up to 24 letters, digits, '-' and '_' that end with '_', as in acme_",
+                    |text| key_hint::is_prefix(text).then(|| text.to_owned()),
+                )
+                .unwrap_or_default(),
             unsupported_plugins: match reader.text("unsupported_plugins").as_deref() {
                 Some("store") => UnsupportedPlugins::Store,
                 _ => UnsupportedPlugins::Refuse,

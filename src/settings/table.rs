@@ -37,6 +37,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("plugins", ValueType::List, "bundled"),
     supported("lua_package_path", ValueType::Text, ""),
     supported("unsupported_plugins", ValueType::OneOf(&["refuse", "store"]), "refuse"),
+    supported("api_key_prefix", ValueType::Text, ""),
     supported("vault_env_prefix", ValueType::Text, ""),
     supported("nginx_worker_processes", ValueType::Text, "auto"),
     supported("drain_delay", ValueType::Number, ""),

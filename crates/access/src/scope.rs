@@ -1,9 +1,9 @@
 //! Which entities are in the scope of a token.
 //!
 //! An entity needs all tags of the scope, and its owners must be in the scope, too: the entities with which it is deleted.
-//! A part of another entity, such as a credential or a target, may have no tags at all instead. A scope without tags has
-//! only its routes, the services that have some of these and no other, and the plugins of both. A service without routes
-//! belongs to the scope that has last written it or its routes.
+//! A part of another entity, such as a credential or a target, may have no tags at all instead; the name of a key does
+//! not count. A scope without tags has only its routes, the services that have some of these and no other, and the
+//! plugins of both. A service without routes belongs to the scope that has last written it or its routes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use tidegate_entity::catalog::references;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::declare::{Field, FieldType, OnDelete};
 use tidegate_entity::history::last_writer::{self, LastWriter};
+use tidegate_entity::kinds::setting_tags::KEY_NAME;
 use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
@@ -61,7 +62,8 @@ impl ScopeView<'_> {
         let kind = entity.kind();
         let members = entity.indexed_members();
         let has_tag = |tag: &String| strings(&members, "tags").any(|own| own == tag);
-        let follows_owner = is_part(kind) && strings(&members, "tags").next().is_none();
+        let is_name = |tag: &str| kind.has_hashable_key() && KEY_NAME.value_of(tag).is_some();
+        let follows_owner = is_part(kind) && strings(&members, "tags").all(is_name);
         if !follows_owner && !self.scope.tags.iter().all(has_tag) {
             return Err(Outside::Tags);
         }

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::caller::Caller;
 use crate::handles::AdminHandles;
-use crate::handles::node_queries::{REQUESTS, ROUTE_REQUESTS};
+use crate::handles::node_queries::{OfClients, REQUESTS, ROUTE_REQUESTS};
 use crate::team::TeamView;
 
 type NodeEvents = BoxStream<'static, NodeEvent<WithRollout<FeedEvent>>>;
@@ -23,11 +23,11 @@ type NodeEvents = BoxStream<'static, NodeEvent<WithRollout<FeedEvent>>>;
 struct TeamFeed {
     handles: AdminHandles,
     team: TeamView,
-    filter: RequestFilter,
+    filter: OfClients<RequestFilter>,
 }
 
 /// Returns `None` if too many clients follow the requests of this node.
-pub(crate) fn open(handles: &AdminHandles, caller: &Caller, filter: RequestFilter) -> Option<NodeEvents> {
+pub(crate) fn open(handles: &AdminHandles, caller: &Caller, filter: OfClients<RequestFilter>) -> Option<NodeEvents> {
     if let Some(team) = TeamView::of(caller, &handles.ledger) {
         return TeamFeed { handles: handles.clone(), team, filter }.open();
     }
@@ -36,7 +36,7 @@ pub(crate) fn open(handles: &AdminHandles, caller: &Caller, filter: RequestFilte
     Some(stream::select_all(of_peers.chain([own])).boxed())
 }
 
-fn of_peer(handles: &AdminHandles, peer: &str, filter: &RequestFilter) -> NodeEvents {
+fn of_peer(handles: &AdminHandles, peer: &str, filter: &OfClients<RequestFilter>) -> NodeEvents {
     handles.cluster.follow(REQUESTS, peer, filter).filter_map(|event| ready(event.ok())).boxed()
 }
 
@@ -77,7 +77,7 @@ impl TeamFeed {
         }
     }
 
-    fn of_peer(&self, peer: String, request: &OfRoutes<RequestFilter>) -> NodeEvents {
+    fn of_peer(&self, peer: String, request: &OfRoutes<OfClients<RequestFilter>>) -> NodeEvents {
         let feed = self.clone();
         let answers = self.handles.cluster.follow(ROUTE_REQUESTS, &peer, request);
         let events = answers.flat_map(move |answer| match answer {

@@ -4,7 +4,7 @@ use tidegate_entity::kind::plugin_facts::config_view::{ConfigView, shown};
 use tidegate_entity::kind::plugin_facts::forwarding::Forwarding;
 use tidegate_entity::kind::plugin_facts::stranger::{Stranger, StrangerFate};
 use tidegate_entity::kind::plugin_facts::weakening::{FieldRule, Weakening};
-use tidegate_plugin_kit::identity::IDENTITY_HEADERS;
+use tidegate_plugin_kit::identity::identity_headers;
 
 const ANONYMOUS: &str = "requests without a credential pass as the anonymous consumer";
 
@@ -43,7 +43,7 @@ pub(crate) fn needs_credential(config: ConfigView<'_>, stranger: &Stranger) -> S
 
 /// Returns the headers that a login removes: those that all logins remove, and its `own`.
 pub(crate) fn identity_headers_and(own: Vec<&str>) -> Vec<&str> {
-    IDENTITY_HEADERS.iter().map(|name| name.as_str()).chain(without_tokens(own)).collect()
+    identity_headers().map(|name| name.as_str()).chain(without_tokens(own)).collect()
 }
 
 /// Leaves `Authorization` out of a list of header names. It carries a token, which a service verifies and does not trust.

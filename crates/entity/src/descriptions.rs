@@ -155,7 +155,7 @@ fn joined(outer: &str, inner: &str) -> String {
 mod tests {
     use super::*;
     use crate::kind::Kind;
-    use crate::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
+    use crate::kinds::credentials::keyauth_credential::{HASH_KEY, KEY_HINT, LAST_USED_AT, NAME};
 
     #[test]
     fn each_field_of_each_kind_has_exactly_one_description() {
@@ -163,7 +163,8 @@ mod tests {
             let kind = kind.extended.unwrap_or(kind.declaration());
             let lists = kind.child_lists.iter().map(|list| list.field);
             let others = lists.chain(kind.shorthands.iter().map(|short| short.name)).chain(kind.ttl.then_some("ttl"));
-            let others = others.chain([HASH_KEY, LAST_USED_AT].into_iter().filter(|_| kind.has_hashable_key()));
+            let others =
+                others.chain([HASH_KEY, NAME, KEY_HINT, LAST_USED_AT].into_iter().filter(|_| kind.has_hashable_key()));
             let fields = nested_fields(kind.fields).into_iter().map(|(path, _)| path);
             (kind.name, fields.chain(others.map(str::to_owned)).collect())
         });

@@ -32,6 +32,14 @@ pub static IDENTITY_HEADERS: [&HeaderName; 9] = [
     &AUTHENTICATED_USER_ID,
 ];
 
+pub static CREDENTIAL_NAME: HeaderName = HeaderName::from_static("x-credential-name");
+pub static CREDENTIAL_TAGS: HeaderName = HeaderName::from_static("x-credential-tags");
+
+/// Returns Kong's `IDENTITY_HEADERS`, and those that only tidegate sets.
+pub fn identity_headers<'a>() -> impl Iterator<Item = &'a HeaderName> + Clone {
+    IDENTITY_HEADERS.into_iter().chain([&CREDENTIAL_NAME, &CREDENTIAL_TAGS])
+}
+
 /// The tokens that plugins accepted for a request, in `Exchange::extensions`. Many users can share a credential, each
 /// with a token of their own, so `proxy-cache` stores responses by token. A token in `Authorization` need not be listed.
 pub struct AcceptedTokens(pub Vec<Box<[u8]>>);
@@ -90,7 +98,7 @@ pub fn remove_forged_headers(exchange: &mut Exchange<'_>) {
 }
 
 fn is_identity_header(received: &[u8]) -> bool {
-    IDENTITY_HEADERS.iter().any(|name| is_alias(received, name.as_str()))
+    identity_headers().any(|name| is_alias(received, name.as_str()))
 }
 
 /// Removes the values of a header that the client sent, in all spellings. Values that plugins have set remain.

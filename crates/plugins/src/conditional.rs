@@ -12,7 +12,7 @@ use tidegate_entity::kind::plugin_facts::forwarding::{ForwardedPath, Forwarding}
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use tidegate_entity::syntax::condition::PluginCondition;
 use tidegate_lua::shared_context;
-use tidegate_plugin_kit::identity::IDENTITY_HEADERS;
+use tidegate_plugin_kit::identity::identity_headers;
 
 use crate::installed;
 
@@ -35,7 +35,7 @@ pub fn instance_condition(condition: Arc<PluginCondition>, instance: &Instance, 
         // A session names the client, although it refuses nobody.
         None if !identifying.is_empty() => [identifying, removed].concat(),
         // Code may be a login.
-        Some(ProtectionKind::Code) => IDENTITY_HEADERS.iter().map(|name| name.as_str()).collect(),
+        Some(ProtectionKind::Code) => identity_headers().map(|name| name.as_str()).collect(),
         Some(ProtectionKind::Limit) | None => Vec::new(),
     };
     // In the options of OpenID Connect, a scheme can follow the name.

@@ -215,6 +215,9 @@ pub(crate) struct TailOptions {
     /// Only this consumer (name, id or custom_id) or user (subject)
     #[arg(long, visible_alias = "user", value_name = "NAME")]
     pub consumer: Option<String>,
+    /// Only the clients with this IP address, or in this range
+    #[arg(long, value_name = "ADDRESS[/BITS]")]
+    pub ip: Option<String>,
     /// Only this status or class, such as 404 or 5xx
     #[arg(long)]
     pub status: Option<String>,

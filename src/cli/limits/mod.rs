@@ -1,5 +1,6 @@
 //! `tidegate limits`: shows how much of its limits a client has used, and corrects that.
 
+mod diagnosis;
 mod export;
 mod reclaim;
 pub(super) mod report;
@@ -8,9 +9,11 @@ pub(super) mod statements;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tidegate_admin::answers::counters::{CounterList, FullCounter, with_subject};
+use tidegate_admin::answers::diagnosis::ClientDiagnosis;
 use tidegate_admin::answers::shared::{ClusterRows, EntityId, NamedEntity};
 use tidegate_admin::answers::usage::{ConsumptionList, ConsumptionRow, CreditRow};
 use tidegate_admin::answers::word::Word;
@@ -56,7 +59,7 @@ pub(crate) async fn run(
         None if arguments(&shown).is_empty() => most_used(&admin(&shown.remote)?, shown.json).await?,
         None => {
             let admin = admin(&shown.remote)?;
-            usage(&admin, admin.get("/usage", &arguments(&shown)).await?, shown.json).await?
+            lookup(&admin, &shown).await?
         }
         Some(LimitsCommand::Reset(options)) => correct(&admin(&options.remote)?, "/usage/reset", &options, &[]).await?,
         Some(LimitsCommand::Credit { amount, idempotency_key, options }) => {
@@ -82,6 +85,33 @@ pub(crate) async fn run(
     };
     print(&text);
     Ok(())
+}
+
+/// Returns the output about one client: its counters, and in text all else that may refuse it.
+async fn lookup(admin: &NodeClient, options: &ConsumptionOptions) -> Result<String, String> {
+    let arguments = arguments(options);
+    if !options.json {
+        let response = admin.get("/usage/diagnosis", &arguments).await?;
+        // A node of an earlier version lacks this path.
+        if response.status != StatusCode::NOT_FOUND {
+            return Ok(format_diagnosis(admin, response.read()?).await);
+        }
+    }
+    usage(admin, admin.get("/usage", &arguments).await?, options.json).await
+}
+
+async fn format_diagnosis(admin: &NodeClient, mut found: ClientDiagnosis) -> String {
+    let mut list = ConsumptionList::default();
+    list.data.append(&mut found.data);
+    list.data.append(&mut found.shared);
+    list.missing.append(&mut found.missing);
+    let names = ScopeNames::fetch(admin, list.data.iter().map(|row| (row.service, row.route))).await;
+    let counters = if list.data.is_empty() && !found.left_out.is_empty() {
+        missing(&list.missing)
+    } else {
+        format_usage(&list, &names)
+    };
+    counters + &diagnosis::findings(&found)
 }
 
 /// Sends a reset or a credit, and returns the output for the corrected counters.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::pace;
+use tidegate_entity::Entity;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::history::retention;
 use tidegate_entity::stored::checked::expired;
@@ -19,6 +20,8 @@ use uuid::Uuid;
 const PAUSE: Duration = Duration::from_secs(300);
 /// Maximum number of entities deleted in one transaction. The next run deletes further ones.
 const BATCH_MAX: usize = 1_000;
+/// Maximum time in seconds for which an expired API key is kept.
+const EXPIRED_KEY_MAX_S: i64 = 7 * 86_400;
 
 /// Deletes expired entities every `PAUSE`.
 pub async fn run(ledger: &Arc<Ledger>, usage_retention_days: u32) {
@@ -73,7 +76,7 @@ fn find_expired(ledger: &Ledger, retention_days: u32, now_s: i64) -> Vec<(Kind, 
         .chain([Kind::ADMIN_TOKENS, Kind::BILLING_ANCHORS, Kind::ERASURES])
         .filter(|kind| kind.ttl);
     let mut entities: Vec<_> = ledger.read(|catalog| kinds.flat_map(|kind| catalog.all(kind)).cloned().collect());
-    entities.retain(|entity| expired(entity.kind(), &entity.members(&["expires_at"]), now_s));
+    entities.retain(|entity| is_due(entity, now_s));
 
     let mut ended = EndedCredits::new(retention_days);
     let credits = entities.iter().filter(|entity| entity.kind() == Kind::LIMIT_CREDITS);
@@ -88,10 +91,19 @@ fn find_expired(ledger: &Ledger, retention_days: u32, now_s: i64) -> Vec<(Kind, 
         .collect()
 }
 
+/// Whether an entity has expired and may be deleted. An API key stays for as long again as it has lived, so that
+/// operators can see why its client is refused, while short-lived keys at most double in number.
+fn is_due(entity: &Entity, now_s: i64) -> bool {
+    let had_expired = |time_s| expired(entity.kind(), &entity.members(&["expires_at"]), time_s);
+    let created_s = entity.created_s().filter(|_| entity.kind().has_hashable_key());
+    let half_age_s = created_s.map_or(0, |created_s| now_s.saturating_sub(created_s) / 2);
+    had_expired(now_s - half_age_s.clamp(0, EXPIRED_KEY_MAX_S))
+}
+
 #[cfg(test)]
 mod tests {
     use tidegate_entity::catalog::draft::EntityEdit;
-    use tidegate_entity::{Entity, history};
+    use tidegate_entity::history;
     use tidegate_store::embedded::EmbeddedStore;
     use tidegate_store::{Store, StoreContents};
 
@@ -122,13 +134,20 @@ mod tests {
         assert_eq!(deleted(86_404), [1, 2, 3, 4, 9]);
     }
 
+    #[test]
+    fn an_expired_key_stays_as_long_as_it_has_lived_and_at_most_a_week() {
+        for (end_s, due_s) in [(101, 200), (10_000_000, 10_604_800)] {
+            assert_eq!([due_s - 2, due_s].map(|now_s| is_due(&key(1, end_s), now_s)), [false, true]);
+        }
+    }
+
     #[tokio::test]
     async fn expired_entities_are_deleted() {
         let folder = tempfile::tempdir().unwrap();
         let store = EmbeddedStore::open(folder.path(), "node").unwrap();
         let contents = store.load().await.unwrap();
         let ledger = Arc::new(Ledger::new(Arc::new(store), contents));
-        ledger.replace_all(vec![key(1, NOW_S - 1), key(2, NOW_S + 60)]).await.unwrap();
+        ledger.replace_all(vec![key(1, NOW_S / 2), key(2, NOW_S + 60)]).await.unwrap();
         assert_eq!(sweep(&ledger, 1, NOW_S).await.unwrap(), 1);
         assert_eq!(sweep(&ledger, 1, NOW_S).await.unwrap(), 0);
         let (left, _) = ledger.entities();

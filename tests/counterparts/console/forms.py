@@ -19,10 +19,14 @@ def check_a_service_is_published_and_its_command_works(console: Console) -> None
         control(page, name).fill(text)
     control(page, "period").select_option("year")
     with console.expecting(409):
-        press(page, "Publish")
+        press(page, "Review")
     expect(control(page, "name")).to_have_accessible_description(re.compile("has this name already"))
     console.inspect()
     control(page, "name").fill("published")
+    press(page, "Review")
+    console.inspect()
+    press(page, "Back to the form")
+    press(page, "Review")
     press(page, "Publish")
     console.inspect()
     page.get_by_role("button", name="Copy the command").click()
@@ -37,8 +41,20 @@ def check_a_service_is_published_and_its_command_works(console: Console) -> None
     wait_until(lambda: console.admin("GET", f"/key-auths/{key}")["last_used_at"])
     console.admin("POST", "/consumers/first/key-auth", {"ttl": 7300})
     console.open("/console/config/consumers/first")
-    expect(main.get_by_role("row").filter(has_text="hashed")).to_contain_text(re.compile(r"id \w{8}.*(hour|ago)Never"))
+    expect(main.get_by_role("row").filter(has_text="hashed")).to_contain_text(re.compile(r"…\w{4}.*(hour|ago)Never"))
     expect(main.get_by_role("row").filter(has_text="No use recorded")).to_contain_text("in 2 h")
+    console.inspect()
+
+    console.open("/console/config/consumers")
+    page.get_by_label("Paste an API key to find its owner").fill(key)
+    press(page, "Find key")
+    assert key not in page.url and key not in page.content()
+    expect(main.get_by_role("link", name="first").first).to_be_visible()
+    console.inspect()
+    press(page, "Rotate")
+    console.inspect()
+    press(page, "Rotate API key")
+    assert console.admin("GET", f"/key-auths/{page.locator('#new-key').inner_text()}")["hash_key"]
     for path in ["/routes/published", "/services/published", "/consumers/first"]:
         console.admin("DELETE", path)
 

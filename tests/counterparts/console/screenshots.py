@@ -12,6 +12,7 @@ from playwright.sync_api import Page
 # File name, path, colour scheme and height.
 PAGES = [
     ("limits", "/console/limits?consumer=acme", "light", 960),
+    ("consumer", "/console/config/consumers/acme", "light", 1000),
     ("usage", "/console/usage", "light", 760),
     ("cluster", "/console", "light", 860),
     ("traffic", "/console/traffic?window=60", "dark", 900),
@@ -82,6 +83,8 @@ def main() -> None:
             serve_assets(context, options.assets)
         for token in TOKENS:
             context.request.post("/admin_tokens", data=token)
+        for name in ["website", "nightly export"]:
+            context.request.post("/consumers/acme/key-auth", data={"name": name, "hash_key": True})
         page = context.new_page()
         # The charts need a minute of traffic, and the limits are fullest at the end of a minute of the clock.
         time.sleep(60 + (45 - time.time()) % 60)

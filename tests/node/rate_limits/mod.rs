@@ -3,6 +3,7 @@
 mod advanced;
 mod clocks;
 pub mod credits;
+mod diagnosis;
 mod erasures;
 mod evicted_usage;
 mod fullest;

@@ -50,8 +50,14 @@ fn postgres_compiles_no_statement_of_a_write() {
 
 #[test]
 fn the_samples_of_a_hashed_key_and_its_use_open() {
+    open_sample(include_str!("../../releases/hashed-key-1.json"));
+    let shown = open_sample(include_str!("../../releases/hashed-key-2.json"));
+    assert_eq!([&shown["name"], &shown["key_hint"]], ["ci", "acme_…mple"]);
+}
+
+/// Returns the stored entity in `text` as the Admin API shows it.
+fn open_sample(text: &str) -> Value {
     let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
-    let text = include_str!("../../releases/hashed-key-1.json");
     let key: Value = serde_json::from_str(text).unwrap();
     let owner = json!({"id": key["consumer"]["id"], "username": "ann"});
     for (kind, doc) in [("consumers", &owner), ("keyauth_credentials", &key)] {
@@ -66,6 +72,7 @@ fn the_samples_of_a_hashed_key_and_its_use_open() {
     assert!(shown["ttl"].as_u64().unwrap() > 0);
     add_route(&node, &backend);
     assert_eq!([status(&node, "key-of-the-sample"), status(&node, key["key"].as_str().unwrap())], [200, 401]);
+    shown
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod declared;
 mod free_texts;
 mod gateway;
 mod hashed_keys;
+mod named_keys;
 mod references;
 
 use std::net::SocketAddr;

@@ -10,7 +10,7 @@ pub(super) fn of_page(segments: &[&str]) -> (Right, bool) {
         ["config", "publish"] => (Right::ROUTING, true),
         ["config", name, rest @ ..] => {
             let kind = Kind::all().iter().copied().find(|kind| kind.name == *name || kind.path == Some(*name));
-            (kind.map_or(Right::ANY, Right::of_kind), matches!(rest, ["new"] | [_, "edit" | "delete"]))
+            (kind.map_or(Right::ANY, Right::of_kind), matches!(rest, ["new"] | [_, "edit" | "delete" | "rotate"]))
         }
         ["config" | "history" | "rollouts" | "usage", ..] => (Right::ANY, false),
         ["explain" | "protection" | "requests" | "traffic", ..] => (Right::TRAFFIC, false),

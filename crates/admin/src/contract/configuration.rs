@@ -2,12 +2,13 @@
 
 use tidegate_entity::Kind;
 
+use crate::answers::keys::KeySummary;
 use crate::contract::cluster::MISSING;
 use crate::contract::operation::{ApiOperation, PathOperations, empty, json};
 use crate::contract::shape::JsonShape::{
     Any, Boolean, Integer, List, Map, Named, Nullable, Object, Page, Text, Uuid, Word,
 };
-use crate::contract::shape::{EntityForm, JsonShape, member, optional};
+use crate::contract::shape::{EntityForm, JsonShape, member, optional, shape_of};
 use crate::contract::shared::{DRY_RUN, ERROR, MESSAGE, PAGING, SIZE, TIMEOUT_MS, WAIT, WRITING};
 
 pub(crate) const AUDIT: PathOperations = &[ApiOperation::own(
@@ -42,6 +43,14 @@ pub(crate) const HASH_KEYS: PathOperations = &[ApiOperation::own(
     ],
 )
 .query(WRITING)];
+
+pub(crate) const LOOK_UP_KEY: PathOperations = &[ApiOperation::own(
+    "POST",
+    "look_up_api_key",
+    "Finds the owner and the last use of an API key, without the key in a URL.",
+    &[json(200, "The key.", shape_of::<KeySummary>()), json(404, "No consumer has this key.", ERROR)],
+)
+.body(Named("KeyLookup", &Object(&[member("key", Text, "The key, or its stored form.")])))];
 
 pub(crate) const BATCH: PathOperations = &[ApiOperation::own(
     "POST",

@@ -23,6 +23,7 @@ pub(crate) const TAIL: PathOperations = &[ApiOperation::own(
     BY_ROUTE,
     BY_SERVICE,
     BY_CONSUMER,
+    BY_IP,
     BY_STATUS,
     BY_LATENCY,
     optional("sample", Number, "The part of the selected requests that is sent, from 0 to 1."),
@@ -44,6 +45,7 @@ pub(crate) const FAILURES: PathOperations = &[ApiOperation::own(
     BY_ROUTE,
     BY_SERVICE,
     BY_CONSUMER,
+    BY_IP,
     BY_STATUS,
     BY_LATENCY,
     BY_REGION,
@@ -57,6 +59,8 @@ const BY_CONSUMER: JsonMember = optional(
     Text,
     "Selects the requests of the consumer with this id, username or `custom_id`, or of the user with this subject.",
 );
+const BY_IP: JsonMember =
+    optional("ip", Text, "Selects the requests with this client IP, or with one in this CIDR range.");
 const BY_STATUS: JsonMember = optional("status", Text, "Selects a status such as `404`, or a class such as `5xx`.");
 const BY_LATENCY: JsonMember =
     optional("min_latency_ms", Integer, "Selects requests that took at least this many milliseconds.");

@@ -1,5 +1,6 @@
 //! The operations that read and correct the usage of limits.
 
+use crate::answers::diagnosis::ClientDiagnosis;
 use crate::answers::usage::{ConsumptionList, CreditPage, ErasureReport};
 use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, empty, json};
 use crate::contract::shape::JsonShape::{Boolean, Integer, List, Named, Object, Text, Uuid};
@@ -21,6 +22,14 @@ pub(crate) const SHOW_OF_CONSUMER: PathOperations = &[ApiOperation::own(
     SHOWN,
 )
 .query(WITHOUT_CONSUMER)];
+
+pub(crate) const DIAGNOSE: PathOperations = &[ApiOperation::own(
+    "GET",
+    "diagnose_client",
+    "Says why a client is refused, from its blocks, keys and refusals, and all counters that its requests count in.",
+    &[json(200, "The diagnosis.", shape_of::<ClientDiagnosis>()), json(404, "An argument names no entity.", ERROR)],
+)
+.query(SELECTION)];
 
 pub(crate) const RESET: PathOperations =
     &[correction("reset_usage", "Sets the usage of a client in the current windows to 0, on all nodes.")

@@ -12,6 +12,7 @@ pub(super) mod configuration_hash;
 pub(super) mod consumer_groups;
 pub(super) mod explain;
 pub mod info;
+mod key_lookup;
 pub(super) mod kind_endpoints;
 pub(super) mod limits;
 mod log_level;

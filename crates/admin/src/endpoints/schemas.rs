@@ -9,7 +9,7 @@ use tidegate_entity::kinds::vault;
 use tidegate_entity::stored::checked::Checked;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::child_list;
-use tidegate_entity::write::{Intent, misspellings, prepare_standalone, supported, warnings};
+use tidegate_entity::write::{Intent, prepare_standalone, supported, warnings, ways_out};
 use tidegate_entity::{Doc, Kind, schema};
 use tidegate_lua::custom::registry;
 use tidegate_plugins::descriptions::of_plugin as plugin_description;
@@ -75,8 +75,7 @@ pub(crate) fn validate(name: &str, mut doc: Doc, plugins: &Plugins, now_s: i64) 
             reply::with_notices(reply::message(StatusCode::OK, "schema validation successful"), &notices)
         }
         Err(rejection) => {
-            let misspellings = misspellings::of_rejection(kind, plugin.as_deref(), &rejection, plugins);
-            let suggestions = Vec::from_iter(misspellings.iter().map(ToString::to_string));
+            let suggestions = ways_out::of_rejection(kind, plugin.as_deref(), &rejection, plugins);
             reply::with_notices(reply::rejected(rejection), &suggestions)
         }
     }

@@ -28,8 +28,8 @@ use crate::endpoints::info::{self, NodeInfo};
 use crate::endpoints::of_plugins::cache_purges;
 use crate::endpoints::usage::{self, ConsumptionAction};
 use crate::endpoints::{
-    acme, api_keys, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, models, of_plugins,
-    overview, route_table, schemas, shadow, strict, tags, tail, traffic,
+    acme, api_keys, audit, batch, cluster, explain, key_lookup, kind_endpoints, limits, log_level, metrics, models,
+    of_plugins, overview, route_table, schemas, shadow, strict, tags, tail, traffic,
 };
 use crate::entities::{AdminRequest, EntityApi};
 use crate::handles::AdminHandles;
@@ -65,6 +65,10 @@ static TABLE: &[FixedEndpoint] = &[
         api_keys::hash_all(call.handles, call.entities, call.request.query.is_on("dry_run")).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
+    direct("/api-keys/lookup", Right::ANY, configuration::LOOK_UP_KEY, |call| {
+        key_lookup::respond(call.entities, &call.request.body.into_doc())
+    })
+    .with(BodyUse::Parsed, WriteEffect::ChangesNothing),
     report("/audit", Right::CLUSTER, configuration::AUDIT, |handles, query| audit::show(handles, query).boxed()),
     awaited("/batch", Right::ANY, configuration::BATCH, write_batch)
         .with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
@@ -218,6 +222,9 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/usage/credits", Right::USAGE, of_usage::CREDITS, credits),
     awaited("/usage/credits/{id}", Right::USAGE, of_usage::REVOKE, |call| {
         usage::credits::revoke(call.handles, call.entities.caller, &call.keys[0]).boxed()
+    }),
+    awaited("/usage/diagnosis", Right::ANY, of_usage::DIAGNOSE, |call| {
+        usage::diagnosis::respond(call.handles, call.entities.caller, call.request).boxed()
     }),
     scoped_report("/usage/report", Right::ANY, usage_report::REPORT, |handles, caller, query| {
         usage::report::respond(handles, caller, query).boxed()

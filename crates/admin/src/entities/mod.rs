@@ -30,7 +30,8 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::{CatalogPage, ListFilter};
 use tidegate_entity::declare::Nesting;
 use tidegate_entity::kind::plugin_declaration::Plugins;
-use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT, is_hashed};
+use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT, NAME, is_hashed};
+use tidegate_entity::stored::api_key::name_of;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::child_list;
 use tidegate_entity::write::present;
@@ -239,6 +240,7 @@ impl<'a> EntityApi<'a> {
     fn present(&self, entity: &Entity, doc: Doc) -> Value {
         let mut doc = present(entity.kind(), doc, self.plugins, self.now_s);
         if entity.kind().has_hashable_key() {
+            doc.extend(name_of(entity).map(|name| (NAME.to_owned(), name.into())));
             doc.insert(HASH_KEY.to_owned(), is_hashed(&doc).into());
             doc.insert(LAST_USED_AT.to_owned(), KEY_USES.last_use_s(entity.id()).into());
         }

@@ -222,8 +222,7 @@ impl<'a> EntityApi<'a> {
         Box::new(move |draft| {
             let outcome = match decide(draft).and_then(|outcome| self.complete_tags(outcome, draft)) {
                 Ok(outcome) => outcome,
-                Err(RejectedWrite { rejection, misspellings }) => {
-                    let mut suggestions = Vec::from_iter(misspellings.iter().map(ToString::to_string));
+                Err(RejectedWrite { rejection, advice: mut suggestions }) => {
                     suggestions.extend(limit_overlaps::of_rejection(kind, &rejection, self.plugins));
                     if suggestions.is_empty() {
                         return Err(rejection);

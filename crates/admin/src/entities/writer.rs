@@ -11,8 +11,7 @@ use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::stored::checked::Checked;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::child_list::{self, RequestedChildren};
-use tidegate_entity::write::misspellings::{self, Misspelling};
-use tidegate_entity::write::{Intent, prepare};
+use tidegate_entity::write::{Intent, prepare, ways_out};
 use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
@@ -46,11 +45,11 @@ pub(crate) struct InputNotes {
     pub warnings: Vec<String>,
 }
 
-/// The reason why a write is invalid, and the misspelt names that may have caused it.
+/// The reason why a write is invalid, and what may correct it.
 #[derive(Debug)]
 pub(crate) struct RejectedWrite {
     pub rejection: Rejection,
-    pub misspellings: Vec<Misspelling>,
+    pub advice: Vec<String>,
 }
 
 /// Writes entities of one kind to a draft.
@@ -85,7 +84,7 @@ pub(crate) type WriteResult = Result<WriteOutcome, RejectedWrite>;
 
 impl From<Rejection> for RejectedWrite {
     fn from(rejection: Rejection) -> Self {
-        Self { rejection, misspellings: Vec::new() }
+        Self { rejection, advice: Vec::new() }
     }
 }
 
@@ -309,8 +308,8 @@ impl DraftWriter<'_> {
             Some(input.get(fields.name).or(stored)?.as_str()?.to_owned())
         });
         let mut checked = prepare(self.kind, input, intent, draft, self.plugins, self.now_s).map_err(|rejection| {
-            let misspellings = misspellings::of_rejection(self.kind, plugin.as_deref(), &rejection, self.plugins);
-            RejectedWrite { rejection, misspellings }
+            let advice = ways_out::of_rejection(self.kind, plugin.as_deref(), &rejection, self.plugins);
+            RejectedWrite { rejection, advice }
         })?;
         let notes = InputNotes { clear_key: checked.take_clear_key(), warnings: checked.input_warnings().to_vec() };
         Ok((checked, notes))

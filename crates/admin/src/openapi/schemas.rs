@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tidegate_entity::declare::{Field, FieldType, PluginFields, Variants};
 use tidegate_entity::descriptions::of_kind;
 use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
-use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
+use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, KEY_HINT, LAST_USED_AT, NAME};
 use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
@@ -175,7 +175,9 @@ fn entity(kind: Kind, fields: &[Field], form: EntityForm) -> Value {
         properties["ttl"] = described(nullable(integer()), text);
     }
     if kind.has_hashable_key() {
-        for (name, value) in [(HASH_KEY, json!({ "type": "boolean" })), (LAST_USED_AT, nullable(integer()))] {
+        let texts = [NAME, KEY_HINT].map(|name| (name, nullable(json!({ "type": "string" }))));
+        let others = [(HASH_KEY, json!({ "type": "boolean" })), (LAST_USED_AT, nullable(integer()))];
+        for (name, value) in texts.into_iter().chain(others) {
             properties[name] = described(value, describe(name).unwrap_or_default());
         }
         properties[LAST_USED_AT]["readOnly"] = true.into();

@@ -112,3 +112,62 @@ async fn a_route_that_removes_a_prefix_gets_the_way_out() {
         assert_eq!(str::from_utf8(&answer.body).unwrap().contains("admin_gui_listen"), status == 404);
     }
 }
+
+#[tokio::test]
+async fn a_publication_is_reviewed_and_an_empty_gateway_leads_to_it() {
+    let node = AdminTestNode::new();
+    let first = node.send(request("GET /console").header("host", "localhost").body(Bytes::new()).unwrap()).await;
+    assert!(String::from_utf8_lossy(&first.body).contains(r#"href="/console/config/publish""#));
+
+    let form = "name=orders&url=orders.test&path=/v1/*&consumer=ann&limit=5&period=hour&_step=review";
+    let review = without_tags(&page(&node, "publish", Some(form)).await.1);
+    assert!(
+        review.contains("Publish anyway") && review.contains("5 per hour") && !review.contains("operation "),
+        "{review}"
+    );
+    assert_eq!(node.call("GET /services", Value::Null).await.json()["data"], json!([]));
+}
+
+#[tokio::test]
+async fn a_consumer_shows_its_state_and_its_keys_by_name() {
+    let node = AdminTestNode::new();
+    node.call("POST /consumers", json!({ "username": "ann" })).await.check(201, json!({}));
+    let key =
+        node.call("POST /consumers/ann/key-auth", json!({ "name": "<dashboard>", "hash_key": true })).await.json();
+    assert!(without_tags(&page(&node, "consumers/ann", None).await.1).contains("StateActive"));
+    node.call("POST /consumers/ann/blocks", json!({})).await.check(201, json!({}));
+
+    let (_, markup) = page(&node, "consumers/ann", None).await;
+    let text = without_tags(&markup);
+    assert!(
+        text.contains("StateBlocked") && text.contains("&lt;dashboard&gt;") && !markup.contains(">Block</a>"),
+        "{text}"
+    );
+    assert!(without_tags(&page(&node, "consumers", None).await.1).contains("Blocked"));
+
+    let path = format!("keyauth_credentials/{}/rotate", key["id"].as_str().unwrap());
+    let new = attribute(&page(&node, &path, Some("")).await.1, "data-copy");
+    node.call("POST /api-keys/lookup", json!({ "key": new })).await.check(200, json!({ "name": "<dashboard>" }));
+    node.call("POST /api-keys/lookup", json!({ "key": key["key"] })).await.check(404, json!({}));
+}
+
+#[tokio::test]
+async fn ordinary_mistakes_get_a_way_out() {
+    let node = AdminTestNode::new();
+    let route = node.call("POST /routes", json!({ "paths": ["/a"] })).await.json();
+    node.call("POST /plugins", json!({ "name": "cors" })).await.check(201, json!({}));
+    for (plugin, advice) in [
+        (json!({ "name": "cors" }), "edit the existing one"),
+        (json!({ "name": "service-protection", "route": { "id": route["id"] } }), "put it on a service or"),
+        (json!({ "name": "quota", "config": { "limits": { "0": { "limit": 1 } } } }), "as in config.limits[1]"),
+        (json!({ "name": "api-key" }), "key-auth"),
+        (json!({ "name": "geoip" }), "no bundled plugin has the name 'geoip'"),
+    ] {
+        let refused = node.call("POST /plugins", plugin).await;
+        assert!(
+            refused.header("warning").is_some_and(|it| it.contains(advice)),
+            "{advice}: {:?}",
+            refused.header("warning")
+        );
+    }
+}

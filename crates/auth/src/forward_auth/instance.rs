@@ -13,7 +13,7 @@ use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, spelling_names};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
 use tidegate_plugin_kit::decode::header_config::spelled_header;
-use tidegate_plugin_kit::identity::{IDENTITY_HEADERS, accept_token};
+use tidegate_plugin_kit::identity::{accept_token, identity_headers};
 use tidegate_plugin_kit::steps::{refuse, wait_then};
 
 use crate::authentication::set_external_user;
@@ -70,7 +70,7 @@ impl Plugin for ForwardAuth {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        remove_aliases(exchange, IDENTITY_HEADERS.into_iter().chain(&PATH_OVERRIDES));
+        remove_aliases(exchange, identity_headers().chain(&PATH_OVERRIDES));
         let Some(request) = DescribedRequest::of(exchange, &self.0.request_headers) else { return malformed() };
         let headers_digest = request.headers_digest;
 

@@ -9,15 +9,20 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
+use http::HeaderValue;
 use lru::LruCache;
+use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::api_keys::{ClearKey, HashedKey};
 use tidegate_core::plugin::directory::{
     Credential, CredentialData, CredentialKind, Directory, VerificationData, uuid_header,
 };
 use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::kinds::credentials::keyauth_credential::KeyauthCredential;
+use tidegate_entity::kinds::setting_tags::KEY_NAME;
 use tidegate_entity::syntax::key_hash::{hash, is_stored_form};
 use tidegate_entity::{Entity, Kind};
+use tidegate_plugin_kit::identity_names::{CREDENTIAL_NAME, CREDENTIAL_TAGS};
+use uuid::Uuid;
 
 pub(super) static CREDENTIALS: CredentialKind =
     CredentialKind { kind: Kind::KEYAUTH_CREDENTIALS, read: read_credential };
@@ -47,6 +52,19 @@ pub(super) fn record_use(credential: &Credential, now_s: u64) {
     if let Some(mark) = credential.verification::<ClearKey>().map(|clear| &clear.0).or_else(of_hashed) {
         mark.record(&credential.reference.id, now_s);
     }
+}
+
+/// Sets the headers with the name of a key and with its other tags. A header without a value is left out.
+#[inline(never)]
+pub(super) fn forward_name_and_tags(exchange: &mut Exchange<'_>, id: Uuid) {
+    let mut tags = exchange.directory.credential_entity(id).map(Entity::tags).unwrap_or_default();
+    let header = |text: &str| HeaderValue::from_str(text).ok().filter(|value| !value.is_empty());
+    let name = tags.iter().find_map(|tag| KEY_NAME.value_of(tag)).and_then(header);
+    tags.retain(|tag| KEY_NAME.value_of(tag).is_none());
+
+    let headers = &mut exchange.request_edits.headers;
+    headers.set_trusted_spelled(&CREDENTIAL_NAME, name);
+    headers.set_trusted_spelled(&CREDENTIAL_TAGS, header(&tags.join(",")));
 }
 
 #[inline(never)]

@@ -15,6 +15,7 @@ use http::{HeaderName, HeaderValue, Method};
 use serde::Deserialize;
 use tidegate_core::plugin::directory::api_keys::bearer_token;
 use tidegate_core::plugin::directory::{Credential, Directory, Principal};
+use tidegate_core::plugin::exchange::validation_note::ValidationNote;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, text_value};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::format;
@@ -29,6 +30,7 @@ use tidegate_plugin_kit::decode::body::{BodyFields, remove_field};
 use tidegate_plugin_kit::decode::header_config::header_name;
 use tidegate_plugin_kit::decode::request_headers::other_spellings;
 use tidegate_plugin_kit::identity::remove_forged_headers;
+use uuid::Uuid;
 
 use crate::authentication::{self, challenge, set_consumer, unauthorized};
 use crate::facts::{ANONYMOUS_RULE, NAMES_CONSUMER, anonymous, needs_credential, with_preflight};
@@ -55,7 +57,7 @@ pub static FACTS: PluginFacts = PluginFacts {
         rules: &[
             ANONYMOUS_RULE,
             FieldRule::Check("run_on_preflight"),
-            FieldRule::Harmless(&["key_names", "key_in_*", "hide_credentials", "realm"]),
+            FieldRule::Harmless(&["key_names", "key_in_*", "hide_credentials", "realm", "forward_name_and_tags"]),
         ],
     }),
     counting: None,
@@ -78,6 +80,7 @@ static FIELDS: &[Field] = &[
     Field::boolean("key_in_body").required().default(Literal::Bool(false)),
     Field::boolean("run_on_preflight").required().default(Literal::Bool(true)),
     Field::string("realm"),
+    Field::boolean("forward_name_and_tags").tidegate_only(),
 ];
 
 static KEY_NAME: Field = Field::string("").checks(&[Check::Format(&format::HEADER_NAME)]);
@@ -103,6 +106,8 @@ struct Config {
     /// Whether `OPTIONS` requests are authenticated, too.
     run_on_preflight: bool,
     realm: Option<String>,
+    /// Whether the upstream gets the name and the tags of the key.
+    forward_name_and_tags: Option<bool>,
 }
 
 /// An instance of the plugin.
@@ -131,8 +136,10 @@ enum AuthenticationError {
     Missing,
     /// The request has several keys under one name, in one place or different ones in several, or the key in a JSON body is a list or an object.
     Duplicated,
-    /// There is no such key, or it has expired.
+    /// There is no such key.
     Unknown,
+    /// The key with this id has expired. The client cannot tell that from `Unknown`.
+    Expired(Uuid),
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {
@@ -159,9 +166,12 @@ impl Plugin for KeyAuth {
                 exchange,
                 self.config.anonymous.as_deref(),
                 |exchange| {
-                    let credential = self.authenticate(exchange)?;
+                    let credential = self.authenticate(exchange).inspect_err(|error| self.note(error, exchange))?;
                     keys::record_use(&credential, exchange.now_s);
                     set_consumer(exchange, &credential);
+                    if self.config.forward_name_and_tags == Some(true) {
+                        keys::forward_name_and_tags(exchange, credential.reference.id);
+                    }
                     Ok(())
                 },
                 |error: AuthenticationError| unauthorized(error.message(), &self.challenge),
@@ -197,7 +207,9 @@ impl KeyAuth {
                     match find_credential(exchange, &key) {
                         Ok(_) if is_ambiguous() => Err(AuthenticationError::Duplicated),
                         // The whole value comes first, because a stored key may itself begin with `Bearer `.
-                        Err(AuthenticationError::Unknown) if self.bearer_key(name, exchange).is_some() => {
+                        Err(AuthenticationError::Unknown | AuthenticationError::Expired(_))
+                            if self.bearer_key(name, exchange).is_some() =>
+                        {
                             return self.authenticate_bearer(name, exchange, fields.as_ref());
                         }
                         found => found,
@@ -210,6 +222,14 @@ impl KeyAuth {
             return credential;
         }
         Err(AuthenticationError::Missing)
+    }
+
+    /// Tells operators what the response to a refused request does not say.
+    #[cold]
+    fn note(&self, error: &AuthenticationError, exchange: &mut Exchange<'_>) {
+        if let (AuthenticationError::Expired(id), None) = (error, &self.config.anonymous) {
+            exchange.extensions.insert(ValidationNote::Refused(format!("the API key with the id {id} has expired")));
+        }
     }
 
     /// As `authenticate`, for a request with a `bearer_key`.
@@ -315,7 +335,7 @@ impl AuthenticationError {
         match self {
             AuthenticationError::Missing => "No API key found in request",
             AuthenticationError::Duplicated => "Duplicate API key found",
-            AuthenticationError::Unknown => "Unauthorized",
+            AuthenticationError::Unknown | AuthenticationError::Expired(_) => "Unauthorized",
         }
     }
 }
@@ -339,14 +359,21 @@ fn find_credential(exchange: &Exchange<'_>, key: &[u8]) -> Result<Arc<Credential
         return Err(AuthenticationError::Missing);
     }
     let now_s = i64::try_from(exchange.now_s).unwrap_or(i64::MAX);
-    let valid = str::from_utf8(key).ok().and_then(|key| valid_credential(exchange.directory, key, now_s));
-    valid.ok_or(AuthenticationError::Unknown)
+    match str::from_utf8(key).ok().and_then(|key| keys::find(exchange.directory, key)) {
+        Some(credential) if is_valid(&credential, now_s) => Ok(credential),
+        Some(credential) => Err(AuthenticationError::Expired(credential.reference.id)),
+        None => Err(AuthenticationError::Unknown),
+    }
 }
 
 /// Returns the credential with this key, unless it has expired. The key does not count as used.
 #[inline]
 pub fn valid_credential(directory: &Directory, key: &str, now_s: i64) -> Option<Arc<Credential>> {
-    keys::find(directory, key).filter(|credential| credential.expires_at_s.is_none_or(|end_s| end_s > now_s))
+    keys::find(directory, key).filter(|credential| is_valid(credential, now_s))
+}
+
+fn is_valid(credential: &Credential, now_s: i64) -> bool {
+    credential.expires_at_s.is_none_or(|end_s| end_s > now_s)
 }
 
 /// Returns the consumer of `valid_credential`. Unpacks all consumers; see `Directory`.

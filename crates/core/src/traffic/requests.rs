@@ -12,6 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 use tidegate_base::lock::Lock;
+use tidegate_entity::kinds::block::AddressRange;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
@@ -147,6 +148,8 @@ struct Watcher {
     filter: RequestFilter,
     /// `None`: all requests.
     routes: Option<BTreeSet<Uuid>>,
+    /// `None`: all clients.
+    clients: Option<AddressRange>,
     events: Outlet,
     pace: Mutex<Pace>,
 }
@@ -183,15 +186,25 @@ impl RequestFeed {
         filter: RequestFilter,
         routes: Option<BTreeSet<Uuid>>,
     ) -> mpsc::Receiver<WithRollout<FeedEvent>> {
+        self.follow_clients(filter, routes, None)
+    }
+
+    /// As `follow_routes`, only for the client IPs in `clients` if they are given.
+    pub fn follow_clients(
+        &self,
+        filter: RequestFilter,
+        routes: Option<BTreeSet<Uuid>>,
+        clients: Option<AddressRange>,
+    ) -> mpsc::Receiver<WithRollout<FeedEvent>> {
         let (events, receiver) = mpsc::channel(WAITING_MAX);
-        self.add_watcher(filter, routes, Outlet::Complete(events));
+        self.add_watcher(filter, routes, clients, Outlet::Complete(events));
         receiver
     }
 
     /// As `follow_routes`, for all routes and without rollouts.
     pub fn follow(&self, filter: RequestFilter) -> mpsc::Receiver<FeedEvent> {
         let (events, receiver) = mpsc::channel(WAITING_MAX);
-        self.add_watcher(filter, None, Outlet::WithCauses(events));
+        self.add_watcher(filter, None, None, Outlet::WithCauses(events));
         receiver
     }
 
@@ -199,13 +212,19 @@ impl RequestFeed {
     #[doc(hidden)]
     pub fn watch(&self, filter: RequestFilter) -> mpsc::Receiver<RequestEvent> {
         let (events, receiver) = mpsc::channel(WAITING_MAX);
-        self.add_watcher(filter, None, Outlet::WithoutCauses(events));
+        self.add_watcher(filter, None, None, Outlet::WithoutCauses(events));
         receiver
     }
 
-    fn add_watcher(&self, filter: RequestFilter, routes: Option<BTreeSet<Uuid>>, events: Outlet) {
+    fn add_watcher(
+        &self,
+        filter: RequestFilter,
+        routes: Option<BTreeSet<Uuid>>,
+        clients: Option<AddressRange>,
+        events: Outlet,
+    ) {
         let watchers_max = if routes.is_some() { ROUTE_WATCHERS_MAX } else { WATCHERS_MAX };
-        let watcher = Arc::new(Watcher { filter, routes, events, pace: Mutex::default() });
+        let watcher = Arc::new(Watcher { filter, routes, clients, events, pace: Mutex::default() });
         self.watchers.rcu(|watchers| {
             let mut living: Vec<_> = watchers.iter().filter(|other| !other.events.is_closed()).cloned().collect();
             if living.len() < watchers_max {
@@ -297,7 +316,9 @@ impl RequestFilter {
 impl Watcher {
     fn selects(&self, request: &FinishedRequest<'_>, user: Option<NamedId<'_>>) -> bool {
         let has_route = |routes: &BTreeSet<Uuid>| request.route.is_some_and(|route| routes.contains(&route.id));
-        self.routes.as_ref().is_none_or(has_route) && self.filter.selects(request, user)
+        self.routes.as_ref().is_none_or(has_route)
+            && self.clients.is_none_or(|clients| clients.has(request.client_ip))
+            && self.filter.selects(request, user)
     }
 
     /// Sends a request, unless the watcher has got too many in this second.

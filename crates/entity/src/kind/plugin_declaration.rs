@@ -100,6 +100,8 @@ pub struct Plugins {
     kinds: Vec<Kind>,
     /// Names in the setting `plugins` for which the node has found no code.
     absent: Vec<String>,
+    /// Names of the plugins that the setting `plugins` leaves out.
+    disabled: Vec<&'static str>,
     /// The code in the schemas of custom plugins, by the name of the plugin.
     programs: Vec<(&'static str, &'static dyn SchemaProgram)>,
     config_reviews: Vec<Arc<dyn ConfigReview>>,
@@ -112,6 +114,8 @@ pub struct Plugins {
     identification: Option<fn(&str, &Value) -> Identification>,
     /// Whether the settings of the node describe a cluster, even one without other members.
     is_in_cluster: bool,
+    /// The beginning of the API keys that this node generates.
+    key_prefix: String,
 }
 
 /// Finds valid entities that the settings of the node keep from working.
@@ -162,7 +166,8 @@ impl Plugins {
     /// Removes all plugins except those with these names.
     #[must_use]
     pub fn only(mut self, names: &[String]) -> Self {
-        self.declarations.retain(|plugin| names.iter().any(|name| name == plugin.name));
+        let is_disabled = |plugin: &mut &PluginDeclaration| names.iter().all(|name| name != plugin.name);
+        self.disabled.extend(self.declarations.extract_if(.., is_disabled).map(|plugin| plugin.name));
         self
     }
 
@@ -196,6 +201,11 @@ impl Plugins {
                  'tidegate check' lists the places that were searched"
             )
         })
+    }
+
+    /// Whether the node has a plugin that only the setting `plugins` leaves out.
+    pub(crate) fn is_disabled(&self, name: &str) -> bool {
+        self.disabled.contains(&name)
     }
 
     /// Removes the plugin with this name.
@@ -266,6 +276,16 @@ impl Plugins {
     #[must_use]
     pub fn with_cluster(self, is_in_cluster: bool) -> Self {
         Self { is_in_cluster, ..self }
+    }
+
+    /// Sets the beginning of generated API keys.
+    #[must_use]
+    pub fn with_key_prefix(self, key_prefix: String) -> Self {
+        Self { key_prefix, ..self }
+    }
+
+    pub(crate) fn key_prefix(&self) -> &str {
+        &self.key_prefix
     }
 
     pub(crate) fn is_in_cluster(&self) -> bool {

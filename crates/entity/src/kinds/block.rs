@@ -91,6 +91,10 @@ impl AddressRange {
         self.last
     }
 
+    pub fn has(self, address: IpAddr) -> bool {
+        (self.first..=self.last).contains(&Self::number_of(address))
+    }
+
     pub fn contains(self, other: Self) -> bool {
         self.first <= other.first && other.last <= self.last
     }

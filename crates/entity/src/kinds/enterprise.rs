@@ -79,6 +79,11 @@ const LACKING_PLUGINS: &[(Option<&str>, &str)] = &[
     ),
 ];
 
+/// Whether this is the name of a plugin of the Enterprise edition that tidegate lacks.
+pub(crate) fn is_lacking(name: &str) -> bool {
+    LACKING_PLUGINS.iter().any(|(_, names)| names.split(' ').any(|lacking| lacking == name))
+}
+
 /// Returns the error text for the name of a plugin that the node does not have.
 pub(super) fn unknown_plugin(name: &str) -> String {
     let lacking = "tidegate lacks this plugin of Kong's Enterprise edition";

@@ -45,6 +45,7 @@ pub const ALL: &[SettingTag] = &[
     BILLING_DAY,
     INTENT,
     MIRRORS,
+    KEY_NAME,
 ];
 
 pub(crate) const LOCALITY: SettingTag = SettingTag {
@@ -227,6 +228,15 @@ pub const MIRRORS: SettingTag = SettingTag {
     warning: "",
 };
 
+pub const KEY_NAME: SettingTag = SettingTag {
+    prefix: "name:",
+    kinds: &["keyauth_credentials"],
+    effects: &[("dashboard", "The name of the API key, which the member `name` reads and writes")],
+    guide: "docs/access/api-keys.md#create-a-hashed-key",
+    // Any text is a name.
+    warning: "",
+};
+
 impl SettingTag {
     /// Returns the value of `tag`, if it has this name.
     pub fn value_of<'a>(&self, tag: &'a str) -> Option<&'a str> {
@@ -294,8 +304,8 @@ mod tests {
 
     #[test]
     fn each_kind_accepts_the_declared_values_and_warns_about_another() {
-        // Any text is a region, or the name of a route.
-        for tag in ALL.iter().filter(|tag| ![REGION.prefix, MIRRORS.prefix].contains(&tag.prefix)) {
+        // Any text is a region, or the name of a route or a key.
+        for tag in ALL.iter().filter(|tag| ![REGION.prefix, MIRRORS.prefix, KEY_NAME.prefix].contains(&tag.prefix)) {
             for kind in tag.kinds {
                 let notices = Kind::named(kind).unwrap().notices.unwrap();
                 let warns = |value: &str| {

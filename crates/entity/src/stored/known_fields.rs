@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::stored::Entity;
+use crate::stored::api_key::name_of;
 use crate::syntax::condition::field::{ConditionField, EntityMember};
 use crate::syntax::condition::source::{ConditionBudget, FieldSource, Undecided};
 use crate::syntax::condition::value::ConditionValue;
@@ -74,6 +75,7 @@ impl EntityMember {
         let Some(entity) = entity else { return ConditionValue::Null };
         let text = match self {
             Self::Id => Some(entity.id().to_string().into()),
+            Self::Name if entity.kind().has_hashable_key() => name_of(entity).map(Into::into),
             Self::Name => entity.text_member("name").or_else(|| entity.text_member("username")),
             Self::CustomId => entity.text_member("custom_id"),
             Self::Tags => return ConditionValue::list_or_null(entity.tags().into_iter().map(ConditionValue::text)),

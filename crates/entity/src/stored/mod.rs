@@ -1,5 +1,6 @@
 //! `Entity`, the immutable form in which entities are kept in memory, and `Change`, an entity's new state or deletion.
 
+pub mod api_key;
 pub mod batch;
 pub mod checked;
 mod customers;
@@ -142,7 +143,7 @@ impl Entity {
     }
 
     /// Returns the tags. Decodes no other member.
-    pub(crate) fn tags(&self) -> Vec<String> {
+    pub fn tags(&self) -> Vec<String> {
         let text = self.packed().member("tags").and_then(|(_, value)| value.text());
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }

@@ -10,6 +10,7 @@ pub mod invisible;
 pub mod json_text;
 pub(super) mod jwk;
 pub mod key_hash;
+pub mod key_hint;
 pub mod lost_plus;
 pub mod lua_table;
 pub mod misspelling;

@@ -110,11 +110,14 @@ pub fn of_write(
     warnings
 }
 
-/// Returns the way out if a write was refused because its scope has an instance of a plugin with a shadow mode.
+/// Returns the way out if a write was refused because its scope has an instance of the plugin.
 pub fn of_rejection(kind: Kind, rejection: &Rejection, plugins: &Plugins) -> Option<String> {
     let Rejection::UniqueTaken { key } = rejection else { return None };
     kind.plugin_fields()?;
-    let plugin = with_shadow_mode(key.get("name")?.as_str()?, plugins)?;
+    let name = key.get("name")?.as_str()?;
+    let Some(plugin) = with_shadow_mode(name, plugins) else {
+        return Some(format!("a scope has only one {name}: edit the existing one with PATCH, or use another scope"));
+    };
     Some(format!(
         "a scope has only one {plugin}, even if one of two is a shadow: edit the existing one; to try a limit beside it, \
          put the shadow on a wider or narrower scope, such as the service of a route or a route of a service, and end the \

@@ -9,34 +9,37 @@ mod as_sent;
 pub mod child_list;
 pub mod condition;
 pub mod foreign;
+mod generated;
 pub mod idle_blocks;
 pub(crate) mod key_hashing;
+mod key_name;
 pub mod limit_overlaps;
 pub mod misspellings;
 mod omitted_policy;
 pub mod placeholders;
 pub mod plan_overlaps;
 pub mod twins;
+pub mod ways_out;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_base::clock::unix_ms;
 use uuid::Uuid;
 
 use crate::catalog::billing_dates::ANCHORED;
 use crate::catalog::draft::Draft;
 use crate::declare::check;
 use crate::declare::violations::Violations;
-use crate::declare::{Auto, Field, PluginFields, ProposedWrite};
+use crate::declare::{PluginFields, ProposedWrite};
 use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::{PluginDeclaration, Plugins};
-use crate::kinds::credentials::keyauth_credential::HASH_KEY;
+use crate::kinds::credentials::keyauth_credential::{HASH_KEY, KEY_HINT};
 use crate::kinds::link_notices::LINK_NOTICES;
 use crate::kinds::plugin::CONDITION;
 use crate::stored::Entity;
+use crate::stored::api_key::stored_hint;
 use crate::stored::checked::{Checked, EXPIRES_AT, expires_at};
 use crate::syntax::excerpt::shorten;
 use crate::validate::recheck::recheck;
@@ -44,6 +47,8 @@ use crate::validate::rejection::Rejection;
 use crate::validate::shorthand;
 use crate::validate::{self, EffectiveSchema};
 use crate::write::as_sent::SentValues;
+use crate::write::generated::generate_values;
+pub use crate::write::generated::random_secret;
 use crate::write::key_hashing::KeyHashing;
 use crate::write::omitted_policy::OmittedPolicy;
 
@@ -112,6 +117,9 @@ pub fn supported(checked: Checked, plugins: &Plugins) -> Result<Checked, Rejecti
 /// Returns the document in the form of an Admin API response: with the remaining seconds as `ttl`, with the deprecated
 /// names of fields, with the inert values that were sent, and without internal members.
 pub fn present(kind: Kind, mut doc: Doc, plugins: &Plugins, now_s: i64) -> Doc {
+    if let Some(hint) = stored_hint(&doc).map(Value::from) {
+        doc.insert(KEY_HINT.to_owned(), hint);
+    }
     if kind.ttl {
         // Complete seconds, as in Kong. `now_s` has no fraction, so one second of the difference has already begun.
         let remaining_s = expires_at(&doc).map(|end| end.saturating_sub(now_s).saturating_sub(1).max(0));
@@ -287,6 +295,11 @@ fn validate_input(
         check(&ProposedWrite { sent, doc: &doc, updating, now_s }, draft).map_err(Rejection::Schema)?;
     }
     let updated_at = doc.get(UPDATED_AT).filter(|time| is_copy && !time.is_null()).cloned();
+    if kind.has_hashable_key()
+        && let Some(key @ Value::Null) = doc.get_mut("key")
+    {
+        *key = format!("{}{}", plugins.key_prefix(), random_secret()).into();
+    }
     generate_values(kind.fields, &mut doc, now_s);
     if let Some(time) = updated_at {
         doc.insert(UPDATED_AT.to_owned(), time);
@@ -347,7 +360,7 @@ fn kept_creation(kind: Kind, input: &Doc, intent: &Intent<'_>, draft: &Draft<'_>
     draft.get(kind, *id)?.created_s().filter(|_| draft.has_anchored_plan())
 }
 
-/// Removes the option `hash_key` from the input of an API key. `None` for other kinds.
+/// Removes the members that are no fields from the input of an API key. `None` for other kinds.
 fn take_key_hashing(
     kind: Kind,
     input: &mut Doc,
@@ -362,6 +375,8 @@ fn take_key_hashing(
         Intent::Replace { id: Some(id) } => draft.and_then(|draft| draft.get(kind, id)).map(|entity| entity.doc()),
         Intent::Replace { id: None } | Intent::Insert | Intent::Document { .. } | Intent::Copy => None,
     };
+    let patched = existing.as_ref().filter(|_| matches!(intent, Intent::Update { .. }));
+    key_name::move_to_tags(input, patched).map_err(Rejection::Schema)?;
     KeyHashing::take(input, existing.as_ref()).map(Some)
 }
 
@@ -416,43 +431,6 @@ fn merge_base<'a>(kind: Kind, stored: &'a Doc, plugin: Option<&PluginDeclaration
         }
         _ => Cow::Borrowed(stored),
     }
-}
-
-/// Sets the fields that the server generates. Except for the time of the update, a field keeps a value that is not
-/// null.
-fn generate_values(fields: &[Field], doc: &mut Doc, now_s: i64) {
-    for field in fields {
-        let Some(auto) = field.auto else { continue };
-        let value = doc.entry(field.name).or_insert(Value::Null);
-        match auto {
-            Auto::Updated => *value = now_s.into(),
-            Auto::UpdatedMs => *value = with_milliseconds(now_s),
-            _ if !value.is_null() => {}
-            Auto::Uuid => *value = Uuid::new_v4().to_string().into(),
-            Auto::Created => *value = now_s.into(),
-            Auto::CreatedMs => *value = with_milliseconds(now_s),
-            Auto::Secret => *value = random_secret().into(),
-        }
-    }
-}
-
-/// Returns `now_s` with the milliseconds of the system's clock as the fraction. The fraction only orders entities that
-/// were created within the same second, so tests need not control it, unlike all other times in this module.
-fn with_milliseconds(now_s: i64) -> Value {
-    let now_ms = unix_ms() as i64;
-    // The request may have arrived in an earlier second.
-    let fraction_ms = now_ms.saturating_sub(now_s.saturating_mul(1000)).clamp(0, 999);
-    if fraction_ms == 0 { now_s.into() } else { ((now_s * 1000 + fraction_ms) as f64 / 1000.0).into() }
-}
-
-/// Returns 32 random letters and digits. The randomness comes from version 4 UUIDs.
-pub fn random_secret() -> String {
-    const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-    let uuid_bytes = || Uuid::new_v4().into_bytes().into_iter().enumerate();
-    // Bytes 6 and 8 of a UUID contain fixed bits. Bytes above 247 would make the first 8 characters more likely,
-    // because 256 is not a multiple of 62.
-    let random = std::iter::repeat_with(uuid_bytes).flatten().filter(|&(at, byte)| at != 6 && at != 8 && byte < 248);
-    random.map(|(_, byte)| char::from(ALPHABET[usize::from(byte % 62)])).take(32).collect()
 }
 
 /// Removes `ttl` from the input and returns the time, in Unix seconds, at which the entity expires. Without `ttl` in the

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_entity::Kind;
 use tidegate_entity::declare::{Field, FieldType, OnDelete};
 use tidegate_entity::descriptions::{nested_fields, of_kind};
-use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
+use tidegate_entity::kinds::credentials::keyauth_credential::{self, HASH_KEY, KEY_HINT, LAST_USED_AT};
 
 use crate::plugins::reference::field_table::{NOTATION, field_table};
 use crate::plugins::reference::{assert_current, code_list, list_in_words, row, table_head};
@@ -199,7 +199,8 @@ fn undeclared_fields(kind: Kind) -> Vec<Field> {
         fields.push(Field::integer("ttl"));
     }
     if kind.has_hashable_key() {
-        fields.extend([Field::boolean(HASH_KEY), Field::integer(LAST_USED_AT)]);
+        fields.extend([Field::string(keyauth_credential::NAME), Field::boolean(HASH_KEY)]);
+        fields.extend([Field::string(KEY_HINT), Field::integer(LAST_USED_AT)]);
     }
     fields
 }

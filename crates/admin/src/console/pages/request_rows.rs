@@ -6,6 +6,7 @@ use tidegate_core::traffic::cause::{RequestCause, Responder};
 use tidegate_core::traffic::requests::{ReportedRequest, ShownRequest};
 
 use crate::console::parts::{self, Tone, units};
+use crate::console::visit::Visit;
 
 pub(super) const LIVE_PATH: &str = "/console/requests";
 pub(super) const FAILURES_PATH: &str = "/console/requests/failures";
@@ -13,10 +14,11 @@ pub(super) const FAILURES_PATH: &str = "/console/requests/failures";
 pub(super) const SERVED_BY: &str = "served_by";
 
 pub(super) const COLUMNS: [&str; 8] =
-    ["Time", "Status", "Request", "Answered by", ">Duration", "Route", "Consumer", "Region"];
+    ["Time", "Status", "Request", "Answered by", ">Duration", "Route", "Client", "Region"];
 
-/// Returns the row of a request. `list`: the page to which its route, consumer and region link as filters.
+/// Returns the row of a request. `list`: the page to which its route, client and region link as filters.
 pub(super) fn row(
+    visit: &Visit,
     ReportedRequest { request, cause }: &ReportedRequest,
     rollout: Option<&str>,
     user: Option<&str>,
@@ -43,7 +45,6 @@ pub(super) fn row(
     let target = request.upstream.filter(|_| cause.is_none()).map(|address| address.to_string());
     let facts = [
         ("Host", Some(request.host.as_str())),
-        ("Client", Some(client.as_str())),
         ("Service", request.service.as_deref()),
         ("Target", target.as_deref()),
         ("Node", Some(node)),
@@ -66,8 +67,12 @@ pub(super) fn row(
                             @if let Some(value) = value { dt { (name) } dd { (parts::text(value)) } }
                         }
                     }
-                    @if let Some(href) = explain_link(request, cause.as_ref()) {
-                        a href=(href) { "Explain this request" }
+                    div.row {
+                        @if let Some(href) = explain_link(request, cause.as_ref()) {
+                            a href=(href) { "Explain this request" }
+                        }
+                        @let block = link("/console/config/blocks/new", &[("ip", Some(&client))]);
+                        @if visit.may_configure() && visit.may_open(&block) { a href=(block) { "Block " (client) } }
                     }
                 }
             }
@@ -75,8 +80,9 @@ pub(super) fn row(
             td.num.nowrap { (units::millis(request.latency_ms)) }
             td { (filter("route", request.route.as_deref())) }
             td {
-                @if request.consumer.is_some() || user.is_none() { (filter("consumer", request.consumer.as_deref())) }
+                @if request.consumer.is_some() { (filter("consumer", request.consumer.as_deref())) }
                 @if user.is_some() { div { span.muted { "user " } (filter("consumer", user)) } }
+                span.below { (filter("ip", Some(&client))) }
             }
             td { (filter("region", Some(region))) }
         }

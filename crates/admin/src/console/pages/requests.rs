@@ -20,10 +20,11 @@ use crate::console::visit::Visit;
 type Filter = (&'static str, &'static str, &'static str);
 
 /// The arguments of `GET /cluster/tail`.
-const FILTERS: [Filter; 7] = [
+const FILTERS: [Filter; 8] = [
     ("route", "Route", "any"),
     ("service", "Service", "any"),
     ("consumer", "Consumer", "any"),
+    ("ip", "Client IP", "any"),
     ("region", "Region", "any"),
     ("status", "Status", "404 or 5xx"),
     ("min_latency_ms", "At least (ms)", "0"),
@@ -31,8 +32,16 @@ const FILTERS: [Filter; 7] = [
 ];
 
 /// The arguments of `GET /cluster/failures`.
-const FAILURE_FILTERS: [Filter; 7] =
-    [FILTERS[0], FILTERS[1], FILTERS[2], FILTERS[3], FILTERS[4], FILTERS[5], ("request_id", "Request id", "any")];
+const FAILURE_FILTERS: [Filter; 8] = [
+    FILTERS[0],
+    FILTERS[1],
+    FILTERS[2],
+    FILTERS[3],
+    FILTERS[4],
+    FILTERS[5],
+    FILTERS[6],
+    ("request_id", "Request id", "any"),
+];
 
 /// Maximum number of requests on the page.
 const ROWS_MAX: usize = 100;
@@ -72,7 +81,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
                             }
                         }
                         tbody id="requests" data-feed=[feed] data-feed-max=(ROWS_MAX) {
-                            @for event in recorded.iter() { (row(event)) }
+                            @for event in recorded.iter() { (row(visit, event)) }
                         }
                     }
                 }
@@ -100,7 +109,8 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
 /// `/console/requests/events`
 pub(crate) async fn events(visit: &Visit) -> Outcome {
     let events = visit.events(&filtered(visit, "/cluster/tail", None)).await?;
-    Ok(Page::feed(events.map(|event| row(&event)).boxed()))
+    let visit = visit.clone();
+    Ok(Page::feed(events.map(move |event| row(&visit, &event)).boxed()))
 }
 
 /// `/console/requests/failures`
@@ -110,7 +120,7 @@ pub(crate) async fn failures(visit: &Visit) -> Outcome {
     let content = html! {
         (filter_form(visit, FAILURES_PATH, &FAILURE_FILTERS, answer.as_ref().err()))
         @match &answer {
-            Ok(list) => { (parts::missing_nodes(&list.missing)) div.card.requests { (failure_table(list)) } }
+            Ok(list) => { (parts::missing_nodes(&list.missing)) div.card.requests { (failure_table(visit, list)) } }
             Err(refusal) => { (parts::notice(Tone::Bad, parts::text(refusal.message()))) }
         }
     };
@@ -123,13 +133,13 @@ pub(crate) async fn failures(visit: &Visit) -> Outcome {
     })
 }
 
-pub(super) fn failure_table(list: &FailureList) -> Markup {
+pub(super) fn failure_table(visit: &Visit, list: &FailureList) -> Markup {
     if list.data.is_empty() {
         return parts::empty("No failures", html! { "The running nodes have kept no such request." });
     }
     let rows = html! {
         @for it in &list.data {
-            (request_rows::row(&it.event.item, it.event.rollout.as_deref(), it.event.user.as_deref(), &it.node, &it.region, FAILURES_PATH))
+            (request_rows::row(visit, &it.event.item, it.event.rollout.as_deref(), it.event.user.as_deref(), &it.node, &it.region, FAILURES_PATH))
         }
     };
     parts::table("Failures, newest first", &COLUMNS, rows)
@@ -167,10 +177,10 @@ fn filtered(visit: &Visit, path: &str, added: Option<(&str, &str)>) -> String {
     link(path, &filters.chain(added.map(|(name, value)| (name, Some(value)))).collect::<Vec<_>>())
 }
 
-fn row(event: &serde_json::Result<NodeEvent<WithRollout<FeedEvent>>>) -> Markup {
+fn row(visit: &Visit, event: &serde_json::Result<NodeEvent<WithRollout<FeedEvent>>>) -> Markup {
     let note = match event {
         Ok(NodeEvent { node, region, event: WithRollout { item: FeedEvent::Request(request), rollout, user } }) => {
-            return request_rows::row(request, rollout.as_deref(), user.as_deref(), node, region, PATH);
+            return request_rows::row(visit, request, rollout.as_deref(), user.as_deref(), node, region, PATH);
         }
         Ok(NodeEvent { node, event: WithRollout { item: FeedEvent::LeftOut { left_out }, .. }, .. }) => html! {
             (parts::name(node)) " left out " (units::counted(*left_out, "request")) ". Set a filter to see fewer."

@@ -39,7 +39,8 @@ impl ExplainedRequest {
     pub(super) fn parse(arguments: &QueryArguments) -> Result<Self, InvalidArgument> {
         let invalid_url = |reason: &str| InvalidArgument::new("url", reason);
         let url = arguments.first("url").ok_or_else(|| invalid_url("required, as in ?url=https://example.com/path"))?;
-        let uri: Uri = url.parse().map_err(|error| invalid_url(&format!("'{url}' is not valid: {error}")))?;
+        let advice = if url.contains("://") { "" } else { "; begin with http://, https:// or /" };
+        let uri: Uri = url.parse().map_err(|error| invalid_url(&format!("'{url}' is not valid: {error}{advice}")))?;
         if let Some(scheme) = uri.scheme_str().filter(|scheme| ["tcp", "tls", "udp"].contains(scheme)) {
             let reason = format!("streams ({scheme}://) cannot be explained: give the URL of an HTTP request");
             return Err(invalid_url(&reason));

@@ -16,43 +16,55 @@ use crate::caller::Caller;
 use crate::endpoints::tail;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer, RoutesCall};
-use crate::handles::node_queries::{FAILURES, ROUTE_FAILURES};
+use crate::handles::node_queries::{FAILURES, OfClients, ROUTE_FAILURES};
 use crate::rollouts::notice;
 use crate::team::TeamView;
 
-const OF_TEAM: RoutesCall<FailureQuery, Vec<WithRollout<ReportedRequest>>> = RoutesCall {
+const OF_TEAM: RoutesCall<OfClients<FailureQuery>, Vec<WithRollout<ReportedRequest>>> = RoutesCall {
     of_routes: ROUTE_FAILURES,
     of_one: FAILURES,
-    with_route: |query, route| {
+    with_route: |OfClients { query, ip }, route| {
         let filter = RequestFilter { route: Some(route.to_string()), ..query.filter.clone() };
-        FailureQuery { filter, ..query.clone() }
+        OfClients { query: FailureQuery { filter, ..query.clone() }, ip: ip.clone() }
     },
     merge: |lists| lists.into_iter().flatten().collect(),
 };
 
 /// Responds with the newest `size` failures. Takes `request_id`, and the filters of `GET /cluster/tail` except `sample`.
 pub(crate) async fn list(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> ReplyResult {
-    let filter = match tail::filter(handles, caller, query) {
-        Ok(filter) => RequestFilter { sample: None, ..filter },
+    let (filter, ip) = match tail::filter(handles, caller, query) {
+        Ok(OfClients { query, ip }) => (RequestFilter { sample: None, ..query }, ip),
         Err(refusal) => return Ok(refusal),
     };
-    let size = query.size()?;
-    let wanted_region = query.first("region");
-    let mut query = FailureQuery { filter, request_id: query.first("request_id").map(str::to_owned), size };
+    let request_id = query.first("request_id").map(str::to_owned);
+    let wanted = OfClients { query: FailureQuery { filter, request_id, size: query.size()? }, ip };
+    Ok(typed::ok(collect(handles, caller, wanted, query.first("region")).await))
+}
+
+/// Returns the failures of all nodes, or of those in one region, as far as the caller sees them.
+pub(crate) async fn collect(
+    handles: &AdminHandles,
+    caller: &Caller,
+    mut wanted: OfClients<FailureQuery>,
+    wanted_region: Option<&str>,
+) -> FailureList {
+    let size = wanted.query.size;
+    let clients = wanted.range();
     let team = TeamView::of(caller, &handles.ledger);
     let (answers, missing) = if let Some(team) = &team {
-        let routes = team.select_routes(query.filter.route.take().as_deref());
-        let request = OfRoutes { routes, query };
+        let routes = team.select_routes(wanted.query.filter.route.take().as_deref());
+        let request = OfRoutes { routes, query: wanted };
         OF_TEAM.collect(handles, &request, handles.queries.failures_of(&request)).await
     } else {
-        let own = handles.queries.traffic.failures().find_of_routes(&query, &|_| true);
-        node_answers::collect(handles, FAILURES, query, own).await
+        let own = handles.queries.failures(&wanted, &|_| true);
+        node_answers::collect(handles, FAILURES, wanted, own).await
     };
     let answers = answers.into_iter().filter(|answer| wanted_region.is_none_or(|region| region == answer.region));
     let with_node = |NodeAnswer { node, region, response }: NodeAnswer<Vec<WithRollout<ReportedRequest>>>| {
         response.into_iter().map(move |event| NodeEvent { event, node: node.clone(), region: region.clone() })
     };
     let mut data: Vec<_> = answers.flat_map(with_node).collect();
+    data.retain(|failure| clients.is_none_or(|clients| clients.has(failure.event.item.request.client_ip)));
     data.order_by_key(|failure| Reverse(failure.event.item.request.time_ms));
     data.truncate(size);
     for failure in &mut data {
@@ -61,5 +73,5 @@ pub(crate) async fn list(handles: &AdminHandles, caller: &Caller, query: &QueryA
             team.redact(&mut failure.event.item);
         }
     }
-    Ok(typed::ok(FailureList { data, missing }))
+    FailureList { data, missing }
 }

@@ -4,6 +4,7 @@
 pub(crate) mod credit_list;
 pub mod credits;
 pub(crate) mod current_limits;
+pub(crate) mod diagnosis;
 pub mod erasure;
 mod probe;
 pub(crate) mod reading;
@@ -25,10 +26,10 @@ use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_ms;
 use tidegate_entity::Kind;
 use tidegate_entity::syntax::excerpt::shorten;
-use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::consumption::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
+use tidegate_limits::counter::{Consistency, Counters};
 
-use crate::answers::usage::{ConsumptionList, CreditedCounter};
+use crate::answers::usage::{ConsumptionList, ConsumptionRow, CreditedCounter};
 use crate::caller::Caller;
 use crate::endpoints::usage::credits::{CreditAuthor, CreditNote, IdempotencyKey};
 use crate::endpoints::usage::probe::FoundMeter;
@@ -79,8 +80,11 @@ async fn execute(
     let is_credit = action == ConsumptionAction::Credit;
     let arguments =
         ConsumptionArguments::new(&handles.ledger, request, consumer, if is_credit { &["amount"] } else { &[] })?;
+    if action == ConsumptionAction::Show {
+        return own_counters(handles, caller, &arguments).await.map(typed::ok);
+    }
     let amount = is_credit.then(|| amount(arguments.first("amount"))).transpose()?;
-    let key = if action == ConsumptionAction::Show { None } else { IdempotencyKey::of(caller, headers, &arguments)? };
+    let key = IdempotencyKey::of(caller, headers, &arguments)?;
     let team = TeamLimits::of(handles, caller, &arguments)?;
     if let Some(team) = team.as_ref().filter(|_| is_credit) {
         team.customer()?;
@@ -94,51 +98,27 @@ async fn execute(
     let mut meters = probe::search(handles, &arguments).await?;
     meters.retain(|found| team.as_ref().is_none_or(|team| team.shows(found)));
     let customer = credits::customer_of(handles, &arguments, &meters);
-    if action != ConsumptionAction::Show {
-        meters = correctable(meters, &arguments)?;
-        if let Some(team) = &team {
-            meters = team.creditable(meters).await?;
-        }
+    meters = correctable(meters, &arguments)?;
+    if let Some(team) = &team {
+        meters = team.creditable(meters).await?;
     }
     let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
     let now_ms = unix_ms();
     let (mut readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
     readings.retain(|reading| team.as_ref().is_none_or(|team| team.shows_reading(reading)));
-    // The requests of a user without counts may count for a consumer, so rows of zeros would mislead.
-    let is_used = |it: &ConsumptionReading| it.has_counts() || is_in_use(counters, &it.found.meter, now_ms);
-    if let Some(user) = arguments.user(&handles.ledger).filter(|_| !readings.iter().any(is_used)) {
-        return Err(ConsumptionError::unknown("consumer", &user));
-    }
+    check_user(handles, &arguments, &readings, counters, now_ms)?;
     for reading in &mut readings {
         reading.new_rights = amount.unwrap_or(0);
     }
-    let rows = |credits: &Credits| {
-        let row = |reading: &ConsumptionReading| {
-            let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
-            let mut row = reading.row(credits, &plugin.map_or(Value::Null, |plugin| plugin.doc().into()));
-            // The answer to a credit is stored with it, where tokens that may not read plugins can read it.
-            if action != ConsumptionAction::Show || !caller.identity.has(Right::of_kind(Kind::PLUGINS), false) {
-                row.plugin.condition = None;
-            }
-            row
-        };
-        ConsumptionList {
-            data: readings.iter().map(row).collect(),
-            missing: missing.iter().cloned().collect(),
-            id: None,
-        }
+    // The answer to a correction is stored with it, where tokens that may not read plugins can read it.
+    let rows = |credits: &Credits| ConsumptionList {
+        data: readings.iter().map(|reading| shown_row(handles, team.as_ref(), reading, credits, false)).collect(),
+        missing: missing.iter().cloned().collect(),
+        id: None,
     };
-    let redacted = |mut list: ConsumptionList| {
-        if let Some(team) = &team {
-            list.data.iter_mut().for_each(|row| team.redact(row));
-        }
-        list
-    };
-    let first = readings.first().filter(|_| action != ConsumptionAction::Show);
-    let Some((found, (counter, window))) = first.and_then(|first| Some((&first.found, first.counter()?))) else {
-        let mut list = rows(counters.credits());
-        user_names::fill(handles, &mut list.data, |row| (Some(row.identifier.as_str()), &mut row.user)).await;
-        return Ok(typed::ok(redacted(list)));
+    let Some((found, (counter, window))) = readings.first().and_then(|first| Some((&first.found, first.counter()?)))
+    else {
+        return Ok(typed::ok(rows(counters.credits())));
     };
     let credits_max = if team.is_some() { TEAM_CREDITS_MAX } else { CREDITS_MAX };
     let mut new = corrections(&readings, counters.credits(), amount, credits_max)?;
@@ -156,7 +136,7 @@ async fn execute(
     let after = Credits::default();
     after.add(counters.credits().records().into_iter().chain(records.clone()), "", counters.cluster_ms(now_ms) / 1000);
     let id = records.first().filter(|_| is_credit).map(|record| record.credit.id);
-    let answer = json!(ConsumptionList { id, ..redacted(rows(&after)) });
+    let answer = json!(ConsumptionList { id, ..rows(&after) });
     if let Some(record) = records.first_mut().filter(|_| is_credit || key.is_some()).map(Arc::make_mut) {
         let mut note = CreditNote::new(found, window, counters).answering(key, &answer);
         note.customer = customer;
@@ -172,6 +152,75 @@ async fn execute(
         added.await;
     }
     Ok(reply)
+}
+
+/// Returns the counters that belong to the selected client.
+async fn own_counters(
+    handles: &AdminHandles,
+    caller: &Caller,
+    arguments: &ConsumptionArguments,
+) -> Result<ConsumptionList, ConsumptionError> {
+    let team = TeamLimits::of(handles, caller, arguments)?;
+    let meters = probe::search(handles, arguments).await?;
+    let check = |readings: &[_], counters: &_, now_ms| check_user(handles, arguments, readings, counters, now_ms);
+    list_of(handles, caller, team.as_ref(), meters, check).await
+}
+
+/// Reads those of the `meters` that the caller sees. `check` gets the readings and their time, and may refuse them.
+async fn list_of(
+    handles: &AdminHandles,
+    caller: &Caller,
+    team: Option<&TeamLimits<'_>>,
+    mut meters: Vec<FoundMeter>,
+    check: impl FnOnce(&[ConsumptionReading], &Counters, u64) -> Result<(), ConsumptionError>,
+) -> Result<ConsumptionList, ConsumptionError> {
+    meters.retain(|found| team.is_none_or(|team| team.shows(found)));
+    let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
+    let now_ms = unix_ms();
+    let (mut readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
+    readings.retain(|reading| team.is_none_or(|team| team.shows_reading(reading)));
+    check(&readings, counters, now_ms)?;
+
+    let reads_plugins = caller.identity.has(Right::of_kind(Kind::PLUGINS), false);
+    let row = |reading| shown_row(handles, team, reading, counters.credits(), reads_plugins);
+    let mut data = Vec::from_iter(readings.iter().map(row));
+    user_names::fill(handles, &mut data, |row| (Some(row.identifier.as_str()), &mut row.user)).await;
+    // A team learns the name of a user only from requests to its routes.
+    for row in data.iter_mut().filter(|row| team.is_some() && row.counted == 0) {
+        row.user = None;
+    }
+    Ok(ConsumptionList { data, missing: missing.into_iter().collect(), id: None })
+}
+
+/// Fails for a user without counts. Its requests may count for a consumer, so rows of zeros would mislead.
+fn check_user(
+    handles: &AdminHandles,
+    arguments: &ConsumptionArguments,
+    readings: &[ConsumptionReading],
+    counters: &Counters,
+    now_ms: u64,
+) -> Result<(), ConsumptionError> {
+    let is_used = |it: &ConsumptionReading| it.has_counts() || is_in_use(counters, &it.found.meter, now_ms);
+    let unused = arguments.user(&handles.ledger).filter(|_| !readings.iter().any(is_used));
+    unused.map_or(Ok(()), |user| Err(ConsumptionError::unknown("consumer", &user)))
+}
+
+fn shown_row(
+    handles: &AdminHandles,
+    team: Option<&TeamLimits<'_>>,
+    reading: &ConsumptionReading,
+    credits: &Credits,
+    with_condition: bool,
+) -> ConsumptionRow {
+    let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
+    let mut row = reading.row(credits, &plugin.map_or(Value::Null, |plugin| plugin.doc().into()));
+    if !with_condition {
+        row.plugin.condition = None;
+    }
+    if let Some(team) = team {
+        team.redact(&mut row.plugin);
+    }
+    row
 }
 
 /// Returns the counters that a correction applies to. The counter of a consumer group is shared with other consumers,

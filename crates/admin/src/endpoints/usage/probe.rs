@@ -58,6 +58,13 @@ pub(super) async fn search(
     arguments: &ConsumptionArguments,
 ) -> Result<Vec<FoundMeter>, ConsumptionError> {
     let selection = handles.ledger.read(|catalog| arguments.select(&Draft::new(catalog, unix_s())))?;
+    search_selected(handles, selection).await
+}
+
+pub(super) async fn search_selected(
+    handles: &AdminHandles,
+    selection: ConsumptionSelection,
+) -> Result<Vec<FoundMeter>, ConsumptionError> {
     let (Some(snapshot), Some(counters)) = (handles.live.load(), handles.cluster.counters().cloned()) else {
         return Err(ConsumptionError::without_configuration());
     };
@@ -184,7 +191,7 @@ impl MeterSearch {
                     if meter.limit_by.iter().any(|attribute| ["route", "service"].contains(attribute)) {
                         finished.remove(&instance.id);
                     }
-                    if self.selection.owns(&meter)
+                    if (self.selection.is_wide || self.selection.owns(&meter))
                         && (period.is_none() || *period == meter.period.map(AnyPeriod::unshifted))
                         && (unit.is_none() || *unit == meter.unit)
                         && seen.insert((instance.id, meter.subject, meter.period))

@@ -38,7 +38,7 @@ pub(super) enum ConsumptionError {
 pub(super) struct ConsumptionArguments(pub Vec<(String, String)>);
 
 /// A client, or without one a route or service, and the filters.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct ConsumptionSelection {
     pub consumer: Option<Uuid>,
     /// The argument `consumer` if no entity has that id or name: it may be the subject of an external user.
@@ -55,6 +55,8 @@ pub(super) struct ConsumptionSelection {
     pub plugin: Option<String>,
     pub period: Option<AnyPeriod>,
     pub unit: Option<String>,
+    /// Whether the counters that the client does not own are selected too.
+    pub is_wide: bool,
 }
 
 /// The argument `ip`: an address, or an IPv6 network as limits with `ipv6_prefix` show it.
@@ -195,6 +197,7 @@ impl ConsumptionArguments {
             plugin,
             period: self.first("period").map(period).transpose()?,
             unit: self.first("unit").map(str::to_owned),
+            is_wide: false,
         })
     }
 
@@ -229,7 +232,22 @@ impl ConsumptionSelection {
     /// The counter of a whole route or service does not belong to any of its clients.
     pub(super) fn owns(&self, meter: &Meter) -> bool {
         let limit_by = &meter.limit_by;
-        let has = |attribute: &str| match attribute {
+        let has = |attribute: &str| self.has(attribute, meter);
+        let is_of_client = |attribute: &&str| !["service", "route"].contains(attribute);
+        if limit_by.iter().any(is_of_client) {
+            return limit_by.iter().copied().filter(is_of_client).all(has);
+        }
+        !IDENTIFIERS.into_iter().filter(is_of_client).any(has) && limit_by.iter().copied().any(has)
+    }
+
+    /// Returns an attribute of the client that selects a counter, and that the arguments do not give.
+    pub(super) fn lack(&self, meter: &Meter) -> Option<&'static str> {
+        let mut of_client = meter.limit_by.iter().copied().filter(|it| !["service", "route"].contains(it));
+        of_client.find(|attribute| !self.has(attribute, meter))
+    }
+
+    fn has(&self, attribute: &str, meter: &Meter) -> bool {
+        match attribute {
             "credential" => !self.credentials.is_empty(),
             "ip" => self.ip.is_some_and(|ip| ip.selects(meter)),
             "header" => !self.headers.is_empty(),
@@ -238,12 +256,7 @@ impl ConsumptionSelection {
             "route" => self.route.is_some(),
             // The other attributes, such as a consumer's group, follow from the consumer.
             _ => self.consumer.is_some(),
-        };
-        let is_of_client = |attribute: &&str| !["service", "route"].contains(attribute);
-        if limit_by.iter().any(is_of_client) {
-            return limit_by.iter().copied().filter(is_of_client).all(has);
         }
-        !IDENTIFIERS.into_iter().filter(is_of_client).any(has) && limit_by.iter().copied().any(has)
     }
 }
 

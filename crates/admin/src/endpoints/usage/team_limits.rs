@@ -15,7 +15,7 @@ use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use uuid::Uuid;
 
-use crate::answers::usage::ConsumptionRow;
+use crate::answers::usage::CountingPlugin;
 use crate::caller::Caller;
 use crate::endpoints::usage::probe::{self, FoundMeter};
 use crate::endpoints::usage::reading::ConsumptionReading;
@@ -78,14 +78,16 @@ impl<'a> TeamLimits<'a> {
     }
 
     /// Removes the names that the team may not learn.
-    pub(super) fn redact(&self, row: &mut ConsumptionRow) {
-        if !self.team.has(Kind::PLUGINS, row.plugin.id) {
-            row.plugin.instance_name = None;
-            row.plugin.condition = None;
+    pub(super) fn redact(&self, plugin: &mut CountingPlugin) {
+        if !self.team.has(Kind::PLUGINS, plugin.id) {
+            plugin.instance_name = None;
+            plugin.condition = None;
         }
-        if row.counted == 0 {
-            row.user = None;
-        }
+    }
+
+    /// Whether the client is a consumer or a user outside the scope, about which the team may learn nothing more.
+    pub(super) fn is_stranger(&self) -> bool {
+        self.client == SelectedClient::Stranger
     }
 
     /// Returns the consumer that may get a credit. The error is the same for a foreign consumer as for an unknown one.

@@ -1,4 +1,4 @@
-//! What the validation of a request has found, for operators who watch requests.
+//! What the validation of a request or of its key has found, for operators who watch requests.
 
 /// In `Exchange::extensions`: why a request is invalid. The text has nothing of the request.
 #[non_exhaustive]

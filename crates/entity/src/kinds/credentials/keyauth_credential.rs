@@ -10,6 +10,11 @@ use crate::syntax::key_hash;
 pub const HASH_KEY: &str = "hash_key";
 /// Member of responses: the hour of the last use. Writes ignore it, so that a client can send a response back.
 pub const LAST_USED_AT: &str = "last_used_at";
+/// Member of writes and of responses: the value of the tag `name:`. A tag survives clients and nodes that drop unknown
+/// fields.
+pub const NAME: &str = "name";
+/// Member of responses and exports: what a hashed key keeps of itself; see `syntax::key_hint`.
+pub const KEY_HINT: &str = "key_hint";
 
 const DAMAGED_FORM: &str = "key resembles the stored form of a hashed key, but its last 8 digits do not match, so \
     clients authenticate with exactly this text";

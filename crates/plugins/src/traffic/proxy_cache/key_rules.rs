@@ -24,7 +24,7 @@ use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_core::plugin::tools::response_cache::key::{CacheKey, KeyHasher};
 use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_plugin_kit::decode::request_headers::is_per_request;
-use tidegate_plugin_kit::identity::{AcceptedTokens, IDENTITY_HEADERS, SignedIn};
+use tidegate_plugin_kit::identity::{AcceptedTokens, SignedIn, identity_headers};
 
 use crate::traffic::proxy_cache::personal::{WHOLE_REQUEST, is_impersonal};
 
@@ -262,7 +262,7 @@ fn add_user(key: &mut KeyHasher, exchange: &Exchange<'_>) {
 /// Whether a header or an argument has a credential or an identity. CGI and WSGI servers take a name with underscores
 /// for the same one.
 fn names_user(name: &[u8]) -> bool {
-    let mut known = CREDENTIAL_HEADERS.iter().chain(IDENTITY_HEADERS);
+    let mut known = CREDENTIAL_HEADERS.iter().chain(identity_headers());
     matches!(name.first().map(u8::to_ascii_lowercase), Some(b'a' | b'p' | b'x'))
         && known.any(|other| is_same_name(name, other.as_ref()))
 }

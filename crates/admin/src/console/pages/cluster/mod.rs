@@ -13,6 +13,7 @@ use tidegate_base::order::Order;
 use tidegate_base::problem_codes::CONFIGURATIONS_DIFFER;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{MemberState, Reachability};
+use tidegate_entity::Kind;
 use tidegate_proto::Revision;
 
 use crate::answers::cluster::{ClusterReport, PerNodeLimits, ShownMember};
@@ -34,6 +35,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     nodes.order_by_key(|&node| (node.state == MemberState::Left, is_alive(node), &node.region, &node.node_id));
     let regions = regions(&nodes, &cluster.me, traffic);
     let content = html! {
+        (first_step(visit))
         div #cluster .stack data-live {
             @for (tone, sentence) in problems(&cluster, &nodes) { (parts::notice(tone, parts::text(&sentence))) }
             @if let Some(rollout) = &cluster.rollout { (running_rollout::banner(visit, rollout)) }
@@ -53,6 +55,23 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
         }
     };
     Ok(Page::new(Section::Cluster, "Cluster", content).live())
+}
+
+/// Leads from an empty gateway to its first service.
+fn first_step(visit: &Visit) -> Markup {
+    const PUBLISH: &str = "/console/config/publish";
+    let is_empty =
+        visit.handles().ledger.read(|catalog| catalog.count(Kind::SERVICES) + catalog.count(Kind::ROUTES) == 0);
+    html! {
+        @if is_empty && visit.may_configure() && visit.may_open(PUBLISH) {
+            (parts::card("This gateway has no service yet", html! {
+                div.stack {
+                    p { "Put your app behind an API key and a rate limit, with one form." }
+                    div.row { a.button.primary href=(PUBLISH) { "Publish a service" } }
+                }
+            }))
+        }
+    }
 }
 
 /// Returns the map for another page: without lines, and with a label of that page for each region.

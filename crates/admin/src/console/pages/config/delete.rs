@@ -44,8 +44,9 @@ pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -
         let reason = if answer.status == StatusCode::PRECONDITION_FAILED { changed } else { answer.message() };
         return Ok(confirmation(visit, &entity, Some(reason)).await?.status(answer.status));
     }
-    let is_required = |field: &str| view.kind.field(field).is_some_and(|field| field.required);
-    let owner = view.references().filter(|(field, _)| is_required(field)).find_map(|(field, owner)| {
+    let is_owner =
+        |field: &str| view.kind.field(field).is_some_and(|field| field.required) || view.kind == Kind::BLOCKS;
+    let owner = view.references().filter(|(field, _)| is_owner(field)).find_map(|(field, owner)| {
         let id = foreign_id(&entity.doc[field])?;
         StoredEntities(visit).entity(owner.kind, id).map(|_| owner.page_path(id))
     });
@@ -79,7 +80,7 @@ async fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str
     };
 
     let singular = entity.view.singular;
-    let subject = html! { (singular) " " strong { (parts::name(&entity.title)) } };
+    let subject = html! { (singular) " " strong { (parts::name(&entity.title)) } (owners(stored, entity)) };
     let back = |text: &str| html! { a.button href=(entity.path()) { (text) } };
     let body = match others {
         Ok(others) => html! {
@@ -94,7 +95,7 @@ async fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str
             }
             (visit.post_form(&format!("{}/delete", entity.path()), html! {
                 input type="hidden" name=(TAG) value=(entity.tag);
-                div.row { button.danger { "Delete " (singular) } (back("Cancel")) }
+                div.row { button.danger { (entity.view.removal()) " " (singular) } (back("Cancel")) }
             }))
         },
         Err(rejection) => html! {
@@ -116,7 +117,16 @@ async fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str
         }
         div.card.stack.question { (body) }
     };
-    Ok(entity.action_page("Delete", content))
+    Ok(entity.action_page(entity.view.removal(), content))
+}
+
+/// Names the consumer and the group of an entity, whose own title may be the same for all customers.
+fn owners(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Markup {
+    html! {
+        @for (field, kind, word) in [("consumer", Kind::CONSUMERS, " of "), ("consumer_group", Kind::CONSUMER_GROUPS, " in ")] {
+            @if let Some(id) = foreign_id(&entity.doc[field]) { (word) (stored.link(kind, id)) }
+        }
+    }
 }
 
 /// Returns the other entities that a deletion would remove now, or the reason for which it would be rejected.

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use futures_util::future::join;
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_access::secrets;
@@ -10,6 +11,8 @@ use tidegate_base::clock::unix_s;
 use tidegate_base::order::Order;
 use tidegate_entity::Kind;
 use tidegate_entity::declare::rules::is_vault_reference;
+use tidegate_entity::kinds::credentials::keyauth_credential::LAST_USED_AT;
+use tidegate_entity::stored::api_key::hint_of;
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::write::warnings;
 use tidegate_plugins::descriptions::of_plugin;
@@ -21,11 +24,11 @@ use crate::console::pages::config::form::entries::text_of;
 use crate::console::pages::config::form::leaves::{FormLeaf, MASK, leaves};
 use crate::console::pages::config::form::model::FormControl;
 use crate::console::pages::config::kinds::KindView;
-use crate::console::pages::config::listing::{EntityListing, heading, marks, time};
+use crate::console::pages::config::listing::{EntityListing, heading, last_use, marks, time};
 use crate::console::pages::config::progress::{read_only_notice, with_progress};
-use crate::console::pages::config::route_cards;
 use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, page_below};
-use crate::console::pages::usage;
+use crate::console::pages::config::{customer, route_cards};
+use crate::console::pages::{limits, usage};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
 
@@ -40,8 +43,13 @@ const NAMED_BY_SERVICES: [(&str, Kind, &str); 2] =
 pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
     let stored = StoredEntities(visit);
     let entity = stored.open(view, key)?;
-    let referrers = referrers(visit, &entity).await?;
-    let usage = if view.kind == Kind::CONSUMERS { usage::card(visit, entity.id).await } else { Markup::default() };
+    let (keys, referrers) = referrers(visit, &entity).await?;
+    let is_consumer = view.kind == Kind::CONSUMERS;
+    let (limits, usage) = if is_consumer {
+        join(limits::usage::of_consumer(visit, entity.id), usage::card(visit, entity.id)).await
+    } else {
+        Default::default()
+    };
     let is_route = view.kind == Kind::ROUTES;
     let of_route = if is_route { route_cards::cards(visit, entity.id).await } else { Markup::default() };
     let doc = &entity.doc;
@@ -57,6 +65,17 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
                 (parts::card(title, certificate.facts(unix_s())))
             }
         }
+        @if is_consumer {
+            section.card aria-label="State and plan" {
+                dl.facts {
+                    dt { "State" } dd { (customer::state(stored, entity.id)) }
+                    dt { "Plan" } dd { (customer::plan(stored, entity.id)) }
+                }
+            }
+        }
+        @if view.kind.has_hashable_key() { (key_facts(stored, &entity)) }
+        (limits)
+        (keys)
         (parts::card("Settings", settings(stored, &entity, visit.argument("secrets") == Some("shown"))))
         (usage)
         (of_route)
@@ -70,13 +89,29 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
     let is_editable = !view.is_membership() && (view.kind != Kind::PLUGINS || entity.plugin.is_some());
     let actions = html! {
         @if visit.may_configure() && visit.may_open(&format!("{}/edit", entity.path())) {
-            @if view.kind == Kind::CONSUMERS { (visit.block_button("consumer", &entity.id.to_string())) }
-            a.button.danger href={ (entity.path()) "/delete" } { @if view.kind == Kind::BLOCKS { "Lift" } @else { "Delete" } }
+            @if is_consumer && !customer::is_blocked(stored, entity.id) { (visit.block_button("consumer", &entity.id.to_string())) }
+            @if view.kind.has_hashable_key() { a.button href={ (entity.path()) "/rotate" } { "Rotate" } }
+            a.button.danger href={ (entity.path()) "/delete" } { (view.removal()) }
             @if is_editable { a.button.primary href={ (entity.path()) "/edit" } { "Edit" } }
         }
     };
     let page = with_progress(visit, content, |content| page_below(view, entity.title.clone(), content)).await;
     Ok(page.lead(lead).actions(actions))
+}
+
+/// Returns what tells whether a key is the one in question, and whether somebody depends on it.
+fn key_facts(stored: StoredEntities<'_>, key: &OpenedEntity) -> Markup {
+    let hint = stored.entity(key.view.kind, key.id).and_then(|entity| hint_of(&entity));
+    html! {
+        section.card aria-label="Owner and use" {
+            dl.facts {
+                dt { "Owner" }
+                dd { @if let Some(id) = foreign_id(&key.doc["consumer"]) { (stored.link(Kind::CONSUMERS, id)) } }
+                @if let Some(hint) = hint { dt { "Looks like" } dd.mono { (parts::name(&hint)) } }
+                dt { "Last used" } dd { (last_use(&key.doc[LAST_USED_AT])) }
+            }
+        }
+    }
 }
 
 /// Returns the values that are set, the most important first, and the names of the other fields.
@@ -154,8 +189,9 @@ fn value(stored: StoredEntities<'_>, view: &KindView, leaf: &FormLeaf<'_>) -> Ma
     }
 }
 
-/// Renders the entities that refer to `entity`, grouped by kind, with buttons to create further ones.
-async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAnswer> {
+/// Renders the entities that refer to `entity`, grouped by kind, with buttons to create further ones. Returns the API
+/// keys apart, because they lead the page of a consumer.
+async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<(Markup, Markup), ApiAnswer> {
     let stored = StoredEntities(visit);
     let id = entity.id.to_string();
     let views = KindView::enabled(&visit.handles().plugins);
@@ -169,10 +205,16 @@ async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAn
         listings.push((listing, field, link(&view.list_path(), &[(field, Some(&id))])));
     }
     listings.extend(services_naming(stored, entity));
-    Ok(html! {
-        @for (listing, field, all) in listings.iter().filter(|(listing, ..)| listing.total > 0) {
-            (parts::card(listing.view.plural, listing.excerpt(stored, field, all)))
+    listings.retain(|(listing, ..)| listing.total > 0);
+    let cards = |of_keys: bool| {
+        html! {
+            @for (listing, field, all) in listings.iter().filter(|(listing, ..)| listing.view.kind.has_hashable_key() == of_keys) {
+                (parts::card(listing.view.plural, listing.excerpt(stored, field, all)))
+            }
         }
+    };
+    let others = html! {
+        (cards(false))
         @if visit.may_configure() && !children.is_empty() {
             div.row {
                 // Clients get their tokens from the plugin.
@@ -182,7 +224,8 @@ async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAn
                 }
             }
         }
-    })
+    };
+    Ok((cards(true), others))
 }
 
 /// Returns the services that name an upstream or a CA certificate, their field, and the link to all of them.
@@ -204,7 +247,11 @@ fn other_pages(entity: &OpenedEntity) -> Vec<(&'static str, String)> {
     match entity.view.kind.name {
         "routes" => vec![("Traffic", format!("/console/traffic/{id}")), requests("route"), failures("route")],
         "services" => vec![requests("service"), failures("service")],
-        "consumers" => vec![("Usage of limits", format!("/console/limits?consumer={id}")), requests("consumer")],
+        "consumers" => vec![
+            ("Usage of limits", format!("/console/limits?consumer={id}")),
+            requests("consumer"),
+            ("History", format!("/console/history?entity={id}")),
+        ],
         "upstreams" => vec![("Health", format!("/console/upstreams/{id}"))],
         _ => Vec::new(),
     }

@@ -6,6 +6,7 @@ use tidegate_entity::declare::FieldType;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use uuid::Uuid;
 
+use crate::console::page::Section;
 use crate::console::parts::segment;
 use crate::paths::enabled_kinds;
 
@@ -134,6 +135,25 @@ impl KindView {
     pub(crate) fn several(&self) -> String {
         let is_abbreviation = self.singular.starts_with(char::is_uppercase);
         if is_abbreviation { self.plural.to_owned() } else { self.plural.to_lowercase() }
+    }
+
+    /// Returns the entry of the navigation under which the pages of the kind are.
+    pub(crate) fn section(&self) -> Section {
+        match self.kind {
+            kind if kind == Kind::SERVICES => Section::Services,
+            kind if kind == Kind::ROUTES => Section::Routes,
+            kind if kind == Kind::CONSUMERS || self.is_credential() => Section::Consumers,
+            _ => Section::Configuration,
+        }
+    }
+
+    /// Returns the verb for the deletion of an entity.
+    pub(crate) fn removal(&self) -> &'static str {
+        match self.kind {
+            kind if kind == Kind::BLOCKS => "Lift",
+            kind if kind.has_hashable_key() => "Revoke",
+            _ => "Delete",
+        }
     }
 
     pub(crate) fn list_path(&self) -> String {

@@ -8,12 +8,12 @@ use tidegate_entity::descriptions::of_kind as description;
 use uuid::Uuid;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
-use crate::console::pages::config::acme;
 use crate::console::pages::config::form::controls::sentence;
 use crate::console::pages::config::kinds::{CONFIG_PATH, GROUPS, KindView};
 use crate::console::pages::config::listing::EntityListing;
 use crate::console::pages::config::progress::{read_only_notice, with_progress};
 use crate::console::pages::config::stored::StoredEntities;
+use crate::console::pages::config::{acme, leaked_key};
 use crate::console::pages::paging::{Paging, search_form};
 use crate::console::pages::protection;
 use crate::console::parts::{self, units};
@@ -70,6 +70,7 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
     let arguments: Vec<_> = filter.iter().map(|(field, id)| (*field, Some(*id))).collect();
     let may_create = visit.may_configure() && visit.may_open(&format!("{path}/new"));
     let actions = html! {
+        @if view.kind == Kind::SERVICES && may_create { a.button href={ (CONFIG_PATH) "/publish" } { "Publish a service" } }
         @if view.kind == Kind::ROUTES { (protection::button(visit)) }
         @if may_create {
             a.button.primary href=(link(&format!("{path}/new"), &arguments)) { "New " (view.singular) }
@@ -80,6 +81,7 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
         (read_only_notice(visit))
         (ordered)
         (search_form(visit, &path, &format!("Search {}", view.several()), filter.as_slice()))
+        @if view.kind == Kind::CONSUMERS || view.kind.has_hashable_key() { (leaked_key::form(visit)) }
         @if let Some((_, parent, id, _)) = &parent {
             p {
                 "Only those of the " (parent.singular) " " (stored.link(parent.kind, *id)) ". "
@@ -91,6 +93,7 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
         } @else if search.is_some() {
             (parts::empty("Nothing found", html! {
                 "Try fewer words, or " a href=(path) { "list all " (view.several()) } "."
+                @if view.kind.has_hashable_key() { " The search knows the last four characters of a key; for a whole key, use Find key." }
             }))
         } @else {
             (parts::empty(&format!("No {} yet", view.several()), html! {
@@ -99,7 +102,7 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
             }))
         }
     };
-    let page = with_progress(visit, content, |content| Page::new(Section::Configuration, view.plural, content)).await;
+    let page = with_progress(visit, content, |content| Page::new(view.section(), view.plural, content)).await;
     let lead = sentence(description(view.kind.name, "").unwrap_or_default());
     Ok(page.parent("Configuration", CONFIG_PATH).lead(lead).actions(actions))
 }

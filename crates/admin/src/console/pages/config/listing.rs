@@ -10,6 +10,8 @@ use serde_json::Value;
 use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
 use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
+use tidegate_entity::kinds::setting_tags::KEY_NAME;
+use tidegate_entity::stored::api_key::hint_of;
 use tidegate_entity::stored::checked::expired;
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
@@ -17,6 +19,7 @@ use uuid::Uuid;
 
 use crate::console::page::ApiAnswer;
 use crate::console::pages::config::certificate::CertificateFacts;
+use crate::console::pages::config::customer;
 use crate::console::pages::config::form::entries::text_of;
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::stored::{StoredEntities, title};
@@ -96,7 +99,7 @@ impl EntityListing {
     /// Returns the table of the rows. It leaves out the column `omitted`, and those that are empty in all rows.
     pub(super) fn table(&self, stored: StoredEntities<'_>, omitted: &str) -> Markup {
         let view = self.view;
-        let rows: Vec<_> = self.rows.iter().map(|(title, entity)| (title, entity.id(), stored.show(entity))).collect();
+        let rows: Vec<_> = self.rows.iter().map(|(title, entity)| (title, entity, stored.show(entity))).collect();
         let is_used =
             |field: &&str| *field != omitted && rows.iter().any(|(.., doc)| !elements(&doc[*field]).is_empty());
         let columns: Vec<&str> = view.columns.iter().copied().chain(["tags"]).filter(is_used).collect();
@@ -105,12 +108,23 @@ impl EntityListing {
         let expires = is_key || (view.kind.ttl && is_used(&"ttl"));
         let last = if view.kind.field("updated_at").is_some() { "Changed" } else { "Created" };
         let times = [is_key.then_some("Last used"), expires.then_some("Expires"), Some(last)];
+        let is_customer = view.kind == Kind::CONSUMERS;
+        let headings = headings.chain(["State", "Plan"].into_iter().filter(|_| is_customer).map(str::to_owned));
         let headings: Vec<String> = headings.chain(times.into_iter().flatten().map(str::to_owned)).collect();
         let body = html! {
-            @for (title, id, doc) in &rows {
+            @for (title, entity, doc) in &rows {
                 tr {
-                    th scope="row" { a href=(view.page_path(*id)) { (parts::name(title)) } " " (marks(view, doc)) }
+                    th scope="row" {
+                        a href=(view.page_path(entity.id())) { (parts::name(title)) } " " (marks(view, doc))
+                        @if is_key { @if let Some(hint) = hint_of(entity).filter(|hint| hint != *title) {
+                            span.below.mono { (parts::name(&hint)) }
+                        } }
+                    }
                     @for field in &columns { td { (cell(stored, view, field, &doc[*field])) } }
+                    @if is_customer {
+                        td { (customer::state(stored, entity.id())) }
+                        td { (customer::plan(stored, entity.id())) }
+                    }
                     @if is_key { td.nowrap { (last_use(&doc[LAST_USED_AT])) } }
                     @if expires { td.nowrap { (expiry(&doc["ttl"])) } }
                     td.muted.nowrap { (time(doc.get("updated_at").unwrap_or(&doc["created_at"]))) }
@@ -150,7 +164,7 @@ pub(super) fn heading(name: &str) -> String {
 }
 
 /// Returns the time since the last use of a key, of which only the hour is known.
-fn last_use(hour_s: &Value) -> Markup {
+pub(super) fn last_use(hour_s: &Value) -> Markup {
     html! {
         @match hour_s.as_i64().map(|hour_s| unix_s().saturating_sub(hour_s).max(0).unsigned_abs()) {
             None => { span.muted { "No use recorded" } }
@@ -174,7 +188,10 @@ fn cell(stored: StoredEntities<'_>, view: &KindView, field: &str, value: &Value)
     if let Some(certificate) = CertificateFacts::of_field(field, value) {
         return certificate.badge(unix_s());
     }
-    let elements = elements(value);
+    // The title shows the name of a key.
+    let is_name =
+        |tag: &&Value| view.kind.has_hashable_key() && tag.as_str().is_some_and(|tag| KEY_NAME.value_of(tag).is_some());
+    let elements = Vec::from_iter(elements(value).iter().filter(|element| !is_name(element)));
     html! {
         div.values {
             @for element in elements.iter().take(CELL_ELEMENTS_MAX) {
@@ -206,7 +223,8 @@ fn searched_text(stored: StoredEntities<'_>, view: &KindView, entity: &Entity) -
         .references()
         .filter(|(field, _)| view.columns.contains(field))
         .filter_map(|(field, parent)| stored.title(parent.kind, foreign_id(&doc[field])?));
-    own.chain(parents).chain([title(view, entity)]).collect::<Vec<_>>().join("\n").to_lowercase()
+    let hint = view.kind.has_hashable_key().then(|| hint_of(entity)).flatten();
+    own.chain(parents).chain(hint).chain([title(view, entity)]).collect::<Vec<_>>().join("\n").to_lowercase()
 }
 
 fn has_words(text: &str, search: &str) -> bool {

@@ -4,6 +4,7 @@
 
 mod acme;
 mod certificate;
+mod customer;
 mod delete;
 mod detail;
 mod edit;
@@ -11,6 +12,7 @@ mod effects;
 mod exceptions;
 pub(super) mod form;
 pub(super) mod kinds;
+mod leaked_key;
 mod list;
 mod listing;
 mod plugin_choice;
@@ -39,6 +41,8 @@ pub(crate) async fn respond(visit: &Visit, segments: &[&str]) -> Outcome {
     match (visit.is_post(), rest) {
         (false, []) => list::of_kind(visit, view).await,
         (_, ["new"]) => edit::create(visit, view).await,
+        (true, ["find"]) if view.kind.has_hashable_key() => leaked_key::find(visit, view).await,
+        (_, [key, "rotate"]) if view.kind.has_hashable_key() => leaked_key::rotate(visit, view, key).await,
         (false, [key]) => detail::show(visit, view, key).await,
         (_, [key, "edit"]) => edit::change(visit, view, key).await,
         (false, [key, "delete"]) => delete::confirm(visit, view, key).await,

@@ -35,7 +35,7 @@ pub(super) async fn cards(visit: &Visit, route: Uuid) -> Markup {
                 }
                 (parts::missing_nodes(&list.missing))
                 @if list.data.is_empty() { p.muted { "The running nodes have kept none." } }
-                @else { (failure_table(&list)) }
+                @else { (failure_table(visit, &list)) }
             }
         }
         (plugins(visit, route).unwrap_or_default())

@@ -13,11 +13,12 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::linked::LinkedEntities;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::plugin::CONDITION;
+use tidegate_entity::stored::api_key::{hint_of, name_of};
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
-use crate::console::page::{ApiAnswer, Page, Section};
+use crate::console::page::{ApiAnswer, Page};
 use crate::console::pages::config::certificate::CertificateFacts;
 use crate::console::pages::config::form::model::FormField;
 use crate::console::pages::config::kinds::{CONFIG_PATH, KindView};
@@ -94,6 +95,11 @@ impl StoredEntities<'_> {
                 return self.seen(children);
             }
         }
+    }
+
+    /// Returns the entities of a kind that belong to a consumer, and have not expired.
+    pub(super) fn of_consumer(self, kind: Kind, consumer: Uuid) -> Vec<Arc<Entity>> {
+        self.seen(self.read(|draft| draft.children(kind, "consumer", consumer)))
     }
 
     /// Whether there are too many entities of a kind, or below a parent, for a thread that has other work.
@@ -200,18 +206,37 @@ impl OpenedEntity {
 
 /// Returns a page whose parent is the list of a kind.
 pub(super) fn page_below(view: &KindView, title: String, content: Markup) -> Page {
-    let page = Page::new(Section::Configuration, title, content);
+    let page = Page::new(view.section(), title, content);
     page.parent("Configuration", CONFIG_PATH).parent(view.plural, &view.list_path())
 }
 
-/// Returns the name of an entity for people. It is never a secret, and an id is marked, so that it does not look like one.
+/// Returns the name of an entity for people, or else what tells it apart. It is never a secret or an id.
 pub(super) fn title(view: &KindView, entity: &Entity) -> String {
     let name = if view.columns.contains(&"cert") {
         entity.doc().get("cert").and_then(|cert| CertificateFacts::of_field("cert", cert)).map(|facts| facts.name)
+    } else if view.kind.has_hashable_key() {
+        name_of(entity).or_else(|| hint_of(entity))
     } else {
         view.title.iter().find_map(|field| entity.text_member(field)).map(String::from)
     };
-    name.filter(|name| !name.is_empty()).unwrap_or_else(|| format!("id {}", short(entity.id())))
+    name.filter(|name| !name.is_empty()).unwrap_or_else(|| description(view, entity))
+}
+
+/// Returns the title of an entity without a name.
+fn description(view: &KindView, entity: &Entity) -> String {
+    let fields: &[&str] = match view.kind.name {
+        "services" => &["host"],
+        "routes" => &["paths", "hosts", "snis", "methods"],
+        "blocks" => &["ip", "subject"],
+        _ => &[],
+    };
+    let doc = Value::Object(entity.members(fields));
+    let detail = fields.iter().find_map(|field| doc[*field].get(0).unwrap_or(&doc[*field]).as_str());
+    match (view.kind.name, detail) {
+        ("blocks", client) => format!("Block of {}", client.unwrap_or("a consumer")),
+        (_, Some(detail)) => format!("Unnamed {} {detail}", view.singular),
+        (_, None) => format!("Unnamed {}", view.singular),
+    }
 }
 
 /// Shows an API key that was just created.

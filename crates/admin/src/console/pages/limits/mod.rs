@@ -2,6 +2,7 @@
 
 mod cells;
 pub(crate) mod credits;
+mod diagnosis;
 mod search;
 pub(crate) mod usage;
 

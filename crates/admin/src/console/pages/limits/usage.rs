@@ -10,29 +10,32 @@ use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
 
 use crate::answers::counters::with_subject;
-use crate::answers::usage::{ConsumptionList, ConsumptionRow};
+use crate::answers::diagnosis::ClientDiagnosis;
+use crate::answers::usage::ConsumptionRow;
 use crate::console::page::Outcome;
-use crate::console::pages::limits::cells;
 use crate::console::pages::limits::search::ClientSearch;
+use crate::console::pages::limits::{cells, diagnosis};
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone, chart};
 use crate::console::visit::Visit;
 use crate::endpoints::usage::credits::IDEMPOTENCY_KEY;
 use crate::team::TeamView;
 
-/// Returns the counters of a client on all nodes.
+/// Returns why a client is refused, and its counters on all nodes.
 pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
-    let title = Vec::from_iter(client.0.iter().map(|(_, value)| value.as_str())).join(", ");
-    let usage = visit.shared::<ConsumptionList>(&client.link("/usage", &[])).await;
-    let user = usage.iter().flat_map(|usage| &usage.data).find_map(|row| row.user.as_deref());
+    let named = |(name, value): &(&str, String)| {
+        let is_id = *name == "consumer" && value.parse::<Uuid>().is_ok();
+        let id = is_id.then(|| visit.caller.find_consumer(&visit.handles().ledger, value).ok().flatten()).flatten();
+        let consumer = id.map(|id| cells::document(visit, Kind::CONSUMERS, id)).unwrap_or_default();
+        consumer["username"].as_str().or(consumer["custom_id"].as_str()).unwrap_or(value).to_owned()
+    };
+    let title = Vec::from_iter(client.0.iter().map(named)).join(", ");
+    let found = visit.shared::<ClientDiagnosis>(&client.link("/usage/diagnosis", &[])).await;
+    let user = found.iter().flat_map(|found| &found.data).find_map(|row| row.user.as_deref());
     let title = with_subject(&title, user);
-    let block = block_button(visit, client, user);
-    let content = match usage {
-        Ok(usage) if usage.data.is_empty() => parts::empty(
-            "No limit counts the requests of this client",
-            html! { "Add " code { "rate-limiting" } " to a route, a service or a consumer in the " (visit.link("/console/config/plugins", "plugins")) "." },
-        ),
-        Ok(usage) => html! { (parts::missing_nodes(&usage.missing)) (table(visit, client, &usage.data)) },
+    let is_blocked = found.as_ref().is_ok_and(|found| !found.blocks.is_empty());
+    let content = match &found {
+        Ok(found) => findings(visit, client, found),
         Err(answer) if answer.status == http::StatusCode::NOT_FOUND && matches!(client.0[..], [("consumer", _)]) => {
             parts::empty(
                 "No consumer has this username or id",
@@ -43,9 +46,39 @@ pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
     };
     html! {
         section #usage .card.counters {
-            div.row.apart { h2 { "Usage of " (parts::name(&title)) } (block) }
+            div.row.apart {
+                h2 { "Usage of " (parts::name(&title)) }
+                @if !is_blocked { (block_button(visit, client, user)) }
+            }
             (content)
         }
+    }
+}
+
+/// As `card`, for the page of a consumer.
+pub(crate) async fn of_consumer(visit: &Visit, consumer: Uuid) -> Markup {
+    let client = ClientSearch(vec![("consumer", consumer.to_string())]);
+    let content = match visit.get::<ClientDiagnosis>(&client.link("/usage/diagnosis", &[])).await {
+        Ok(found) => findings(visit, &client, &found),
+        Err(answer) => parts::notice(Tone::Warn, parts::text(answer.message())),
+    };
+    html! { section #usage .card.counters { h2 { "Limits" } (content) } }
+}
+
+fn findings(visit: &Visit, client: &ClientSearch, found: &ClientDiagnosis) -> Markup {
+    html! {
+        (diagnosis::verdict(visit, found))
+        @if !found.data.is_empty() { (table(visit, "Usage", Some(client), &found.data)) }
+        @if !found.shared.is_empty() {
+            h3 { "Shared with other clients" }
+            (table(visit, "Shared counters", None, &found.shared))
+        }
+        @if found.data.is_empty() && found.shared.is_empty() && found.left_out.is_empty() {
+            (parts::empty("No limit counts the requests of this client", html! {
+                "Add " code { "rate-limiting" } " to a route, a service or a consumer in the " (visit.link("/console/config/plugins", "plugins")) "."
+            }))
+        }
+        (diagnosis::details(visit, found))
     }
 }
 
@@ -92,14 +125,16 @@ pub(crate) async fn correct(visit: &Visit, action: &str) -> Outcome {
     })
 }
 
-fn table(visit: &Visit, client: &ClientSearch, counters: &[ConsumptionRow]) -> Markup {
+/// `owner`: the client to which the counters belong, so that they can be corrected.
+fn table(visit: &Visit, label: &str, owner: Option<&ClientSearch>, counters: &[ConsumptionRow]) -> Markup {
+    let corrected = owner.filter(|_| visit.may_write());
     let mut columns = vec!["Plugin", "Applies to", "Usage", ">Used", ">Share", "Window ends"];
-    columns.extend(visit.may_write().then_some(">Correct"));
+    columns.extend(corrected.map(|_| ">Correct"));
     let team = TeamView::of(&visit.caller, &visit.handles().ledger);
     let rows = html! {
         @for row in counters {
             @let plugin = &row.plugin;
-            @let key = format!("{:?}", (plugin.id, &row.identifier, &row.period, &row.unit));
+            @let key = format!("{:?}", (label, plugin.id, &row.identifier, &row.period, &row.unit));
             // The id keeps a typed amount with its counter when the rows change.
             tr id=(format!("usage-{:08x}", crc32fast::hash(key.as_bytes()))) {
                 th scope="row" {
@@ -107,7 +142,7 @@ fn table(visit: &Visit, client: &ClientSearch, counters: &[ConsumptionRow]) -> M
                     @if team.as_ref().is_none_or(|team| team.has(Kind::PLUGINS, plugin.id)) {
                         (visit.link(&format!("/console/config/plugins/{}", plugin.id), name))
                     } @else { (name) }
-                    span.below { "by " (row.limit_by) @if let Some(unit) = &row.unit { ", " (parts::name(unit)) } }
+                    span.below { "by " (row.limit_by) @if owner.is_none() { " " (parts::name(&shared_by(visit, row))) } @if let Some(unit) = &row.unit { ", " (parts::name(unit)) } }
                     @if let Some(text) = &plugin.condition { p.hint.condition-note { "only if " (parts::condition(text)) } }
                 }
                 td { (cells::scope(visit, row.route, row.service)) }
@@ -119,11 +154,18 @@ fn table(visit: &Visit, client: &ClientSearch, counters: &[ConsumptionRow]) -> M
                     }
                 }
                 (cells::usage(row.used, row.limit, row.period.as_deref().zip(row.window_end), row.policy.known(), row.shadow))
-                @if visit.may_write() { td.controls { @if row.period.is_some() { (corrections(visit, client, row)) } } }
+                @if let Some(client) = corrected { td.controls { @if row.period.is_some() { (corrections(visit, client, row)) } } }
             }
         }
     };
-    parts::table("Usage", &columns, rows)
+    parts::table(label, &columns, rows)
+}
+
+/// Returns what the clients of a shared counter have in common, with a service or a route by its name.
+fn shared_by(visit: &Visit, row: &ConsumptionRow) -> String {
+    let kind = Kind::named(&format!("{}s", row.limit_by)).filter(|_| visit.caller.identity.scope().is_none());
+    let entity = kind.zip(row.identifier.parse().ok()).map(|(kind, id)| cells::document(visit, kind, id));
+    entity.unwrap_or_default()["name"].as_str().unwrap_or(&row.identifier).to_owned()
 }
 
 /// Returns the forms for one counter. Their hidden fields select no other.

@@ -6,7 +6,7 @@ use tidegate_entity::declare::rules::is_vault_reference;
 use tidegate_entity::declare::{Auto, Check, Field, FieldType, Literal, Variants};
 use tidegate_entity::descriptions::{has_effect_in_kind, of_kind};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_entity::kinds::credentials::keyauth_credential::HASH_KEY;
+use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, NAME};
 use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::descriptions::{has_effect_in_plugin, of_plugin};
 use tidegate_plugins::installed;
@@ -110,7 +110,11 @@ impl FormField {
         fields
             .extend(kind.ttl.then(|| added("ttl", FormControl::Text { scalar: ScalarType::Seconds, is_long: false })));
         let hash_key = || Self { default: false.into(), ..added(HASH_KEY, FormControl::Flag) };
-        fields.extend(kind.has_hashable_key().then(hash_key));
+        if kind.has_hashable_key() {
+            let name = added(NAME, FormControl::Text { scalar: ScalarType::String, is_long: false });
+            fields.insert(0, Self { omits_null: true, ..name });
+            fields.push(hash_key());
+        }
         fields.retain_mut(|field| field.apply_variants(kind, plugin));
         Self { is_required: true, ..Self::plain("", FormControl::Record(fields)) }
     }

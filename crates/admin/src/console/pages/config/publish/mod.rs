@@ -1,7 +1,7 @@
 //! One form that publishes a service: with a route, a consumer's key, and a limit for the whole cluster.
 //!
-//! `plan` turns the entries into the operations of one `POST /batch`, so a mistake leaves nothing behind. If a dry run of
-//! that batch has warnings, the form shows them first.
+//! `plan` turns the entries into the operations of one `POST /batch`, so a mistake leaves nothing behind. The review
+//! shows what that batch creates, and the warnings of its dry run.
 
 mod plan;
 
@@ -46,9 +46,9 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
             FormEntries::of_document(&form, &begun)
         }
     };
-    let with_problems = |problems: &FormProblems| form_page(visit, &form, &entries, problems, &[]);
+    let with_problems = |problems: &FormProblems| form_page(visit, &form, &entries, problems);
     let step = visit.field("_step");
-    if !matches!(step, Some("publish" | ANYWAY)) {
+    if !matches!(step, Some("review" | "publish" | ANYWAY)) {
         return Ok(with_problems(&FormProblems::default()));
     }
     let publication = match Publication::of(&form, &entries) {
@@ -70,9 +70,9 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         if !tried.status.is_success() {
             return Ok(with_problems(&plan::problems(&operations, &tried.body)).status(tried.status));
         }
-        let warnings = Vec::from_iter(reply::notices(&tried.headers));
-        if !warnings.is_empty() {
-            return Ok(form_page(visit, &form, &entries, &FormProblems::default(), &warnings));
+        let warnings = Vec::from_iter(reply::notices(&tried.headers).map(without_operation));
+        if step == Some("review") || !warnings.is_empty() {
+            return Ok(review_page(visit, &entries, &publication, consumer.is_some(), &warnings));
         }
     }
     let answer = visit.call(Method::POST, "/batch", Some(&batch)).await;
@@ -87,7 +87,7 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
     let key = created(Kind::KEYAUTH_CREDENTIALS)["key"].as_str().unwrap_or_default();
     let node = visit.document("/").await.unwrap_or_default();
     let content = html! {
-        @for warning in reply::notices(&answer.headers) { (parts::notice(Tone::Warn, parts::text(warning))) }
+        @for warning in reply::notices(&answer.headers) { (parts::notice(Tone::Warn, parts::text(without_operation(warning)))) }
         (new_key(key, true))
         (parts::card("Try it", html! {
             (parts::copyable("command", "the command", &publication.curl(&node["configuration"]["proxy_listeners"], key)))
@@ -98,10 +98,7 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
                 dt { "Service" } dd { (link(Kind::SERVICES)) }
                 dt { "Route" } dd { (link(Kind::ROUTES)) " at " code { (parts::text(&publication.path)) } }
                 dt { "Your app receives" }
-                dd {
-                    @if publication.strip_path { "The path without " code { (parts::text(&publication.path)) } }
-                    @else { "The whole path that the client sent" }
-                }
+                dd { (received_path(&publication)) }
                 dt { "Consumer" }
                 dd { (link(Kind::CONSUMERS)) @if consumer.is_some() { " existed already, and has got another key" } }
                 dt { "Limit" }
@@ -115,33 +112,66 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
     Ok(page("The service is published", html! { div.stack.question { (content) } }))
 }
 
+/// Removes the number of the batch's operation from a warning, because the form does not show the batch.
+fn without_operation(warning: &str) -> &str {
+    warning.strip_prefix("operation ").and_then(|rest| rest.split_once(": ")).map_or(warning, |(_, text)| text)
+}
+
 /// `warnings`: those that publishing the entries would cause.
-fn form_page(
+fn review_page(
     visit: &Visit,
-    form: &FormField,
     entries: &FormEntries,
-    problems: &FormProblems,
+    publication: &Publication,
+    has_consumer: bool,
     warnings: &[&str],
 ) -> Page {
+    let Publication { name, url, path, host, consumer, limit, period, .. } = publication;
+    let content = html! {
+        form.stack.question method="post" action={ (CONFIG_PATH) "/publish" } {
+            (visit.csrf_field())
+            @for (name, text) in entries.pairs().filter(|(name, _)| !name.starts_with('_') && *name != "csrf") {
+                input type="hidden" name=(name) value=(text);
+            }
+            @for warning in warnings { (parts::notice(Tone::Warn, parts::text(warning))) }
+            (parts::card("Nothing is published yet", html! {
+                dl.facts {
+                    dt { "Service" } dd { (parts::name(name)) " at " code { (parts::text(url)) } }
+                    dt { "Clients call" }
+                    dd { code { (parts::text(path)) } " on " (parts::name(host.as_deref().unwrap_or("any host"))) }
+                    dt { "Your app receives" } dd { (received_path(publication)) }
+                    dt { "First key" }
+                    dd { "For the " @if has_consumer { "existing" } @else { "new" } " consumer " (parts::name(consumer)) }
+                    dt { "Limit" } dd { (limit) " per " (period) " for each consumer, on all nodes together" }
+                }
+            }))
+            div.row.buttons {
+                @if warnings.is_empty() { button.primary name="_step" value="publish" data-saves { "Publish" } }
+                @else { button name="_step" value=(ANYWAY) data-saves { "Publish anyway" } }
+                button name="_step" value="edit" { "Back to the form" }
+            }
+        }
+    };
+    page("Publish a service", content).lead("Check what will be created.")
+}
+
+fn received_path(publication: &Publication) -> Markup {
+    html! {
+        @if publication.strip_path { "The path without " code { (parts::text(&publication.path)) } }
+        @else { "The whole path that the client sent" }
+    }
+}
+
+fn form_page(visit: &Visit, form: &FormField, entries: &FormEntries, problems: &FormProblems) -> Page {
     let shown = FormView { entries, problems, focus: None };
     let content = html! {
         form.stack.editor method="post" action={ (CONFIG_PATH) "/publish" } data-draft=(if visit.is_post() { "posted" } else { "opened" }) {
             (visit.csrf_field())
             (shown.summary())
-            @if !warnings.is_empty() {
-                (parts::card("Nothing is published yet", html! {
-                    div.stack {
-                        @for warning in warnings { (parts::notice(Tone::Warn, parts::text(warning))) }
-                        p { "Change the entries or the configuration, or choose " strong { "Publish anyway" } " below." }
-                    }
-                }))
-            }
             @for (heading, names) in CARDS {
                 (parts::card(heading, shown.members("", form.members().iter().filter(|field| names.contains(&field.name)))))
             }
             div.row.buttons {
-                button.primary name="_step" value="publish" data-saves { "Publish" }
-                @if !warnings.is_empty() { button name="_step" value=(ANYWAY) data-saves { "Publish anyway" } }
+                button.primary name="_step" value="review" { "Review" }
                 a.button.quiet href=(CONFIG_PATH) { "Cancel" }
             }
         }
@@ -150,5 +180,5 @@ fn form_page(
 }
 
 fn page(title: &str, content: Markup) -> Page {
-    Page::new(Section::Configuration, title, content).parent("Configuration", CONFIG_PATH)
+    Page::new(Section::Services, title, content).parent("Configuration", CONFIG_PATH)
 }

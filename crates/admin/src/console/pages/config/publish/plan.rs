@@ -15,11 +15,11 @@ const PERIODS: [&str; 6] = ["second", "minute", "hour", "day", "month", "year"];
 
 /// The entries of the form, after the checks that the Admin API cannot make.
 pub(super) struct Publication {
-    name: String,
-    url: String,
+    pub name: String,
+    pub url: String,
     pub path: String,
     pub strip_path: bool,
-    host: Option<String>,
+    pub host: Option<String>,
     pub consumer: String,
     pub limit: u64,
     pub period: String,
