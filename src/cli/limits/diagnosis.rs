@@ -8,15 +8,18 @@ use crate::cli::terminal::{cell, on_one_line, printable, utc_time};
 /// Number of refusals that are printed.
 const REFUSALS_SHOWN: usize = 3;
 
-/// Returns a paragraph for each kind of finding. The verdict comes last, next to the prompt.
-pub(super) fn findings(diagnosis: &ClientDiagnosis) -> String {
+/// Returns the paragraphs for stderr. A client that nothing refuses can have them too, and its table is read by scripts.
+pub(super) fn notes(diagnosis: &ClientDiagnosis) -> String {
     [
         paragraph("Limits that are not shown", diagnosis.left_out.iter().map(unread)),
         paragraph("Expired keys", diagnosis.expired_keys.iter().map(expired)),
         paragraph("Latest refusals", diagnosis.refusals.iter().take(REFUSALS_SHOWN).map(refusal)),
-        paragraph("Refused now", diagnosis.reasons.iter().map(|reason| on_one_line(reason))),
     ]
     .concat()
+}
+
+pub(super) fn verdict(diagnosis: &ClientDiagnosis) -> String {
+    paragraph("Refused now", diagnosis.reasons.iter().map(|reason| on_one_line(reason)))
 }
 
 fn paragraph(title: &str, lines: impl Iterator<Item = String>) -> String {

@@ -26,7 +26,7 @@ use crate::cli::arguments::traffic::{ConsumptionOptions, LimitsCommand};
 use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::cluster::degraded;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{cell, listed, on_one_line, pretty, print, printable, table, utc_time};
+use crate::cli::terminal::{cell, listed, on_one_line, pretty, print, print_error, printable, table, utc_time};
 
 const USAGE_COLUMNS: [&str; 12] = [
     "PLUGIN",
@@ -57,10 +57,7 @@ pub(crate) async fn run(
     let admin = |remote: &RemoteOptions| SelectedNode::new(global, remote)?.admin().cloned();
     let text = match command {
         None if arguments(&shown).is_empty() => most_used(&admin(&shown.remote)?, shown.json).await?,
-        None => {
-            let admin = admin(&shown.remote)?;
-            lookup(&admin, &shown).await?
-        }
+        None => return look_up(&admin(&shown.remote)?, &shown).await,
         Some(LimitsCommand::Reset(options)) => correct(&admin(&options.remote)?, "/usage/reset", &options, &[]).await?,
         Some(LimitsCommand::Credit { amount, idempotency_key, options }) => {
             let mut admin = admin(&options.remote)?;
@@ -87,20 +84,22 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Returns the output about one client: its counters, and in text all else that may refuse it.
-async fn lookup(admin: &NodeClient, options: &ConsumptionOptions) -> Result<String, String> {
+/// Prints the counters of one client, and in text all else that may refuse it.
+async fn look_up(admin: &NodeClient, options: &ConsumptionOptions) -> Result<(), String> {
     let arguments = arguments(options);
     if !options.json {
         let response = admin.get("/usage/diagnosis", &arguments).await?;
         // A node of an earlier version lacks this path.
         if response.status != StatusCode::NOT_FOUND {
-            return Ok(format_diagnosis(admin, response.read()?).await);
+            print_diagnosis(admin, response.read()?).await;
+            return Ok(());
         }
     }
-    usage(admin, admin.get("/usage", &arguments).await?, options.json).await
+    print(&usage(admin, admin.get("/usage", &arguments).await?, options.json).await?);
+    Ok(())
 }
 
-async fn format_diagnosis(admin: &NodeClient, mut found: ClientDiagnosis) -> String {
+async fn print_diagnosis(admin: &NodeClient, mut found: ClientDiagnosis) {
     let mut list = ConsumptionList::default();
     list.data.append(&mut found.data);
     list.data.append(&mut found.shared);
@@ -111,7 +110,9 @@ async fn format_diagnosis(admin: &NodeClient, mut found: ClientDiagnosis) -> Str
     } else {
         format_usage(&list, &names)
     };
-    counters + &diagnosis::findings(&found)
+    print(&counters);
+    print_error(&diagnosis::notes(&found));
+    print(&diagnosis::verdict(&found));
 }
 
 /// Sends a reset or a credit, and returns the output for the corrected counters.

@@ -26,7 +26,7 @@ def check_the_cluster_page_has_all_nodes_and_is_small(console: Console) -> None:
 
 def check_the_navigation_works_by_keyboard(console: Console) -> None:
     console.open("/console")
-    for key in ["Tab", "Tab", "Tab", "Enter"]:
+    for key in ["Tab"] * 6 + ["Enter"]:
         console.page.keyboard.press(key)
     console.page.wait_for_url("**/console/limits")
     console.page.keyboard.type("/acme\n")

@@ -108,11 +108,9 @@ fn any_node_shows_the_blocks_and_refusals_of_a_client_and_selects_them_by_addres
     let of_range = node.run("tail --failures --ip 198.51.100.0/25");
     assert!(of_range.lines().count() == 1 && of_range.contains(" ip=198.51.100.7 "), "{of_range}");
     assert_eq!(node.admin("GET", "/cluster/failures?ip=bob", &Value::Null).unwrap().status, 400);
-    let of_bob = node.run("limits --consumer bob");
-    assert!(
-        of_bob.ends_with("The client is blocked: unpaid.\n") && of_bob.contains("403 GET /a from 192.0.2.1"),
-        "{of_bob}"
-    );
+    let of_bob = node.command("limits --consumer bob").output().unwrap();
+    assert!(of_bob.stdout.ends_with(b"The client is blocked: unpaid.\n"), "{of_bob:?}");
+    assert!(String::from_utf8_lossy(&of_bob.stderr).contains("403 GET /a from 192.0.2.1"), "{of_bob:?}");
     assert!(node.run("limits --ip 198.51.100.9").ends_with("The address 198.51.100.0/24 is blocked.\n"));
     assert_eq!(node.read("/usage/diagnosis?consumer=ann")["reasons"], json!([]));
 }

@@ -360,9 +360,16 @@ fn the_command_and_the_console_block_list_and_lift() {
     }
 
     let page = |path: &str| node.get(node.admin, &format!("/console{path}")).unwrap().text();
-    let bob = node.read("/consumers/bob")["id"].as_str().unwrap().to_owned();
-    for path in [format!("/config/consumers/{bob}"), "/limits?consumer=bob".to_owned()] {
-        assert!(page(&path).contains(&format!("/console/config/blocks/new?consumer={bob}\">Block<")), "{path}");
+    for (name, is_blocked) in [("ann", false), ("bob", true)] {
+        let id = node.read(&format!("/consumers/{name}"))["id"].as_str().unwrap().to_owned();
+        for path in [format!("/config/consumers/{id}"), format!("/limits?consumer={name}")] {
+            let block = format!("/console/config/blocks/new?consumer={id}\">Block<");
+            assert_eq!(
+                [&block, "Lift the block"].map(|it| page(&path).contains(it)),
+                [!is_blocked, is_blocked],
+                "{path}"
+            );
+        }
     }
     assert!(page("/limits?ip=192.0.2.1").contains("/console/config/blocks/new?ip=192.0.2.1"));
     assert!(page("/config/blocks/new?ip=192.0.2.1").contains(r#"value="192.0.2.1""#));

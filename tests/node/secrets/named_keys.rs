@@ -157,8 +157,9 @@ fn only_operators_learn_that_a_key_has_expired() {
     assert_eq!(expired, unknown);
     node.wait_for("tail lacks the cause", WAIT_MAX, |node| node.run("tail --failures").contains("has expired"));
     assert_eq!(node.admin_ok("POST", "/api-keys/lookup", &json!({"key": key}))["expired"], true);
-    let lookup = node.run("limits --consumer ann");
-    assert!(lookup.contains("Expired keys:\n  trial, at ") && lookup.contains("has no valid key"), "{lookup}");
+    let lookup = node.command("limits --consumer ann").output().unwrap();
+    assert!(String::from_utf8_lossy(&lookup.stderr).contains("Expired keys:\n  trial, at "), "{lookup:?}");
+    assert!(String::from_utf8_lossy(&lookup.stdout).contains("has no valid key"), "{lookup:?}");
 }
 
 mod upgrade {
