@@ -99,13 +99,7 @@ oas-validation:
           - name: oas-validation
             config:
               verbose_response: true
-              api_spec: |
-                openapi: 3.1.0
-                paths:
-                  /orders:
-                    get:
-                      parameters:
-                        - {name: limit, in: query, schema: {type: integer, maximum: 100}}
+              api_spec: '{"openapi": "3.1.0", "paths": {"/orders": {"get": {"parameters": [{"name": "limit", "in": "query", "schema": {"type": "integer", "maximum": 100}}]}}}}'
   guides:
     Protect an API from its OpenAPI document: docs/recipes/from-openapi.md
     Request validation: docs/reference/validation.md
