@@ -341,7 +341,9 @@ def check_traffic(api: Api, proxy: str) -> None:
         api.call("get_upstream_health", "pool")
         api.call("get_upstream_health", "pool", params={"balancer_health": "true"})
     api.call("list_targets_by_id", "pool")
-    api.call("create_keyauth_credential_of_consumer", "metered", body={"hash_key": True})
+    named = api.call("create_keyauth_credential_of_consumer", "metered", body={"hash_key": True, "name": "ci"})
+    api.call("look_up_api_key", body={"key": named["key"]})
+    api.call("diagnose_client", params={"consumer": "metered"})
     api.call("hash_api_keys", params={"dry_run": "true"})
 
 

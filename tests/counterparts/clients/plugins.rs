@@ -12,6 +12,7 @@ const VALUES: &[(&str, &str)] = &[
     ("api_uri", r#""http://127.0.0.1:9/directory""#),
     ("aws_sts_endpoint_url", r#""http://backend.test/""#),
     ("ca_certificates", r#"["5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71"]"#),
+    ("custom_base_path", r#""/path""#),
     ("custom_fields_by_lua", r#"{ "field": "return 1" }"#),
     ("enable_client_credentials", "true"),
     ("http_endpoint", r#""http://backend.test/path""#),
@@ -48,6 +49,10 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     // decK refuses `consumer_groups`, whatever the gateway is.
     ("rate-limiting-advanced", r#"{ "consumer_groups": null, "path": "/path" }"#),
     ("request-termination", r#"{ "message": null }"#),
+    (
+        "request-validator",
+        r#"{ "parameter_schema": [{ "in": "query", "name": "a", "required": false, "style": "form", "explode": true, "schema": "{}" }] }"#,
+    ),
 ];
 
 /// Fields without which a configuration is invalid, although each of them is optional.
@@ -75,6 +80,8 @@ const NEEDED: &[(&str, &str)] = &[
     ("post-function", "access"),
     ("pre-function", "access"),
     ("rate-limiting", "minute"),
+    ("request-validator", "body_schema"),
+    ("request-validator", "version"),
     ("statsd", "metrics"),
 ];
 
