@@ -20,6 +20,7 @@ pub mod endpoints;
 mod entities;
 pub mod handles;
 mod history;
+mod kept_failures;
 mod long_reply;
 mod negotiation;
 pub mod node_status;

@@ -28,7 +28,6 @@ use crate::answers::traffic::FailureList;
 use crate::answers::usage::CountingPlugin;
 use crate::caller::Caller;
 use crate::endpoints::key_lookup;
-use crate::endpoints::overview::failures;
 use crate::endpoints::usage::current_limits::counted_header;
 use crate::endpoints::usage::probe::{self, FoundMeter};
 use crate::endpoints::usage::selection::{
@@ -39,6 +38,7 @@ use crate::endpoints::usage::{list_of, own_counters};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::handles::node_queries::OfClients;
+use crate::kept_failures;
 
 /// Maximum number of refusals, and of expired keys, in an answer.
 const LISTED_MAX: usize = 10;
@@ -127,7 +127,7 @@ impl Inquiry<'_> {
         }
         let ip = self.arguments.first("ip").map(str::to_owned);
         let wanted = OfClients { query: FailureQuery { filter, request_id: None, size: LISTED_MAX }, ip };
-        failures::collect(self.handles, self.caller, wanted, None).await
+        kept_failures::collect(self.handles, self.caller, wanted, None).await
     }
 
     /// Returns the counters of `wide` that `own` does not own, and the limits whose counters neither can find.
