@@ -32,8 +32,8 @@ pub static IDENTITY_HEADERS: [&HeaderName; 9] = [
     &AUTHENTICATED_USER_ID,
 ];
 
-pub static CREDENTIAL_NAME: HeaderName = HeaderName::from_static("x-credential-name");
-pub static CREDENTIAL_TAGS: HeaderName = HeaderName::from_static("x-credential-tags");
+static CREDENTIAL_NAME: HeaderName = HeaderName::from_static("x-credential-name");
+static CREDENTIAL_TAGS: HeaderName = HeaderName::from_static("x-credential-tags");
 
 /// Returns Kong's `IDENTITY_HEADERS`, and those that only tidegate sets.
 pub fn identity_headers<'a>() -> impl Iterator<Item = &'a HeaderName> + Clone {

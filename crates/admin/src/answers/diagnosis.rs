@@ -21,7 +21,7 @@ pub struct ClientDiagnosis {
     pub shared: Vec<ConsumptionRow>,
     /// The limits whose counters cannot be found with these arguments.
     pub left_out: Vec<UnreadLimit>,
-    /// The blocks of the client, and of its address.
+    /// The blocks in force for this consumer or user, or for its IP address.
     pub blocks: Vec<ClientBlock>,
     /// The API keys of the consumer that have expired lately.
     pub expired_keys: Vec<KeySummary>,
@@ -74,9 +74,9 @@ pub struct ClientRefusal {
     pub uri: String,
     /// The client IP.
     pub client_ip: String,
-    /// The name of the plugin that answered.
+    /// The plugin that refused the request; null if the gateway itself did.
     pub plugin: Option<String>,
-    /// The id of its entity.
+    /// The id of that plugin entity.
     pub plugin_id: Option<Uuid>,
     /// The reason as in the error log, or the message of the plugin.
     pub reason: Option<String>,

@@ -58,7 +58,7 @@ impl<'d> SchemaConverter<'d> {
     pub(super) fn entry(&mut self, schema: JsonNode<'d>, needs_shape: bool) -> SchemaEntry {
         let schema = LocatedSchema::outermost(schema);
         // A schema that is only a reference needs no definition of its own. A broken one is reported with the others.
-        let target = self.references.target(schema).ok().flatten().filter(|_| schema.node.len() == 1);
+        let target = if schema.node.len() == 1 { self.references.target(schema).ok().flatten() } else { None };
         let entry = SchemaEntry(self.number(target.unwrap_or(schema), Usage::Whole));
         self.shaped.extend(needs_shape.then_some(entry));
         entry

@@ -67,7 +67,8 @@ pub(crate) struct DocumentObject<'d> {
 }
 
 impl<'t> OpenapiDocument<'t> {
-    /// Parses a document in JSON or YAML, and checks its version. `converted` gets the JSON for a file that is none.
+    /// Parses a document in JSON or YAML, and checks its version. YAML is first converted to JSON text, which is
+    /// stored in `converted` so that the result can borrow from it.
     pub(crate) fn parse(
         file: &'t [u8],
         yaml: YamlReader,

@@ -86,7 +86,8 @@ fn validation(
     // The configs of plugins may have secrets.
     let mut text = String::new();
     document.root().value.write(&mut text, &|name| name.starts_with(PLUGIN_PREFIX));
-    // In a declarative file, this would begin a reference to the environment. It occurs only in strings.
+    // A declarative file reads `${{` as the start of an environment variable. In JSON it can occur only inside a string,
+    // where an escaped brace means the same.
     let text = text.replace("${{", r"$\u007b{");
 
     let mut config = Doc::from_iter([("include_base_path".to_owned(), true.into())]);

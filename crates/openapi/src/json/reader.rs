@@ -254,7 +254,7 @@ impl Reader<'_> {
         self.bytes.get(at).copied().unwrap_or(0)
     }
 
-    /// Appends a token, and returns its position.
+    /// Appends the token for `len` bytes of the text from `start`, and returns its index in `tokens`.
     #[inline(always)]
     fn push(&mut self, kind: JsonKind, start: usize, len: usize) -> usize {
         let position = self.tokens.len();

@@ -27,7 +27,7 @@ use crate::request::rejection::{Rejection, RejectionKind};
 use crate::request::rules::{CheckOptions, ParameterPlace, RequestRules};
 use crate::schema::work::{CheckEffort, TooCostly};
 
-/// The field with which invalid requests pass.
+/// Name of the config field that makes the plugin report invalid requests instead of refusing them.
 pub(super) const NOTIFY_ONLY: &str = "notify_only_request_validation_failure";
 /// Maximum number of errors in a rejection, by default and with `collect_all_errors`.
 pub(super) const DETAILS_MAX: usize = 5;

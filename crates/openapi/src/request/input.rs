@@ -133,9 +133,12 @@ fn reading(exchange: &Exchange<'_>, lines: &[&[u8]], rule: &BodyRule) -> Result<
         refusal(&format!("the body needs one Content-Type, which must be {listed}"))
     };
 
+    // Servers differ in which of two `Content-Type` headers they believe.
+    if lines.len() > 1 {
+        return Err(unlisted());
+    }
     let line = lines.first().copied().unwrap_or_default();
-    let sent = str::from_utf8(line).ok().filter(|_| lines.len() < 2).and_then(MediaType::parse);
-    let sent = sent.ok_or_else(unlisted)?;
+    let sent = str::from_utf8(line).ok().and_then(MediaType::parse).ok_or_else(unlisted)?;
     let fitting = rule.media.iter().enumerate().rev().filter_map(|(at, media)| {
         let closeness = media.range.closeness(&sent)?;
         // Comparing them costs allocations, and decides nothing if there is one type.

@@ -57,8 +57,10 @@ fn linked<'v>(schema: &'v Value, is_observed: bool, needed: &mut Vec<&'v str>) -
 
     let mut copy = Map::with_capacity(keywords.len());
     for (keyword, value) in keywords {
-        let target = value.as_str().filter(|_| keyword == "$ref").and_then(|it| it.strip_prefix(DEFINITIONS));
-        if let Some(number) = target.filter(|_| !is_observed) {
+        let target = if keyword == "$ref" { value.as_str().and_then(|it| it.strip_prefix(DEFINITIONS)) } else { None };
+        if let Some(number) = target
+            && !is_observed
+        {
             copy.insert(LINK_KEYWORD.to_owned(), number.into());
             continue;
         }

@@ -44,7 +44,8 @@ pub(super) fn mismatches(number: usize, value: JsonNode<'_>, known_names: &HashS
 }
 
 impl Wording<'_> {
-    /// `outer`: the pointer of `value`.
+    /// Returns why `value` does not fit the schema with this number. `outer` is the JSON pointer to `value`, with which
+    /// the places of the errors begin.
     fn of_schema(&self, number: usize, value: JsonNode<'_>, outer: &str) -> Vec<SchemaMismatch> {
         LINKED.with(|validators| {
             let validator = &validators[number];

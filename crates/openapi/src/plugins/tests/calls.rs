@@ -1,4 +1,4 @@
-//! Builds instances, and sends them requests.
+//! Test helper: builds a validation plugin from its config, and runs requests through it.
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
@@ -40,7 +40,8 @@ impl TestedPlugin {
         Self::of_document(version, &rest)
     }
 
-    /// Returns the status and the message of the refusal, or `continue`. `line`: the method and the target.
+    /// Runs a request such as `GET /orders?limit=5` through the plugin. Returns `continue` if it passes, and otherwise the
+    /// status and the message.
     pub(super) fn send(&self, line: &str, headers: &[&str], body: impl AsRef<[u8]>) -> String {
         let (method, target) = line.split_once(' ').unwrap();
         let mut fixture = ExchangeFixture::get(target);

@@ -80,7 +80,7 @@ impl Outcome {
         Ok(Self { services, routes, router, report: translated.report })
     }
 
-    /// Returns the name of the route that gets a GET request, without the name of the API.
+    /// Returns the route that matches `GET path`, by its name after the prefix that all routes of the API share.
     pub(super) fn find(&self, path: &str) -> Option<&str> {
         let path = request_path(path.as_bytes());
         let headers = HeaderMap::new();
@@ -95,7 +95,7 @@ impl Outcome {
     }
 }
 
-/// Describes the plugins of a route or a service, with the names and locations of keys.
+/// Lists the plugins of a route or a service in one line. For `key-auth`, adds where it looks for the key.
 pub(super) fn plugins_of(entity: &Value) -> String {
     let describe = |plugin: &Value| {
         let config = &plugin["config"];

@@ -109,7 +109,8 @@ impl EntityListing {
         let last = if view.kind.field("updated_at").is_some() { "Changed" } else { "Created" };
         let times = [is_key.then_some("Last used"), expires.then_some("Expires"), Some(last)];
         let is_customer = view.kind == Kind::CONSUMERS;
-        let headings = headings.chain(["State", "Plan"].into_iter().filter(|_| is_customer).map(str::to_owned));
+        let of_customer: &[&str] = if is_customer { &["State", "Plan"] } else { &[] };
+        let headings = headings.chain(of_customer.iter().copied().map(str::to_owned));
         let headings: Vec<String> = headings.chain(times.into_iter().flatten().map(str::to_owned)).collect();
         let body = html! {
             @for (title, entity, doc) in &rows {

@@ -90,7 +90,9 @@ impl Inquiry<'_> {
         if !is_stranger {
             // The client is taken to be where its latest refused request came from and went to.
             let mut wide = ConsumptionSelection { is_wide: true, ..selection.clone() };
-            if let Some(request) = latest.filter(|_| names_client(&selection)) {
+            if let Some(request) = latest
+                && names_client(&selection)
+            {
                 wide.ip.get_or_insert(ClientIp { address: request.client_ip, prefix_length: None });
                 let sent = request.uri.split('?').next().unwrap_or_default();
                 wide.path.get_or_insert_with(|| path::normalise(sent.as_bytes()).into_owned());
