@@ -80,6 +80,21 @@ impl Carryover {
     #[inline]
     pub(super) fn amounts(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> CarriedAmounts {
         let count = self.counts(subject, Consistency::Cluster, window.period, unix_ms).map_or(0, |it| it.current);
+        self.amounts_after(count, subject, window)
+    }
+
+    /// Returns `amounts` and `strict_count` of a limit that is strict, with one lookup of each counter.
+    #[inline]
+    pub(super) fn amounts_and_count(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> (CarriedAmounts, u64) {
+        let counts = |subject| self.counts(subject, Consistency::Cluster, window.period, unix_ms);
+        let ordinary = counts(subject);
+        let amounts = self.amounts_after(ordinary.map_or(0, |it| it.current), subject, window);
+        (amounts, count_of_twin(counts(subject ^ TWIN_MASK), || ordinary))
+    }
+
+    /// `count` is the number of requests that were admitted while the limit was not strict.
+    #[inline]
+    fn amounts_after(&self, count: u64, subject: u64, window: AnyWindow) -> CarriedAmounts {
         let Some(parts) = self.credit.as_ref().and_then(|credit| credit(subject, window)) else {
             return CarriedAmounts { carried: count, ..CarriedAmounts::default() };
         };
@@ -93,10 +108,7 @@ impl Carryover {
     #[inline]
     pub(crate) fn strict_count(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> u64 {
         let counts = |subject| self.counts(subject, consistency, period, unix_ms);
-        let twin = counts(subject ^ TWIN_MASK).filter(|twin| twin.current > 0);
-        // The twin is the estimated counter of the strict requests. After the clocks have gone back, it may be in a
-        // later window than the ordinary counter; its count is then ignored.
-        twin.filter(|twin| counts(subject).is_some_and(|own| own.window == twin.window)).map_or(0, |twin| twin.current)
+        count_of_twin(counts(subject ^ TWIN_MASK), || counts(subject))
     }
 
     /// Adds `amount`, which strict limits have admitted, to their twins: the estimated counters that peers receive.
@@ -115,5 +127,15 @@ impl Carryover {
     fn counts(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> Option<WindowCounts> {
         let estimated = self.estimated.as_ref().filter(|_| self.is_on() && is_long(period));
         estimated.map(|estimated| estimated.counts(subject, consistency, period, unix_ms))
+    }
+}
+
+/// Returns the count of a twin. After the clocks have gone back, the twin may be in a later window than the ordinary
+/// counter; its count is then ignored.
+#[inline]
+fn count_of_twin(twin: Option<WindowCounts>, ordinary: impl FnOnce() -> Option<WindowCounts>) -> u64 {
+    match twin {
+        Some(twin) if twin.current > 0 && ordinary().is_some_and(|it| it.window == twin.window) => twin.current,
+        _ => 0,
     }
 }

@@ -146,13 +146,13 @@ impl StrictShard {
             .iter()
             .position(|permits| (permits.window, permits.limit) == (window, limit.base_permits()))?;
         let permits = &counter.windows[at];
-        let is_usual = counter.is_listed
+        let is_usual = permits.spare() > 0
+            && !counter.is_report_due(permits.spare() - 1)
             && (counter.family != CounterFamily::UNKNOWN
                 || (subject.family == counter.family && self.families.contains(subject.family, window.period)))
             && counter.settlement_in(window).is_none()
             && limit.credit == 0
-            && permits.admitted.max(limit.counted) < permits.limit
-            && permits.spare() > 0;
+            && permits.admitted.max(limit.counted) < permits.limit;
         if !is_usual {
             return None;
         }
@@ -270,11 +270,12 @@ impl StrictShard {
     /// Counts the request as admitted or refused, as the verdict says.
     fn record(&mut self, limit: &WindowLimit, verdict: &mut Verdict, outcome: &mut StrictHitOutcome) {
         let Some((counter, at)) = self.window_mut(limit.key(), limit.window) else { return };
-        let is_listed = counter.is_listed;
-        if counter.count(at, verdict) {
+        let is_record_due = counter.count(at, verdict);
+        let is_report_due = !verdict.admitted || counter.is_report_due(counter.windows[at].spare());
+        if is_record_due {
             self.request_record(limit.key(), limit.window.period);
         }
-        if !is_listed {
+        if is_report_due {
             self.list_changed(limit.key(), limit.window.period, outcome);
         }
     }

@@ -330,8 +330,9 @@ impl StrictCounters {
         self.early_length_s.swap(0, Ordering::AcqRel)
     }
 
-    /// Appends the counters that were hit since the last call that returned them, until `into` has `max` elements.
-    /// Returns `false` if there are more.
+    /// Appends the counters that may need permits, until `into` has `max` elements: those that have refused a request or
+    /// let it wait, or have spent an eighth of their permits since they were last returned. Returns `false` if there
+    /// are more.
     pub fn drain_changed_any(&self, into: &mut Vec<(u64, AnyPeriod)>, max: usize) -> bool {
         if !self.has_changes.swap(false, Ordering::AcqRel) {
             return true;

@@ -171,7 +171,7 @@ impl StrictCounters {
         unix_ms: u64,
     ) -> WindowLimit {
         let window = Window::at(period, self.cluster_ms(unix_ms) / 1000);
-        let amounts = self.carryover.amounts(subject.hash, window, unix_ms);
+        let (amounts, counted) = self.carryover.amounts_and_count(subject.hash, window, unix_ms);
         let configured = limit.min(STRICT_LIMIT_MAX);
         WindowLimit {
             subject,
@@ -180,7 +180,7 @@ impl StrictCounters {
             carried: amounts.carried,
             raised: amounts.raised.min(STRICT_LIMIT_MAX - configured),
             credit: amounts.credit.min(STRICT_LIMIT_MAX),
-            counted: self.carryover.strict_count(subject.hash, Consistency::Cluster, period, unix_ms),
+            counted,
         }
     }
 

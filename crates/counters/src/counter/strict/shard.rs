@@ -32,6 +32,8 @@ use crate::counter::view::CounterName;
 const GRACE_S: u64 = 10;
 /// Number of windows that a counter keeps.
 const WINDOWS_MAX: usize = 2;
+/// Admitted requests are reported to the escrow once the unspent permits have changed by their number divided by this.
+const REPORT_DIVISOR: u64 = 8;
 
 pub(crate) struct StrictShard {
     /// The schedule of this node's shares; every shard has a copy.
@@ -86,6 +88,8 @@ pub(super) struct StrictCounter {
     newest_dropped: Option<u32>,
     /// Whether the counter is in `StrictShard::changed`.
     pub is_listed: bool,
+    /// The unspent permits of the newest window when it was opened, or when the counter was last drained.
+    seen_spare: u64,
     /// Number of the window in which no permit is expected from a peer.
     pub exhausted_in: Option<u32>,
     /// Wakes the requests that wait for a permit; each of them has a receiver.
@@ -224,6 +228,7 @@ impl StrictShard {
         {
             if let Some(counter) = self.counters.get_mut(&key) {
                 counter.is_listed = false;
+                counter.seen_spare = counter.windows.first().map_or(0, WindowPermits::spare);
                 into.push((key, period));
             }
         }
@@ -426,6 +431,13 @@ impl StrictCounter {
         }
     }
 
+    /// Whether the escrow has to see the counter, which has `spare` unspent permits after it has admitted a request. The
+    /// fewer permits are left, the more often it does; for the last few, after each request.
+    #[inline]
+    pub fn is_report_due(&self, spare: u64) -> bool {
+        !self.is_listed && spare.abs_diff(self.seen_spare).saturating_mul(REPORT_DIVISOR) >= self.seen_spare
+    }
+
     /// Returns the `Settlement` of a window, creating it if necessary. A counter has only one, so that of another
     /// window is dropped.
     pub fn settlement(&mut self, window: AnyWindow) -> &mut Settlement {
@@ -458,6 +470,7 @@ impl StrictCounter {
         }
         let at = self.windows.partition_point(|other| other.window.number > permits.window.number);
         self.windows.insert(at, permits);
+        self.seen_spare = self.windows[0].spare();
         let [newest, _] = self.lease.recorded;
         self.lease.recorded = if at == 0 { [0, newest] } else { [newest, 0] };
     }

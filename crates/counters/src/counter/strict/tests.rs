@@ -205,6 +205,20 @@ fn changes_are_listed_once_and_call_the_wakeup_callback() {
     assert_eq!(calls.load(Ordering::Relaxed), 2);
 }
 
+#[test]
+fn a_counter_is_reported_the_more_often_the_fewer_permits_it_has() {
+    let counters = counters(&[(0, Share::WHOLE)], u64::MAX);
+    let mut reported = Vec::new();
+    for left in (0..1_000).rev() {
+        hits(&counters, 1_000, NOW_S, 1);
+        let mut keys = Vec::new();
+        counters.strict().drain_changed(&mut keys, 10);
+        reported.extend(keys.first().map(|_| left));
+    }
+    assert_eq!(reported[..3], [875, 765, 669]);
+    assert!(reported.len() < 50 && reported.ends_with(&[7, 6, 5, 4, 3, 2, 1, 0]), "{reported:?}");
+}
+
 /// The requests admitted and the permits given away add up to exactly the limit.
 #[test]
 fn concurrent_hits_and_transfers_use_each_permit_once() {
