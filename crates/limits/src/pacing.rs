@@ -1,10 +1,22 @@
-//! Decides when the persisters of counts and of usage call a peer or the database. Times are monotonic, in ms.
+//! Decides when the persisters of counts and of usage save, and call a peer or the database. Times are monotonic, in ms.
 //!
 //! A [`CallLane`] lets one call run at a time, and backs off after failures. [`Rounds`] selects the peers for each
 //! *round* of anti-entropy. A regular round compares with one peer. After an event that may have left a node behind, a
 //! few *eager* rounds follow, which come sooner and compare with several peers.
 
 use tidegate_base::backoff::Backoff;
+
+use crate::process::Now;
+
+/// Interval in ms at which new counts and usage are saved and passed on. They are owed within 5 s, which leaves a second
+/// for the disk, the network and the database.
+const SAVE_INTERVAL_MS: u64 = 4_000;
+/// Cluster time in ms, within that interval, at which all nodes save. The offers of all peers then arrive together, and
+/// the database gets them in one write. It is just after an hour may close, and coincides with a round of the counter
+/// sync.
+const SAVE_PHASE_MS: u64 = 1_500;
+/// A save up to this many ms before that time counts as the regular one, because the two clocks drift apart.
+const EARLY_MS: u64 = 20;
 
 /// Default backoff after failed calls.
 const BACKOFF: Backoff = Backoff::from_ms(250, 4_000);
@@ -30,6 +42,12 @@ pub(crate) struct Rounds {
     last_ms: u64,
     /// Number of upcoming rounds that are eager: they come sooner, and include `EAGER_PEERS` peers.
     eager: u32,
+}
+
+/// Returns the time of the next regular save.
+pub(crate) fn next_save_ms(now: Now) -> u64 {
+    let since_save_ms = now.cluster_ms.saturating_sub(SAVE_PHASE_MS - EARLY_MS) % SAVE_INTERVAL_MS;
+    now.mono_ms + EARLY_MS + SAVE_INTERVAL_MS - since_save_ms
 }
 
 impl CallLane {
@@ -133,6 +151,14 @@ mod tests {
 
         lane.reset();
         assert!(lane.is_free(2_000) && !lane.has_failed());
+    }
+
+    #[test]
+    fn nodes_save_at_the_same_cluster_times_and_once_at_each() {
+        const BEAT_MS: u64 = 100 * SAVE_INTERVAL_MS + SAVE_PHASE_MS;
+        let next = |mono_ms, cluster_ms| next_save_ms(Now { mono_ms, cluster_ms }) - mono_ms + cluster_ms;
+        assert_eq!([next(7, BEAT_MS - 3_000), next(9_999, BEAT_MS - 100)], [BEAT_MS; 2]);
+        assert_eq!([BEAT_MS - 1, BEAT_MS, BEAT_MS + 1].map(|it| next(7, it)), [BEAT_MS + SAVE_INTERVAL_MS; 3]);
     }
 
     #[test]

@@ -8,9 +8,11 @@ use crate::sync::batch::{Lane, batch_interval_ms};
 /// Shortest and longest time in ms between two rounds. With the longest, a count still reaches the peers within 5 s.
 const INTERVAL_MIN_MS: u64 = 1_000;
 const INTERVAL_MAX_MS: u64 = 3_000;
-/// Target rate of the frames that rounds send, per second. With more peers, rounds are further apart, up to
+/// Target rate of the frames that rounds send, per second. With more peers or counters, rounds are further apart, up to
 /// `INTERVAL_MAX_MS`. A frame costs each side about as much CPU time as one request.
 const FRAMES_PER_S: u64 = 4;
+/// Number of cold counters' totals that cost about as much CPU time as one frame.
+const SLOTS_PER_FRAME: u64 = 64;
 /// Time in ms after the full second at which rounds begin. All nodes send together, so that a receiver wakes less
 /// often. Not at the full second, when windows of a second have no count yet.
 const PHASE_MS: u64 = 500;
@@ -26,6 +28,8 @@ pub struct RoundPacer {
     pub last_ms: u64,
     /// Whether the last round found a changed counter. If so, the next round is scheduled without checking the table.
     pub had_changes: bool,
+    /// Number of cold counters' totals in the last round.
+    pub cold_len: usize,
     /// Until this time, rounds are sent even if they are empty.
     trailing_until_ms: u64,
     /// Until this time, rounds are sent at the shortest interval.
@@ -66,9 +70,10 @@ impl RoundPacer {
     }
 
     pub fn round_due_ms(&self, peers: usize) -> u64 {
+        let frames = peers as u64 * (1 + self.cold_len as u64 / SLOTS_PER_FRAME);
         let interval_ms = match self.last_ms < self.hurried_until_ms {
             true => INTERVAL_MIN_MS,
-            false => ((peers as u64).div_ceil(FRAMES_PER_S) * 1_000).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS),
+            false => (frames.div_ceil(FRAMES_PER_S) * 1_000).clamp(INTERVAL_MIN_MS, INTERVAL_MAX_MS),
         };
         (self.last_ms.saturating_sub(PHASE_MS) + 1).next_multiple_of(interval_ms) + PHASE_MS
     }

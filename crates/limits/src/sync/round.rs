@@ -87,6 +87,7 @@ impl CounterSync {
         });
 
         self.rounds.had_changes = changes > 0;
+        self.rounds.cold_len = len;
         self.stats.withheld += withheld;
         if len >= len_max {
             self.stats.over_budget += 1;

@@ -269,11 +269,26 @@ fn cold_hits_wake_nobody_and_reach_the_peer_with_a_round() {
     pair.run(5_000, |pair| {
         assert!(pair.nodes[0].1.hit(1 + pair.now_ms % 500, Consistency::Cluster, &limits, pair.now_ms).admitted);
     });
-    pair.run(1_100, |_| {});
+    pair.run(3_100, |_| {});
 
     let stats = pair.nodes.iter().map(|(sync, _)| sync.stats()).map(|it| (it.tracked, it.counters));
     assert_eq!((wakeups.load(Relaxed), Vec::from_iter(stats)), (0, vec![(0, 500), (0, 0)]));
     assert!((1..=500).all(|subject| count_at(&pair, 1, subject, Period::Month) == 10));
+}
+
+#[test]
+fn many_cold_counters_travel_less_often_than_a_few() {
+    let sends_of_each = |subjects: u64| {
+        let mut pair = Pair::new();
+        pair.run(2_000, |_| {});
+        let limits = [Limit { period: Period::Month, limit: 100_000.0 }];
+        pair.run(30_000, |pair| {
+            pair.nodes[0].1.hit(1 + pair.now_ms % subjects, Consistency::Cluster, &limits, pair.now_ms);
+        });
+        pair.nodes[0].0.stats().entries_sent / subjects
+    };
+    assert!((29..=31).contains(&sends_of_each(50)));
+    assert!((10..=12).contains(&sends_of_each(800)));
 }
 
 #[test]

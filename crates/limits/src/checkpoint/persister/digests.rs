@@ -11,8 +11,8 @@ use tidegate_proto::call::messages::BookDigests;
 use crate::checkpoint::{Checkpoint, PartDigests, ProcessId};
 use crate::counter::AnyWindow;
 
-/// Time in ms without a changed total after which a process counts as quiet, and its totals are compared. Longer than a
-/// round of the counter sync plus a save.
+/// Time in ms without a changed total after which a process counts as quiet, and its totals are compared. Longer than
+/// the intervals of the counter sync's rounds and of the saves.
 const QUIET_MS: u64 = 6_000;
 /// Maximum number of digests in each list of a call.
 const SENT_MAX: usize = 10_000;

@@ -38,6 +38,7 @@ use crate::checkpoint::persister::peers::PeerExchange;
 use crate::checkpoint::persister::replica::{CheckpointReplica, processes_of};
 use crate::checkpoint::{Checkpoint, CountingProcess};
 use crate::database_poll::DatabasePoll;
+use crate::pacing::next_save_ms;
 use crate::process::Now;
 use crate::process::SyncIdentity;
 
@@ -47,8 +48,6 @@ pub use crate::checkpoint::persister::{
     PersisterPeer as KeeperPeer, PersisterStatus as KeeperStatus, PersisterTask as KeeperTask,
 };
 
-/// Interval in ms between two saves. If all nodes crash, the hits since the last completed save are lost.
-const SAVE_INTERVAL_MS: u64 = 2_000;
 /// Interval in ms at which a starting node checks whether it has its counts.
 const CHECK_INTERVAL_MS: u64 = 10;
 /// Maximum time in ms for which a node that has counts on its disk waits for those in the database.
@@ -305,7 +304,7 @@ impl CountPersister {
 
     /// Writes the changed counts to the disk now.
     pub fn save(&mut self, now: Now) {
-        self.save_due_ms = (now.mono_ms + 1).next_multiple_of(SAVE_INTERVAL_MS);
+        self.save_due_ms = next_save_ms(now);
         self.replica.save(&self.peers.list, now);
 
         let losses = self.replica.counters.losses();

@@ -35,6 +35,8 @@ const ROUNDS_AFTER_CHANGE: u32 = 6;
 const EAGER_INTERVAL_MS: u64 = 0;
 /// Pause in ms between the offers of a stopping node to a peer that still fetches.
 const HANDOVER_PAUSE_MS: u64 = 100;
+/// Time in ms for which new usage waits for that of the other nodes, so that one write to the database takes it all.
+const WRITE_DELAY_MS: u64 = 400;
 
 /// A request to a peer or to the database. Pass its result, together with `errand`, to `UsagePersister::on_answer`.
 #[derive(Debug)]
@@ -90,6 +92,9 @@ pub(super) struct CallPlanner {
     /// The parts that are being fetched, each with the peer that was asked, or `None` for the database.
     fetching: BTreeMap<PartId, Option<String>>,
     rounds: Rounds,
+    /// Whether this node writes the usage of all nodes to the database, and the time of its next write.
+    is_writer: bool,
+    write_ms: Option<u64>,
     is_stopping: bool,
 }
 
@@ -172,6 +177,7 @@ impl CallPlanner {
             // A piece that is not stored is fetched later.
             let _ = stock.segments.take(piece, false);
         }
+        self.on_received(&offer.pieces, now);
 
         // The offer can arrive before `set_peers` lists its sender. That call then plans to ask for the sender's
         // versions.
@@ -212,7 +218,12 @@ impl CallPlanner {
         let has_deputy =
             self.copies.iter().any(|(id, copy)| id.is_some() && !copy.is_older && !copy.offer.has_failed());
         let Some(database) = self.copies.get_mut(&None) else { return };
-        self.stored.is_write_due |= is_near && !self.stored.is_standby || !has_deputy || self.is_stopping;
+        self.is_writer = is_near && !self.stored.is_standby;
+        if !has_deputy || self.is_stopping {
+            self.stored.is_write_due = true;
+        } else if self.is_writer {
+            self.write_ms.get_or_insert(now.mono_ms + WRITE_DELAY_MS);
+        }
         if is_near
             && stock.has_parts()
             && let Some(from_day) = self.stored.due_survey(database.surveyed_ms, now)
@@ -252,14 +263,20 @@ impl CallPlanner {
         !self.is_stopping || self.copies.iter().all(is_served)
     }
 
-    /// Returns the next time at which a backoff or the timeout of a call ends.
+    /// Returns the next time at which a write is due, or a backoff or the timeout of a call ends.
     pub(super) fn wake_ms(&self, now_ms: u64) -> u64 {
         let lanes = self.connected().flat_map(|copy| [&copy.offer, &copy.survey, &copy.fetch]);
-        lanes.map(|lane| lane.free_ms()).filter(|free_ms| *free_ms > now_ms).min().unwrap_or(u64::MAX)
+        lanes
+            .map(|lane| lane.free_ms())
+            .filter(|free_ms| *free_ms > now_ms)
+            .chain(self.write_ms)
+            .min()
+            .unwrap_or(u64::MAX)
     }
 
     /// Returns the calls that are due.
     pub(super) fn begin(&mut self, stock: &mut Stock, now: Now) -> Vec<UsageCall> {
+        self.stored.is_write_due |= self.write_ms.take_if(|write_ms| *write_ms <= now.mono_ms).is_some();
         let mut copies = std::mem::take(&mut self.copies);
         let mut calls = Vec::new();
         for (peer, copy) in copies.iter_mut().filter(|(_, copy)| !copy.is_older) {
@@ -292,6 +309,7 @@ impl CallPlanner {
             is_stored &= taken.is_ok();
         }
         if matches!(purpose, Purpose::Fetch { .. }) {
+            self.on_received(answer.as_ref().map_or(&[], |answer| &answer.pieces), now);
             self.fetching.retain(|_, asked| *asked != peer);
         }
 
@@ -346,6 +364,12 @@ impl CallPlanner {
                     self.rounds.hurry(1);
                 }
             }
+        }
+    }
+
+    fn on_received(&mut self, pieces: &[UsagePiece], now: Now) {
+        if self.is_writer && !pieces.is_empty() {
+            self.write_ms.get_or_insert(now.mono_ms + WRITE_DELAY_MS);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Keeps the usage of all processes on this node's disk, and exchanges it with the peers and the database.
 //!
-//! The persister is a state machine: the results of calls and the time are inputs, and calls are outputs. Every 2 s it
+//! The persister is a state machine: the results of calls and the time are inputs, and calls are outputs. Every 4 s it
 //! *collects*: it takes the new counts from the meter and turns them into increments. It then pushes the increments to
 //! its peers in an *offer*. To repair missed offers, it lists the versions of another node or the database with a
 //! *survey*, and fetches the newer parts (`calls`). Before a report, a *refresh* surveys all of them.
@@ -24,6 +24,7 @@ use crate::checkpoint::persister::{PeerPresence, PersisterPeer};
 use crate::counter::Counters;
 use crate::database_poll::DatabasePoll;
 use crate::node_name;
+use crate::pacing::next_save_ms;
 use crate::process::Now;
 use crate::usage::copies::UsageCopy;
 use crate::usage::erasures::Erasures;
@@ -49,8 +50,6 @@ use tidegate_counters::usage::{day_of, hour_of};
 #[doc(hidden)]
 pub use crate::usage::persister::UsagePersister as UsageKeeper;
 
-/// Interval in ms at which new usage is taken from the meter and written. A crash loses the usage since the last write.
-const TICK_MS: u64 = 2_000;
 /// Interval in ms at which the oldest expired day is deleted. Only one day is deleted at a time, so that a wrong clock
 /// does not delete all usage at once.
 const EXPIRY_INTERVAL_MS: u64 = 600_000;
@@ -160,7 +159,7 @@ impl UsagePersister {
             self.review(now);
         }
         if self.tick_ms <= now.mono_ms {
-            self.tick_ms = (now.mono_ms + 1).next_multiple_of(TICK_MS);
+            self.tick_ms = next_save_ms(now);
             self.collect(now);
             self.maintain(now);
             self.calls.tick(is_near, &self.stock, now);

@@ -36,7 +36,7 @@ const RECENT_MAX: usize = 2_048;
 const RECENT_LEN_MAX: usize = 8 << 20;
 /// Work budget of one call of `erase_some`, in bytes rewritten. Searching a file is charged `SEARCH_LEN`, and rewriting
 /// it is charged `WRITE_LEN` plus the length of its blocks.
-const ERASURE_STEP_LEN: usize = 1 << 20;
+const ERASURE_STEP_LEN: usize = 2 << 20;
 const SEARCH_LEN: usize = 4 << 10;
 const WRITE_LEN: usize = 16 << 10;
 

@@ -88,12 +88,12 @@ fn version_of(piece: &UsagePiece) -> PartVersion {
 
 #[test]
 fn a_node_on_standby_seldom_writes_but_completes_the_database() {
-    for (is_standby, expected_writes) in [(false, 60..=62), (true, 4..=7)] {
+    for (is_standby, expected_writes) in [(false, 30..=32), (true, 4..=7)] {
         let mut near = NearNode::start(Arc::default(), Arc::default(), Versions::default(), START_S);
         near.node.persister.set_standby(is_standby);
-        for _ in 0..60 {
+        for _ in 0..30 {
             near.node.request(1, "ann");
-            near.pass(2);
+            near.pass(TICK_S);
         }
         near.pass(30);
 
@@ -138,7 +138,7 @@ proptest! {
 
         near.database.is_read_only = false;
         near.pass(DAY_S);
-        near.pass(2);
+        near.pass(TICK_S);
         let today = (near.node.now.cluster_ms / 1_000 / DAY_S) as u32;
         prop_assert!(near.node.files.list().unwrap().iter().all(|id| id.day + 3 >= today));
     }

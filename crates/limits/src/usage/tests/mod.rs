@@ -26,6 +26,8 @@ use tidegate_counters::usage::entry::{DAY_S, HOUR_S, UsageCounts, UsageKey};
 
 /// 2027-01-01.
 const START_S: u64 = 20_819 * DAY_S;
+/// Time in which a persister collects once.
+const TICK_S: u64 = 4;
 const BY_CONSUMER: ReportQuery = ReportQuery {
     by_consumer: true,
     by_credential: false,
@@ -107,7 +109,7 @@ impl LoneNode {
     fn after_one_day() -> (Self, PartId) {
         let mut node = Self::start(Arc::default(), START_S);
         node.request(1, "ann");
-        node.pass(2);
+        node.pass(TICK_S);
         node.pass(2 * DAY_S);
         let id = node.files.list().unwrap()[0];
         (node, id)
@@ -217,11 +219,11 @@ fn a_crash_within_a_write_loses_only_that_write_and_is_named() {
     let mut node = LoneNode::start(Arc::default(), START_S);
     for _ in 0..3 {
         node.request(1, "ann");
-        node.pass(2);
+        node.pass(TICK_S);
     }
     node.files.parts.locked().values_mut().for_each(|file| file.truncate(file.len() - 1));
     let mut node = LoneNode::start(node.files, START_S + 3 * HOUR_S);
-    node.pass(2);
+    node.pass(TICK_S);
     assert_eq!((node.units(0..1), node.period(0..1).standing.missing.len()), ((4, true), 1));
     assert_eq!(node.period(2..3).standing.missing, []);
 }
@@ -231,13 +233,13 @@ fn a_damaged_file_fails_a_report_and_keeps_its_day_open_also_after_its_deletion(
     let (mut node, id) = LoneNode::after_one_day();
     *node.files.parts.locked().get_mut(&id).unwrap().last_mut().unwrap() ^= 1;
     assert!(node.period(0..24).page(&BY_CONSUMER, None, 9).unwrap_err().contains(&id.file_name()));
-    node.pass(2);
+    node.pass(TICK_S);
     assert_eq!(node.units(0..24), (0, false));
 
     let mut node = LoneNode::start(node.files, START_S + 3 * DAY_S);
     assert!(node.persister.damage_problem().unwrap().contains(&id.file_name()));
     node.files.parts.locked().remove(&id);
-    node.pass(2);
+    node.pass(TICK_S);
     assert_eq!(node.units(0..24), (0, false));
 
     let mut node = LoneNode::start(node.files, START_S + 4 * DAY_S);
@@ -267,7 +269,7 @@ fn damage_before_the_last_increment_is_not_taken_for_a_crash() {
     let mut node = LoneNode::start(Arc::default(), START_S);
     let [(id, first), (_, second), (_, third)] = [(); 3].map(|()| {
         node.request(1, "ann");
-        node.pass(2);
+        node.pass(TICK_S);
         node.files.parts.locked().clone().pop_first().unwrap()
     });
 
@@ -278,7 +280,7 @@ fn damage_before_the_last_increment_is_not_taken_for_a_crash() {
         files.replace(id, &bytes).unwrap();
 
         let mut node = LoneNode::start(files, START_S + 2 * DAY_S);
-        node.pass(2);
+        node.pass(TICK_S);
         assert!(!node.period(0..24).standing.is_final, "byte {at}");
         assert_eq!(node.files.parts.locked()[&id], bytes);
     }
@@ -289,7 +291,7 @@ fn damage_at_the_end_of_a_file_is_not_taken_for_a_crash_after_a_regular_stop() {
     let mut node = LoneNode::start(Arc::default(), START_S);
     for _ in 0..2 {
         node.request(1, "ann");
-        node.pass(2);
+        node.pass(TICK_S);
     }
     node.request(1, "ann");
     node.persister.stop(node.now);
@@ -299,7 +301,7 @@ fn damage_at_the_end_of_a_file_is_not_taken_for_a_crash_after_a_regular_stop() {
 
     let mut node = LoneNode::start(node.files, START_S + 2 * DAY_S);
     assert!(node.period(0..24).page(&BY_CONSUMER, None, 9).is_err());
-    node.pass(2);
+    node.pass(TICK_S);
     assert!(node.persister.damage_problem().is_some());
 }
 
@@ -308,11 +310,11 @@ fn no_period_is_final_until_the_files_can_be_listed() {
     let (node, _) = LoneNode::after_one_day();
     *node.files.is_unlistable.locked() = true;
     let mut node = LoneNode::start(node.files, START_S + 3 * DAY_S);
-    node.pass(2);
+    node.pass(TICK_S);
     assert_eq!(node.units(0..24), (0, false));
 
     *node.files.is_unlistable.locked() = false;
-    node.pass(2);
+    node.pass(TICK_S);
     assert_eq!(node.units(0..24), (2, true));
 }
 
@@ -320,15 +322,15 @@ fn no_period_is_final_until_the_files_can_be_listed() {
 fn a_node_whose_files_are_deleted_goes_on_counting() {
     let mut node = LoneNode::start(Arc::default(), START_S);
     node.request(1, "ann");
-    node.pass(2);
+    node.pass(TICK_S);
     node.files.parts.locked().clear();
 
     // The next write finds the loss, and the one after it begins another part.
     node.pass(HOUR_S);
-    node.pass(2);
+    node.pass(TICK_S);
     for _ in 0..5 {
         node.request(1, "ann");
-        node.pass(2);
+        node.pass(TICK_S);
     }
     node.pass(DAY_S);
     assert_eq!(node.units(0..24), (10, false));

@@ -79,7 +79,7 @@ fn a_period_has_the_plan_of_its_last_second_and_a_late_response_counts_in_the_ne
     node.set_limit(10);
     let mut slow = node.request_of_ann(10);
     let mut endless = node.request_of_ann(10);
-    node.pass(2);
+    node.pass(TICK_S);
     node.set_limit(20);
     node.pass(1);
     node.set_limit(30);
@@ -97,16 +97,16 @@ fn a_statement_names_the_earlier_plans_of_its_own_period() {
     let mut node = LoneNode::start(Arc::default(), START_S);
     for limit in [20, 200, 50, 200, 20] {
         node.set_limit(limit);
-        node.pass(2);
+        node.pass(TICK_S);
         node.pass(DAY_S);
     }
     let of_january = (Some("plan20".to_owned()), "plan50 plan200".to_owned());
     assert_eq!(node.plans(START_S), of_january);
 
     node.pass(30 * DAY_S);
-    node.pass(2);
+    node.pass(TICK_S);
     node.set_limit(70);
-    node.pass(2);
+    node.pass(TICK_S);
     assert_eq!(node.plans(START_S), of_january);
     assert_eq!(node.plans(FEBRUARY_S), (Some("plan70".to_owned()), "plan20".to_owned()));
 }
@@ -117,7 +117,7 @@ fn a_customer_who_has_left_keeps_a_statement_that_names_the_plan() {
         let mut node = LoneNode::start(Arc::default(), START_S);
         node.set_limit(10);
         is_used.then(|| node.request_of_ann(10));
-        node.pass(2);
+        node.pass(TICK_S);
         node.set_limit(0);
         node.pass(32 * DAY_S);
         assert_eq!(node.statements(START_S), [if is_used { (10, 2, true) } else { (0, 0, true) }]);
@@ -145,7 +145,7 @@ fn an_erasure_outlasts_a_restart_and_reaches_a_peer_that_was_away() {
     for node in [&mut node, &mut away] {
         node.set_limit(10);
         node.request_of_ann(10);
-        node.pass(2);
+        node.pass(TICK_S);
         assert!(node.has_a_name_on_disk());
     }
     assert!(node.persister.erase(&[ANN], node.now));
@@ -155,7 +155,7 @@ fn an_erasure_outlasts_a_restart_and_reaches_a_peer_that_was_away() {
     away.first_day_with("a", &mut node);
     for node in [&mut node, &mut away] {
         node.persister.set_peers(Vec::new());
-        node.pass(2);
+        node.pass(TICK_S);
         assert!(!node.has_a_name_on_disk());
         assert_eq!(node.statements(START_S), [(10, 4, false)]);
     }
