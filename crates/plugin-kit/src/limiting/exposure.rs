@@ -7,16 +7,19 @@ use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::short_value::text_of;
 
-/// The name of each header that a limit sends begins with one of these.
-const LIMIT_HEADER_PREFIXES: [&str; 6] =
-    ["ratelimit", "retry-after", "x-ai-ratelimit-", "x-concurrency-", "x-ratelimit-", "x-should-retry"];
-
 /// Whether limits send a header of this name, which may be in any letter case.
 #[inline]
 pub fn is_limit_header(name: &[u8]) -> bool {
-    let starts_with =
-        |prefix: &&str| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()));
-    LIMIT_HEADER_PREFIXES.iter().any(starts_with)
+    let starts_with = |prefix: &[u8]| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
+    // `cors` asks about every header of a response. One letter rules out most of them, and selects the prefix.
+    match name {
+        [b'r' | b'R', ..] => starts_with(b"ratelimit") || starts_with(b"retry-after"),
+        [_, b'-', b'a' | b'A', ..] => starts_with(b"x-ai-ratelimit-"),
+        [_, b'-', b'c' | b'C', ..] => starts_with(b"x-concurrency-"),
+        [_, b'-', b'r' | b'R', ..] => starts_with(b"x-ratelimit-"),
+        [_, b'-', b's' | b'S', ..] => starts_with(b"x-should-retry"),
+        _ => false,
+    }
 }
 
 /// Lists headers as readable, if the response allows a page of another origin to read it. Only for headers that a limit
