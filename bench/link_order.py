@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 
 SCRIPT = Path(__file__).parent.parent / "packaging/link/request-path.ld"
 # The functions of an earlier workload come first.
-WORKS = ("plain", "limited", "typical", "quota", "metering", "h2")
+WORKS = ("plain", "limited", "typical", "quota", "metering", "connect", "h2")
 REQUESTS = 200
 # A pattern cannot tell the instances of a generic function apart. With more of them, it would mostly place idle code.
 INSTANCES_MAX = 12

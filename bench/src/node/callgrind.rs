@@ -94,7 +94,7 @@ fn numbers(path: &str, prefix: &Path) -> Option<(usize, u32)> {
 }
 
 fn total(text: &str) -> Option<u64> {
-    text.lines().rev().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok())
+    text.lines().rev().find_map(|line| line.strip_prefix("totals: ")?.split_whitespace().next()?.parse().ok())
 }
 
 #[cfg(test)]
@@ -108,6 +108,8 @@ mod tests {
         assert_eq!(numbers("/tmp/a/counts", prefix), None);
         assert_eq!(numbers("/tmp/a/log", prefix), None);
         assert_eq!(total("summary: 7\nfn=(0)\n16 3\n\ntotals: 1234\n"), Some(1234));
+        // A simulation of caches adds columns.
+        assert_eq!(total("totals: 1234 56 7\n"), Some(1234));
     }
 
     #[test]
