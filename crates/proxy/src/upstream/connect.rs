@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rustls::AlertDescription::{HandshakeFailure, InsufficientSecurity};
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
@@ -123,8 +124,20 @@ async fn secure(
     let stream = TlsConnector::from(config)
         .connect(server_name(secured, key), stream)
         .await
-        .map_err(|error| format!("TLS handshake failed: {error}"))?;
+        .map_err(|error| handshake_failure_reason(&error))?;
     Ok(UpstreamStream::Tls(Box::new(stream)))
+}
+
+/// Adds advice to the alerts with which a server reports that it has no cipher in common with the client. With TLS 1.2,
+/// the first of them also reports a missing client certificate.
+fn handshake_failure_reason(error: &io::Error) -> String {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::AlertReceived(HandshakeFailure | InsufficientSecurity)) => format!(
+            "TLS handshake failed: {error}; check that the target offers TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or \
+             ChaCha20, and whether it needs a client certificate"
+        ),
+        _ => format!("TLS handshake failed: {error}"),
+    }
 }
 
 /// Returns the server name for the handshake. Without a name, uses the IP address: rustls then sends no SNI and
@@ -136,6 +149,16 @@ fn server_name(secured: &TlsParameters, key: &ConnectionKey) -> ServerName<'stat
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_alert_that_can_mean_no_common_cipher_names_the_ciphers() {
+        let has_advice = |alert| {
+            let error = io::Error::new(ErrorKind::InvalidData, rustls::Error::AlertReceived(alert));
+            handshake_failure_reason(&error).contains("ECDHE")
+        };
+        assert!(has_advice(HandshakeFailure));
+        assert!(!has_advice(rustls::AlertDescription::UnknownCA));
+    }
 
     #[test]
     fn only_a_refusal_by_a_machine_names_the_address_to_listen_on() {
