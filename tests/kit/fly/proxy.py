@@ -33,6 +33,9 @@ def frontend(folder: Path, port: dict[str, Any], backend: str) -> list[str]:
         f"bind {PUBLIC_ADDRESS}:{port['port']}" + (f" ssl crt {folder}/both.pem" if is_tls else ""),
         "http-request redirect scheme https code 301" if port.get("force_https") else "",
         "http-request set-header Fly-Client-IP %[src]",
+        "http-request set-header Fly-Request-Id %[uuid]",
+        "http-request set-header Fly-Traceparent 00-%[uuid,regsub(-,,g)]-%[rand,hex,lower]-00",
+        "http-request set-header Fly-Tracestate fly=%[rand]",
         f"http-request add-header X-Forwarded-For %[src],{PUBLIC_ADDRESS}",
         f"default_backend {backend}",
     ]

@@ -349,6 +349,21 @@ async fn the_cache_serves_only_equal_requests_until_its_time_ends() {
 }
 
 #[tokio::test]
+async fn the_key_leaves_out_the_traces_of_proxies_but_nothing_that_can_identify_a_client() {
+    let traces = ["fly-traceparent", "fly-tracestate", "sentry-trace", "x-amz-cf-id", "x-azure-ref"];
+    let identifying = ["baggage", "fly-client-ip", "fly-src", "x-azure-fdid"];
+    for name in traces.into_iter().chain(identifying) {
+        let fixture = Fixture::new(json!({"cache_ttl": 60}), []);
+        assert!(fixture.asks(&[(name, "1")], |_| {}).await);
+        assert_eq!(fixture.asks(&[(name, "2")], |_| {}).await, identifying.contains(&name), "{name}");
+
+        let listing = Fixture::new(json!({"cache_ttl": 60, "request_headers": [name]}), []);
+        assert!(listing.asks(&[(name, "1")], |_| {}).await);
+        assert!(listing.asks(&[(name, "2")], |_| {}).await, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_partial_key_never_leaves_out_credentials_or_spreads_a_public_path() {
     let config =
         json!({"cache_ttl": 60, "cache_key": ["host"], "request_headers": ["Cookie"], "user_header": "X-User"});

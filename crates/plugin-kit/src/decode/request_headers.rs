@@ -13,18 +13,25 @@ use tidegate_core::plugin::Exchange;
 use crate::decode::header_config::is_changeable;
 use crate::identity::{lines_of_plugins, remove_received};
 
-/// The request headers with the id, the time or the trace of a request.
+/// The request headers with the id, the time or the trace of a request. Cache keys leave them out.
+///
+/// Not `baggage` or `x-azure-fdid`: the first can name a user or a tenant, and servers admit requests by the second.
 const PER_REQUEST: &[&str] = &[
     "b3",
     "cf-ray",
     "fly-request-id",
+    "fly-traceparent",
+    "fly-tracestate",
     "kong-request-id",
     "postman-token",
+    "sentry-trace",
     "traceparent",
     "tracestate",
     "uber-trace-id",
+    "x-amz-cf-id",
     "x-amz-date",
     "x-amzn-trace-id",
+    "x-azure-ref",
     "x-cloud-trace-context",
     "x-correlation-id",
     "x-kong-request-id",
