@@ -1,4 +1,4 @@
-//! Makes hyper write header names in a given spelling.
+//! Makes hyper write header names in a given spelling, and finds the spelling of those that it has read.
 
 use std::future::ready;
 use std::io;
@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use http::header::TRANSFER_ENCODING;
-use http::{Extensions, Request, Response};
+use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body_util::Empty;
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
@@ -53,4 +53,30 @@ pub(super) fn extensions_for(names: &[SpelledName]) -> Extensions {
     // Reading from memory never waits.
     let _ = server.serve_connection(stream, keep_extensions).now_or_never();
     parsed.into_inner().unwrap_or_default()
+}
+
+/// Returns the names of a response's `headers` in the spelling that hyper has recorded in the response's `extensions`.
+/// Leaves out the headers that frame the body.
+///
+/// Only hyper's encoder can read that record. So this function lets hyper write a response with the names to memory.
+pub(super) fn names_in(headers: &HeaderMap, extensions: Extensions) -> Vec<SpelledName> {
+    let names = headers.keys().filter(|name| ![CONTENT_LENGTH, TRANSFER_ENCODING].contains(name));
+    let mut response = Response::new(Empty::<Bytes>::new());
+    *response.headers_mut() = names.map(|name| (name.clone(), HeaderValue::from_static("0"))).collect();
+    *response.extensions_mut() = extensions;
+
+    let mut head = Vec::<u8>::new();
+    let respond = service_fn(|_: Request<Incoming>| ready(Ok::<_, io::Error>(response.clone())));
+    let stream = TokioIo::new(tokio::io::join(&b"GET / HTTP/1.1\r\n\r\n"[..], &mut head));
+    let mut server = Builder::new();
+    server.half_close(true).header_read_timeout(None);
+    // Writing to memory never waits.
+    let _ = server.serve_connection(stream, respond).now_or_never();
+
+    let name_of = |line: &[u8]| {
+        let typed = line.split(|byte| *byte == b':').next()?;
+        let name = HeaderName::from_bytes(typed).ok()?;
+        response.headers().contains_key(&name).then(|| SpelledName::new(name, typed))
+    };
+    head.split(|byte| *byte == b'\n').skip(1).filter_map(name_of).collect()
 }

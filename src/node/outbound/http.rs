@@ -9,7 +9,7 @@ use http::header::{CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{Extensions, HeaderValue, Method, Request, Response};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError, RemoteServer, Security};
 use tokio::time::timeout;
@@ -24,38 +24,38 @@ type OutboundRequest = Request<Full<Bytes>>;
 
 /// The result of sending a request on one connection.
 enum Attempt {
-    Replied(HttpReply),
+    Replied(HttpReply, Extensions),
     /// The connection was closed before anything was sent, so the request can be sent on another one.
     Unsent(Box<OutboundRequest>),
 }
 
-/// Sends a request on a pooled connection, or on a new one, and returns the reply. `header_case`: the result of
-/// `header_case::extensions_for`.
+/// Sends a request on a pooled connection, or on a new one, and returns the reply with the extensions for
+/// `header_case::names_in`. `header_case`: the result of `header_case::extensions_for`.
 pub(super) async fn call(
     connector: &OutboundConnector,
     idle: &IdlePool<PooledHttp>,
     call: HttpCall,
     header_case: Extensions,
-) -> Result<HttpReply, OutboundError> {
+) -> Result<(HttpReply, Extensions), OutboundError> {
     let mut request = request(&call)?;
     *request.extensions_mut() = header_case;
     let (server, time_left) = ResolvedServer::of(&call.remote, call.connect_timeout).await?;
     if let Some(kept) = idle.take(&server).filter(|(sender, _)| sender.is_ready()) {
         match with_timeout(&call, exchange(&call, idle, kept, request)).await? {
-            Attempt::Replied(reply) => return Ok(reply),
+            Attempt::Replied(reply, extensions) => return Ok((reply, extensions)),
             Attempt::Unsent(unsent) => request = *unsent,
         }
     }
     let (stream, address) = connector.open(&server, None, time_left).await?;
     let on_new_connection = async {
-        let handshaken = handshake(TokioIo::new(stream)).await;
+        let handshaken = Builder::new().preserve_header_case(true).handshake(TokioIo::new(stream)).await;
         let (sender, connection) = handshaken.map_err(|error| broken(&call.remote, &error))?;
         // The task's errors are also returned by the request.
         tokio::spawn(connection);
         exchange(&call, idle, (sender, address), request).await
     };
     match with_timeout(&call, on_new_connection).await? {
-        Attempt::Replied(reply) => Ok(reply),
+        Attempt::Replied(reply, extensions) => Ok((reply, extensions)),
         Attempt::Unsent(_) => {
             Err(OutboundError::broken(&call.remote, &"the server closed the connection before the request was sent"))
         }
@@ -77,18 +77,19 @@ async fn exchange(
     (mut sender, address): (PooledHttp, SocketAddr),
     request: OutboundRequest,
 ) -> Result<Attempt, OutboundError> {
-    let response = match sender.try_send_request(request).await {
+    let mut response = match sender.try_send_request(request).await {
         Ok(response) => response,
         Err(mut error) => match error.take_message() {
             Some(unsent) => return Ok(Attempt::Unsent(Box::new(unsent))),
             None => return Err(broken(&call.remote, error.error())),
         },
     };
+    let extensions = std::mem::take(response.extensions_mut());
     let reply = read(call, response).await?;
     if !sender.is_closed() {
         idle.keep(call.remote.clone(), (sender, address), call.keepalive);
     }
-    Ok(Attempt::Replied(reply))
+    Ok(Attempt::Replied(reply, extensions))
 }
 
 /// Reads the body of a response, up to the maximum size of the call.

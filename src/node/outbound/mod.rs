@@ -112,6 +112,12 @@ impl NodeOutbound {
         }
     }
 
+    /// Returns the server against whose limits an HTTP call counts.
+    fn server_of(&self, call: &HttpCall) -> CalledServer {
+        let function = if self.calls_functions { function_in(&call.target) } else { None };
+        CalledServer::new((&call.remote.host, call.remote.port, function))
+    }
+
     /// Runs `call` on the main runtime once the number of running calls is below the limit. Dropping the future
     /// aborts the call.
     fn run<T: Send + 'static, F>(
@@ -150,10 +156,25 @@ impl Shared {
 
 impl Outbound for NodeOutbound {
     fn http(&self, call: HttpCall) -> BoxFuture<'static, Result<HttpReply, OutboundError>> {
-        let function = if self.calls_functions { function_in(&call.target) } else { None };
-        let server = CalledServer::new((&call.remote.host, call.remote.port, function));
         let header_case = self.header_case.as_ref().clone();
-        self.run(server, |shared| async move { http::call(&shared.connector, &shared.http, call, header_case).await })
+        self.run(self.server_of(&call), |shared| async move {
+            let (reply, _) = http::call(&shared.connector, &shared.http, call, header_case).await?;
+            Ok(reply)
+        })
+    }
+
+    fn http_spelled(
+        &self,
+        call: HttpCall,
+        names: &[SpelledName],
+    ) -> BoxFuture<'static, Result<(HttpReply, Vec<SpelledName>), OutboundError>> {
+        let header_case = header_case::extensions_for(names);
+        self.run(self.server_of(&call), |shared| async move {
+            let (reply, extensions) = http::call(&shared.connector, &shared.http, call, header_case).await?;
+            let names =
+                if reply.status.is_success() { Vec::new() } else { header_case::names_in(&reply.headers, extensions) };
+            Ok((reply, names))
+        })
     }
 
     fn with_spelling(&self, names: &[SpelledName]) -> Option<Arc<dyn Outbound>> {

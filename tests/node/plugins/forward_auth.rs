@@ -1,5 +1,7 @@
 //! `forward-auth` in a running node: many users behind one limit, other protocols, and a server that fails.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
@@ -32,7 +34,7 @@ fn login_server() -> (Backend, Arc<AtomicUsize>) {
     let counted = Arc::clone(&count);
     let backend = server(move |head| {
         counted.fetch_add(1, SeqCst);
-        match (value(head, "x-login"), value(head, "X-Forwarded-Uri").unwrap()) {
+        match (value(head, "X-Login").or(value(head, "x-login")), value(head, "X-Forwarded-Uri").unwrap()) {
             (Some("stale"), _) => (200, "X-User: stale\r\nSet-Cookie: fresh=1\r\n".to_owned(), String::new()),
             (Some(user), _) => (200, format!("X-User: {user}\r\n"), String::new()),
             (None, uri) => (401, format!("X-Judged: {uri}\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\n"), "no".to_owned()),
@@ -112,6 +114,36 @@ fn clients_of_all_protocols_get_the_decision_about_the_routed_request() {
     assert_eq!((call.status, call.header("grpc-status")), (200, Some("16")));
     let odd_host = [("Host", "a.test#"), ("X-Login", "ann")];
     assert_eq!(Client::new(node.proxy, false).call("GET", "/app", &odd_host, "").status, 400);
+}
+
+#[test]
+fn the_server_and_the_client_get_header_names_as_the_other_has_spelled_them() {
+    let node = Node::started([("database", "embedded")]);
+    let service = Backend::responding_ok();
+    let headers = "X-XSS-Protection: 0\r\nx-lower: 1\r\nserver: login\r\n";
+    let login = server(|request| (401, headers.to_owned(), request.to_owned()));
+    let listing = json!({"url": login.url(), "request_headers": ["X-Api-KEY"]});
+    add_route(&node, "all", &service.url(), &[("forward-auth", json!({"url": login.url()}))]);
+    add_route(&node, "listed", &service.url(), &[("forward-auth", listing)]);
+
+    let sent = ["X-API-Key: 1", "X-API-Key: 2", "SOAPAction: a", "accept: b"];
+    for (path, expected) in [("/all", &sent[..]), ("/listed", &["X-Api-KEY: 1", "X-Api-KEY: 2"][..])] {
+        let mut client = TcpStream::connect(node.proxy).unwrap();
+        let lines = sent.join("\r\n");
+        let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nx-real-ip: c\r\n{lines}\r\n\r\n");
+        client.write_all(request.as_bytes()).unwrap();
+        let mut text = String::new();
+        client.read_to_string(&mut text).unwrap();
+
+        let (head, at_server) = text.split_once("\r\n\r\n").unwrap();
+        for line in expected.iter().chain(&["X-Real-IP: 127.0.0.1"]) {
+            assert!(at_server.lines().any(|received| received == *line), "{line} in {at_server}");
+        }
+        assert_eq!(
+            ["X-XSS-Protection", "x-lower", "server"].map(|name| value(head, name)),
+            [Some("0"), Some("1"), None]
+        );
+    }
 }
 
 #[test]

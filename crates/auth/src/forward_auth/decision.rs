@@ -18,11 +18,9 @@ use crate::forward_auth::config::Config;
 
 pub(super) enum Decision {
     /// `cookies` are the values of `Set-Cookie`, which the client gets with the response of the service.
-    Admitted {
-        approval: Approval,
-        cookies: Vec<HeaderValue>,
-    },
-    Refused(PluginResponse),
+    Admitted { approval: Approval, cookies: Vec<HeaderValue> },
+    /// `names` are the names of the response's headers in the server's spelling.
+    Refused { response: PluginResponse, names: Vec<SpelledName> },
 }
 
 /// What the server has stated about a request that it admits.
@@ -60,15 +58,16 @@ impl ResponseRules {
         Ok(Self { copied, user_header, user_namespace })
     }
 
-    /// Returns the decision in the reply to `call`, or the reason why it has none.
-    pub(super) fn read(&self, call: &HttpCall, reply: HttpReply) -> Result<Decision, String> {
+    /// Returns the decision in the reply to `call`, or the reason why it has none. `names` are those of the reply's
+    /// headers.
+    pub(super) fn read(&self, call: &HttpCall, reply: HttpReply, names: Vec<SpelledName>) -> Result<Decision, String> {
         match reply.status.as_u16() {
             200..=299 => {
                 let approval = self.approval(&reply.headers).map_err(|fault| format!("{} {fault}", call.remote))?;
                 let cookies = reply.headers.get_all(SET_COOKIE).iter().cloned().collect();
                 Ok(Decision::Admitted { approval, cookies })
             }
-            300..=499 => Ok(Decision::Refused(refusal(call, reply))),
+            300..=499 => Ok(refusal(call, reply, names)),
             status => Err(format!("{} responded with status {status}", call.remote)),
         }
     }
@@ -101,20 +100,22 @@ impl ResponseRules {
 }
 
 /// Returns the server's response in the form for the client.
-fn refusal(call: &HttpCall, reply: HttpReply) -> PluginResponse {
+fn refusal(call: &HttpCall, reply: HttpReply, mut names: Vec<SpelledName>) -> Decision {
     let HttpReply { status, mut headers, body } = reply;
     remove_connection_headers(&mut headers);
     headers.remove(SERVER);
     let passed = headers.iter().filter(|(name, value)| !instructs_proxies(name, value));
-    let headers = passed.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let headers: Vec<_> = passed.map(|(name, value)| (name.clone(), value.clone())).collect();
+    names.retain(|name| headers.iter().any(|(passed, _)| name == passed));
 
     // Operators see the message in the body of an `Exit` as the cause of the refusal. It must not show them a token.
     let repeats_request = message_in(&body).is_some_and(|message| shown_text(message.as_bytes(), call) != message);
-    if repeats_request {
+    let response = if repeats_request {
         PluginResponse::Stream { status, headers, body: stream::iter([Ok(body)]).boxed_local() }
     } else {
         PluginResponse::Exit { status, headers, body }
-    }
+    };
+    Decision::Refused { response, names }
 }
 
 /// Whether a header would make nginx or Fly.io's proxy send the refused request elsewhere, past the gateway.

@@ -10,7 +10,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, GroupList};
 use tidegate_core::plugin::tools::http_url::HttpUrl;
-use tidegate_core::plugin::tools::outbound::{HttpCall, spelling_names};
+use tidegate_core::plugin::tools::outbound::HttpCall;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
 use tidegate_plugin_kit::decode::header_config::spelled_header;
 use tidegate_plugin_kit::identity::{accept_token, identity_headers};
@@ -21,7 +21,7 @@ use crate::forward_auth::aliases::remove_aliases;
 use crate::forward_auth::cache::ApprovalCache;
 use crate::forward_auth::config::Config;
 use crate::forward_auth::decision::{Approval, Decision, ResponseRules};
-use crate::forward_auth::request::{DescribedRequest, stated_names};
+use crate::forward_auth::request::{DescribedRequest, spelled_names, stated_names};
 use crate::forward_auth::server::AuthServer;
 
 /// The headers that some frameworks take for the path. The service would serve another path than the server has judged.
@@ -34,6 +34,8 @@ struct ForwardAuth(Arc<Options>);
 struct Options {
     server: AuthServer,
     request_headers: Vec<HeaderName>,
+    /// The names whose spelling the gateway or `request_headers` decides.
+    own_names: Vec<SpelledName>,
     rules: ResponseRules,
     cache: Option<ApprovalCache>,
 }
@@ -46,11 +48,10 @@ pub(super) fn build(build: BuildContext<'_>) -> BuildResult {
     let url = HttpUrl::parse(&config.url, config.ssl_verify)?;
     let listed: Vec<SpelledName> =
         config.request_headers.iter().map(|name| spelled_header(name)).collect::<Result<_, _>>()?;
-    let names: Vec<SpelledName> = stated_names().chain(listed.iter().cloned()).collect();
-    let outbound = spelling_names(&build.tools.outbound, &names);
     Ok(Box::new(ForwardAuth(Arc::new(Options {
-        server: AuthServer::new(outbound, &url, Duration::from_millis(config.timeout)),
+        server: AuthServer::new(Arc::clone(&build.tools.outbound), &url, Duration::from_millis(config.timeout)),
         request_headers: listed.iter().map(|name| name.header().clone()).collect(),
+        own_names: stated_names().chain(listed).collect(),
         rules: ResponseRules::new(&config, &url)?,
         cache: ApprovalCache::new(&config),
     }))))
@@ -81,7 +82,8 @@ impl Plugin for ForwardAuth {
         }
 
         let Some(headers) = request.into_headers() else { return malformed() };
-        let decision = Arc::clone(&self.0).ask(self.0.server.call_with(headers));
+        let names = spelled_names(exchange, &headers, &self.0.own_names);
+        let decision = Arc::clone(&self.0).ask(self.0.server.call_with(headers), names);
         let options = Arc::clone(&self.0);
         wait_then(decision, move |exchange, decision| match decision {
             Ok(Decision::Admitted { approval, cookies }) => {
@@ -93,7 +95,12 @@ impl Plugin for ForwardAuth {
                 }
                 options.admit(exchange, &approval, headers_digest)
             }
-            Ok(Decision::Refused(response)) => Step::Respond(response),
+            Ok(Decision::Refused { response, names }) => {
+                for name in &names {
+                    exchange.extensions.spelling.add(name);
+                }
+                Step::Respond(response)
+            }
             Err(reason) => Step::Fail(format!("authorization server: {reason}").into()),
         })
     }
@@ -108,9 +115,9 @@ impl Plugin for ForwardAuth {
 }
 
 impl Options {
-    async fn ask(self: Arc<Self>, call: HttpCall) -> Result<Decision, String> {
-        let reply = self.server.send(&call).await.map_err(|error| error.to_string())?;
-        self.rules.read(&call, reply)
+    async fn ask(self: Arc<Self>, call: HttpCall, names: Vec<SpelledName>) -> Result<Decision, String> {
+        let (reply, reply_names) = self.server.send(&call, &names).await.map_err(|error| error.to_string())?;
+        self.rules.read(&call, reply, reply_names)
     }
 
     /// Sets the user of the exchange, and the headers for the service.

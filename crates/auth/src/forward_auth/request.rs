@@ -1,7 +1,7 @@
 //! The description of a client's request that the server receives.
 
 use http::header::HOST;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, Version};
 use tidegate_core::http1::fields::{HopByHop, RequestFields};
 use tidegate_core::http1::header_name::bloom_bit;
 use tidegate_core::http1::spelled_name::SpelledName;
@@ -9,7 +9,7 @@ use tidegate_core::plugin::Exchange;
 use tidegate_entity::syntax::path;
 use tidegate_plugin_kit::decode::header_config::is_changeable;
 use tidegate_plugin_kit::decode::request_headers::is_per_request;
-use tidegate_plugin_kit::identity::is_alias;
+use tidegate_plugin_kit::identity::{identity_headers, is_alias};
 
 use crate::digest::digest;
 use crate::forward_auth::aliases::begins_with_alias;
@@ -50,6 +50,20 @@ pub(super) fn stated_names() -> impl Iterator<Item = SpelledName> {
         "X-Real-IP",
     ];
     STATED.into_iter().zip(spellings).map(|(name, typed)| SpelledName::new(HeaderName::from_static(name), typed))
+}
+
+/// Returns the spelling of the lines of `sent`: that in `own`, or else that of the client or of the plugin that has set
+/// the line.
+pub(super) fn spelled_names(exchange: &Exchange<'_>, sent: &HeaderMap, own: &[SpelledName]) -> Vec<SpelledName> {
+    // HTTP/2 has no spelling. An identity header is that of a plugin, even if the client has sent one too.
+    let lines = exchange.request.fields().lines().filter(|_| exchange.request.version != Version::HTTP_2);
+    let received = lines.filter_map(|line| Some(SpelledName::new(HeaderName::from_bytes(line.name).ok()?, line.name)));
+    let received = received.filter(|name| identity_headers().all(|identity| name != identity));
+    let of_plugins = exchange.request_edits.headers.spelled_lines().map(|(name, _)| name.clone());
+
+    let names = received.chain(of_plugins).filter(|name| sent.contains_key(name.header()));
+    let names = names.map(|name| own.iter().find(|own| own.header() == name.header()).cloned().unwrap_or(name));
+    names.chain(own.iter().cloned()).collect()
 }
 
 /// Everything that the server receives about one request.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderMap;
+use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError};
 
@@ -26,13 +27,18 @@ impl AuthServer {
         HttpCall { headers, ..self.template.clone() }
     }
 
-    /// Makes a call within one time limit, which includes its wait behind other calls.
+    /// Makes a call within one time limit, which includes its wait behind other calls. `Outbound::http_spelled`
+    /// describes the names.
     ///
     /// A server may close an idle connection just as a call uses it, so a call whose connection breaks is made once more.
-    pub(super) async fn send(&self, call: &HttpCall) -> Result<HttpReply, OutboundError> {
+    pub(super) async fn send(
+        &self,
+        call: &HttpCall,
+        names: &[SpelledName],
+    ) -> Result<(HttpReply, Vec<SpelledName>), OutboundError> {
         let tries = async {
-            match self.outbound.http(call.clone()).await {
-                Err(OutboundError::Broken { .. }) => self.outbound.http(call.clone()).await,
+            match self.outbound.http_spelled(call.clone(), names).await {
+                Err(OutboundError::Broken { .. }) => self.outbound.http_spelled(call.clone(), names).await,
                 result => result,
             }
         };

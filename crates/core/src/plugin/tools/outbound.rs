@@ -31,6 +31,21 @@ pub trait Outbound: Send + Sync {
         None
     }
 
+    /// As `http`, for a call that forwards the headers of a client, and whose refusal the client receives. `names` has
+    /// the spelling of each header line of the call, and replaces that of `with_spelling`.
+    ///
+    /// Unless the status is 2xx, the result also has the header names of the reply as the server has spelled them. An
+    /// executor that cannot spell names returns none.
+    fn http_spelled(
+        &self,
+        call: HttpCall,
+        names: &[SpelledName],
+    ) -> BoxFuture<'static, Result<(HttpReply, Vec<SpelledName>), OutboundError>> {
+        let _ = names;
+        let reply = self.http(call);
+        Box::pin(async move { Ok((reply.await?, Vec::new())) })
+    }
+
     /// Writes `data` to a new connection or to one kept alive from an earlier call. Nothing is read. `Ok` means that
     /// the kernel has accepted all bytes.
     fn tcp(&self, send: TcpSend) -> BoxFuture<'static, Result<(), OutboundError>>;
