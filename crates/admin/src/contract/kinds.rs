@@ -45,9 +45,9 @@ pub(crate) const TARGET_HEALTHY: PathOperations =
 pub(crate) const TARGET_UNHEALTHY: PathOperations =
     &[set_health("set_target_unhealthy", "Marks a target as unhealthy on all nodes.")];
 pub(crate) const ADDRESS_HEALTHY: PathOperations =
-    &[set_health("set_address_healthy", "Marks one `IP:PORT` of a target as healthy on all nodes.")];
+    &[set_health("set_address_healthy", "Marks one `IP:PORT` or `NAME:PORT` of a target as healthy on all nodes.")];
 pub(crate) const ADDRESS_UNHEALTHY: PathOperations =
-    &[set_health("set_address_unhealthy", "Marks one `IP:PORT` of a target as unhealthy on all nodes.")];
+    &[set_health("set_address_unhealthy", "Marks one `IP:PORT` or `NAME:PORT` of a target as unhealthy on all nodes.")];
 
 pub(crate) const GROUP: PathOperations = &[
     ApiOperation::kong(

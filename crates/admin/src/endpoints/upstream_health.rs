@@ -79,7 +79,7 @@ pub(crate) fn show(entities: &EntityApi<'_>, upstream: &str, node_id: Uuid, requ
 
 /// `PUT /upstreams/{upstream}/targets/{target}/healthy` or `…/unhealthy`: sets the health of a target on all nodes of
 /// the cluster. With an address before the last segment, as in `…/{target}/{address}/healthy`, only that address
-/// changes.
+/// changes; see `HealthView::select`.
 pub(crate) fn set(
     entities: &EntityApi<'_>,
     cluster: &dyn Cluster,
@@ -101,15 +101,17 @@ pub(crate) fn set(
         let name = doc.get("name").and_then(Value::as_str).unwrap_or_default();
         return Ok(reply::bad_request(&format!("no healthchecker found for {name}")));
     };
-    let address = match address.map(|text| text.parse::<SocketAddr>()) {
-        None => None,
-        Some(Ok(address)) if view.addresses(target).any(|listed| listed.socket == address) => Some(address),
-        Some(_) => return Ok(reply::not_found()),
-    };
-    let now_ms = unix_ms();
-    let change = ManualHealth { target, address, is_healthy, at_ms: group.pool.next_change_ms(target, now_ms) };
-    entities.live.set_health(upstream.id(), change);
-    cluster.send_health_change(upstream.id(), change);
+    let addresses = address.map_or_else(|| vec![None], |text| view.select(target, text));
+    if addresses.is_empty() {
+        return Ok(reply::not_found());
+    }
+
+    let at_ms = group.pool.next_change_ms(target, unix_ms());
+    for address in addresses {
+        let change = ManualHealth { target, address, is_healthy, at_ms };
+        entities.live.set_health(upstream.id(), change);
+        cluster.send_health_change(upstream.id(), change);
+    }
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
@@ -135,6 +137,25 @@ impl HealthView {
     fn addresses(&self, target: Uuid) -> impl Iterator<Item = &PoolAddress> {
         let position = self.pool.targets.iter().position(|listed| listed.id == target);
         self.pool.addresses.iter().filter(move |address| Some(address.target as usize) == position)
+    }
+
+    /// Returns the addresses of a target that `IP:PORT` or `NAME:PORT` stands for, as values of `ManualHealth::address`.
+    /// The name is the target's own, or that in one of its SRV records.
+    fn select(&self, target: Uuid, text: &str) -> Vec<Option<SocketAddr>> {
+        if let Ok(socket) = text.parse::<SocketAddr>() {
+            let is_listed = self.addresses(target).any(|address| address.socket == socket);
+            return if is_listed { vec![Some(socket)] } else { Vec::new() };
+        }
+        let Some((host, Ok(port))) = text.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) else {
+            return Vec::new();
+        };
+
+        let is_host = |name: &str| name.trim_end_matches('.').eq_ignore_ascii_case(host.trim_end_matches('.'));
+        if self.pool.targets.iter().any(|listed| listed.id == target && is_host(&listed.host) && listed.port == port) {
+            return vec![None];
+        }
+        let named = self.addresses(target).filter(|address| address.srv_name.as_deref().is_some_and(is_host));
+        named.filter(|address| address.socket.port() == port).map(|address| Some(address.socket)).collect()
     }
 
     /// Returns the JSON fields `health` and `data` of a target.

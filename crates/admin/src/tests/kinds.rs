@@ -158,6 +158,37 @@ async fn health_of_targets_has_kongs_format() {
 }
 
 #[tokio::test]
+async fn addresses_are_marked_by_the_name_of_their_target_or_of_their_srv_record() {
+    let node = AdminTestNode::new();
+    let passive = json!({ "passive": { "unhealthy": { "http_failures": 1 } } });
+    let id = node.create("/upstreams", json!({ "name": "u", "healthchecks": passive })).await;
+    node.create("/upstreams/u/targets", json!({ "target": "app.test:80" })).await;
+    node.publish();
+    let snapshot = node.handles.live.load().unwrap();
+    let pool = &snapshot.upstreams.get(id.parse().unwrap()).unwrap().pool;
+    let addresses = [(1, "a.test"), (2, "a.test"), (3, "b.test")].map(|(last, name)| HostAddress {
+        port: Some(90),
+        srv_name: Some(name.into()),
+        ..HostAddress::from(IpAddr::from([127, 0, 0, last]))
+    });
+    pool.set_addresses(vec![("app.test".into(), Ok(addresses.to_vec().into()))], Instant::now());
+
+    for (change, status, available) in [
+        ("a.test:80/unhealthy", 404, 3),
+        ("c.test:90/unhealthy", 404, 3),
+        ("app.test/unhealthy", 404, 3),
+        ("A.test:90/unhealthy", 204, 1),
+        ("app.test:80/unhealthy", 204, 0),
+        ("b.test:90/healthy", 204, 1),
+    ] {
+        let reply = node.call(&format!("PUT /upstreams/u/targets/app.test:80/{change}"), Value::Null).await;
+        assert_eq!(reply.status, status, "{change}");
+        let expected = json!({ "data": [{ "data": { "weight": { "available": available * 100 } } }] });
+        node.call("GET /upstreams/u/health", Value::Null).await.check(200, expected);
+    }
+}
+
+#[tokio::test]
 async fn health_of_an_address_shows_the_state_of_the_features_that_its_upstream_uses() {
     let node = AdminTestNode::new();
     let own_state = |tag: &str| match tag {
