@@ -43,3 +43,7 @@ pub(super) fn check_syntax(_: &str, _: &str) -> Result<(), String> {
 pub(super) fn check_functions(_: &str) -> Result<(), String> {
     Err(REFUSAL.to_owned())
 }
+
+pub(super) fn foreign_functions(_: &str) -> Vec<String> {
+    Vec::new()
+}

@@ -27,6 +27,7 @@ mod pdk;
 mod phase;
 pub mod post_function;
 pub mod pre_function;
+pub mod review;
 #[cfg(feature = "lua")]
 mod sandbox;
 #[cfg(feature = "lua")]
@@ -139,7 +140,7 @@ pub fn check_syntax(code: &str, name: &str) -> Result<(), String> {
 }
 
 /// Returns an error if the code uses a function, a module or a regular expression that this node lacks. Code can hide
-/// such uses, which then fail when they run.
+/// such uses, which then fail when they run. A function that Kong lacks too is left to `review::LuaCallReview`.
 pub fn check_functions(code: &str) -> Result<(), String> {
     sandbox::check_functions(code)
 }

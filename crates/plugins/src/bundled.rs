@@ -25,6 +25,7 @@ use tidegate_entity::kind::plugin_facts::PluginFacts;
 use tidegate_entity::kinds::plugin::PluginInstance;
 use tidegate_entity::kinds::streams::has_stream_protocol;
 use tidegate_entity::{Doc, Entity, Kind, Reference};
+use tidegate_lua::review::LuaCallReview;
 use tidegate_lua::{post_function, pre_function};
 use tidegate_openapi::plugins::{oas_validation, request_validator};
 
@@ -200,6 +201,7 @@ pub fn declarations() -> Plugins {
             fields: &["allow_patterns", "deny_patterns"],
         }))
         .with_review(Arc::new(JwtReview))
+        .with_review(Arc::new(LuaCallReview))
         .with_review(Arc::new(ModelReview))
         .with_review(Arc::new(OpenidReview))
         .with_review(Arc::new(session::secret::SessionReview))

@@ -208,3 +208,20 @@ fn a_consumer_that_is_no_entity_lasts_until_the_log(gateway: &Gateway) {
     assert_eq!(statuses, [200, 200, 429, 403]);
     gateway.node.wait_for_log("/users?user=bob tenant=none consumer=bob");
 }
+
+#[test]
+fn a_call_of_a_function_that_kong_lacks_too_gets_a_warning_and_fails_when_it_runs() {
+    let node = Node::started([("database", "embedded")]);
+    let call = "kong.json.decode('1')";
+    for (name, code, status) in [
+        ("guarded", format!("pcall(function() {call} end) kong.response.exit(204)"), 204),
+        ("bare", format!("{call} kong.response.exit(204)"), 500),
+    ] {
+        node.admin_ok("POST", "/routes", &json!({"name": name, "paths": [format!("/{name}")]}));
+        let plugin = json!({"name": "pre-function", "config": {"access": [code]}});
+        let written = node.admin("POST", &format!("/routes/{name}/plugins"), &plugin).unwrap();
+        let warning = written.header("warning").unwrap_or_default();
+        assert!(warning.contains("kong.json.decode does not exist, in Kong either"), "{}", written.text());
+        assert_eq!(node.status_of(&format!("/{name}")), status);
+    }
+}

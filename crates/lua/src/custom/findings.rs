@@ -8,10 +8,8 @@ use mlua::chunk::ChunkMode;
 use crate::custom::report::PluginFinding;
 use crate::engine::errors::describe;
 use crate::engine::modules;
+use crate::usage::kong_names::{is_in_kong, is_within};
 use crate::usage::{self, Missing, MissingKind};
-
-/// The functions and objects in `kong` and `ngx` of Kong 3.9. The name of an object stands for its members, too.
-const OF_KONG: &str = include_str!("kong_names.txt");
 
 /// A file, and what is known about when its code runs.
 pub(super) struct SurveyedFile<'a> {
@@ -43,13 +41,12 @@ impl SurveyedFile<'_> {
     fn finding(&self, missing: &Missing) -> PluginFinding {
         let place = format!("{}:{}", self.path.display(), missing.place.line);
         let name = &missing.name;
-        let is_in_kong = || OF_KONG.split_whitespace().any(|known| is_within(name, known) || is_within(known, name));
         let text = match missing.kind {
             // A setting declares it, in Kong too.
             MissingKind::Function if is_within(name, "ngx.shared") => {
                 return PluginFinding::Warning(format!("{place}: {missing}"));
             }
-            MissingKind::Function if !is_in_kong() => {
+            MissingKind::Function if !is_in_kong(name) => {
                 return PluginFinding::Warning(format!("{place}: {name} does not exist, in Kong either"));
             }
             MissingKind::Module => format!("the module '{name}' {}", self.absence(name)),
@@ -91,9 +88,4 @@ impl SurveyedFile<'_> {
             None => PluginFinding::Missing(text),
         }
     }
-}
-
-/// Whether a dotted name is that of `object` or of one of its members.
-fn is_within(name: &str, object: &str) -> bool {
-    name.strip_prefix(object).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }

@@ -68,6 +68,8 @@ pub(super) fn check_functions(code: &str) -> Result<(), String> {
     let is_allowed = |missing: &Missing| match missing.kind {
         // Earlier releases accept these, so a file that has them must still load.
         MissingKind::Member | MissingKind::Variable(_) => false,
+        // A write warns of these; see `foreign_functions`.
+        _ if missing.is_foreign_function() => false,
         _ if policy.access == UntrustedLua::On => true,
         MissingKind::Module => policy.requires.contains(&missing.name),
         MissingKind::Function => missing.name.starts_with("kong.") || missing.name.starts_with("ngx."),
@@ -75,6 +77,19 @@ pub(super) fn check_functions(code: &str) -> Result<(), String> {
     };
     let refused = usage::missing(&lua, code).into_iter().find(|missing| !missing.is_optional && is_allowed(missing));
     refused.map_or(Ok(()), |missing| Err(missing.to_string()))
+}
+
+/// Returns the functions that code calls without testing for them, and that neither this node nor Kong has.
+pub(super) fn foreign_functions(code: &str) -> Vec<String> {
+    if !usage::calls_foreign_function(code) {
+        return Vec::new();
+    }
+    let Ok(lua) = worker::state_with(None) else { return Vec::new() };
+    let missing = usage::missing(&lua, code).into_iter();
+    missing
+        .filter(|missing| missing.is_foreign_function() && !missing.is_optional)
+        .map(|missing| missing.name)
+        .collect()
 }
 
 fn origin(instance: Uuid) -> Origin {

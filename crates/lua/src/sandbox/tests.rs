@@ -143,7 +143,7 @@ fn code_that_can_never_run_is_refused() {
         let result = check_functions(code);
         assert!(result.as_ref().is_err_and(|error| error.contains(part)), "{code}: {result:?}");
     };
-    for name in ["kong.request.get_nothing", "kong.nosuch.f", "ngx.location.capture", "ngx.f"] {
+    for name in ["kong.request.get_nothing", "kong.websocket.client.close", "ngx.location.capture", "ngx.exec"] {
         check(&format!("x = 1 return {name}('a')"), &format!("the function {name} is not supported by tidegate"));
     }
     check("require 'nosuch'", "the module 'nosuch' is not supported");
@@ -152,4 +152,21 @@ fn code_that_can_never_run_is_refused() {
     configure(on());
     check("local ffi = require('ffi')", "the module 'ffi' is not supported");
     check("debug.sethook()", "the function debug.sethook is not supported");
+}
+
+#[test]
+fn only_a_function_that_kong_lacks_too_is_accepted_and_named() {
+    for policy in [sandbox(&[], &[]), on()] {
+        configure(policy);
+        let guarded = |name: &str| format!("pcall(function() return {name}('a') end)");
+        for name in ["kong.json.decode", "ngx.f"] {
+            assert_eq!(check_functions(&guarded(name)), Ok(()));
+            assert_eq!(foreign_functions(&guarded(name)), [name]);
+        }
+        for name in ["ngx.location.capture", "kong.client.of_a_later_version", "kong.licensing.can", "ngx.shared.a.get"]
+        {
+            assert!(check_functions(&(guarded("kong.json.decode") + &guarded(name))).is_err(), "{name}");
+        }
+        assert!(foreign_functions("if kong.json then kong.json.decode('a') end").is_empty());
+    }
 }

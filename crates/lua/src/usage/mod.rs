@@ -1,5 +1,6 @@
 //! What Lua code uses that this node lacks, as far as its text shows.
 
+pub(crate) mod kong_names;
 mod nesting;
 mod scan;
 mod tokens;
@@ -14,6 +15,7 @@ use crate::engine::library::Script;
 use crate::engine::{modules, run};
 use crate::node::LuaNode;
 use crate::pdk::variables::check_write;
+use crate::usage::kong_names::is_foreign_to_kong;
 use crate::usage::nesting::Nesting;
 use crate::usage::scan::{OF_MODULE, Use, uses};
 
@@ -66,6 +68,11 @@ pub(crate) fn required(source: &str) -> Vec<(String, bool)> {
 /// Whether code loads a module whose name it computes.
 pub(crate) fn computes_modules(source: &str) -> bool {
     uses(source).iter().any(|(_, used)| *used == Use::ComputedModule)
+}
+
+/// Whether code calls a function that Kong lacks. Unlike `missing`, this needs no Lua state.
+pub(crate) fn calls_foreign_function(source: &str) -> bool {
+    uses(source).iter().any(|(_, used)| matches!(used, Use::Call(name) if is_foreign_to_kong(name)))
 }
 
 /// Returns what code uses and the state lacks, each once.
@@ -131,6 +138,13 @@ fn is_declared(variable: &str) -> bool {
     let node = LuaNode::current();
     let declared = node.options.configuration["nginx_proxy_set"].as_str().map(DeclaredVariables::parse);
     matches!(declared, Some(Ok(declared)) if declared.initial(variable).is_some())
+}
+
+impl Missing {
+    /// Whether it is a function that Kong lacks too, so that the code does the same there.
+    pub(crate) fn is_foreign_function(&self) -> bool {
+        self.kind == MissingKind::Function && is_foreign_to_kong(&self.name)
+    }
 }
 
 /// Says what is missing, without the line.
