@@ -195,7 +195,9 @@ impl Composition<'_> {
             return Ok(body);
         }
         let is_of_anthropic = request.api == Api::Messages;
-        Fitting { body, is_of_anthropic, is_translated: self.is_translated(), rules, dropped }.apply()
+        let is_hosted_by_openai = self.model.is_hosted_by_openai();
+        Fitting { body, is_of_anthropic, is_translated: self.is_translated(), is_hosted_by_openai, rules, dropped }
+            .apply()
     }
 
     /// Returns the body for a provider that has the client's API.

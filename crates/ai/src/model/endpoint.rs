@@ -227,6 +227,12 @@ impl Model {
         rules.max_tokens_field().or(of_server).map(TokenLimitField::name)
     }
 
+    /// Whether the server is one of OpenAI or Azure, and not another one with their API.
+    pub(crate) fn is_hosted_by_openai(&self) -> bool {
+        let host = &*self.url.remote.host;
+        self.provider == Provider::Azure || host == "api.openai.com" || host.ends_with(".api.openai.com")
+    }
+
     pub(crate) fn is_vertex(&self) -> bool {
         self.options.gemini.project_id.is_some() || self.url.remote.host.ends_with("aiplatform.googleapis.com")
     }

@@ -67,6 +67,15 @@ rules:
     efforts: [low, medium, high, xhigh]
   - models: ["gpt-6-sol*", "gpt-6-luna*", "gpt-6.1-terra*"]
     efforts: [none, low, medium, high, xhigh]
+  # Only the API for responses has function tools together with reasoning.
+  - providers: [openai, azure]
+    models: ["gpt-5.*"]
+    from_version: "5.4"
+    effort_with_tools: none_or_absent
+  - providers: [openai, azure]
+    models: ["gpt-*"]
+    from_version: "5.6"
+    effort_with_tools: none
   - providers: [llama2, mistral]
     models: ["*gpt-oss*"]
     thinking: [adaptive]

@@ -36,6 +36,7 @@ static RULE_RECORD: RecordSchema = RecordSchema::of(&[
     Field::string("max_tokens_field").tidegate_only().checks(&[Check::OneOf(&["max_tokens", "max_completion_tokens"])]),
     Field::boolean("forced_tools").tidegate_only(),
     Field::boolean("strict_tools").tidegate_only(),
+    Field::string("effort_with_tools").tidegate_only().checks(&[Check::OneOf(&["any", "none_or_absent", "none"])]),
     Field::boolean("cache_points").tidegate_only(),
     Field::boolean("tool_result_status").tidegate_only(),
     Field::boolean("vertex_call_ids").tidegate_only(),

@@ -15,10 +15,12 @@ use tidegate_entity::declarative::parse_tree;
 
 use crate::chat::reasoning::EFFORTS;
 use crate::model_rules::pattern::MatchedName;
-use crate::model_rules::rule::{Bounds, FieldTreatment, ModelRule, ThinkingControl, TokenLimitField, Vendor};
+use crate::model_rules::rule::{
+    Bounds, EffortWithTools, FieldTreatment, ModelRule, ThinkingControl, TokenLimitField, Vendor,
+};
 
 static BUILT_IN: LazyLock<Result<Vec<Arc<ModelRule>>, String>> =
-    LazyLock::new(|| read(&built_in_list()?).map_err(|reason| format!("built-in rules for models: {reason}")));
+    LazyLock::new(|| read(&built_in_list()?, false).map_err(|reason| format!("built-in rules for models: {reason}")));
 
 /// The rules for the models of one provider. A later rule takes precedence.
 pub(crate) struct RuleBook {
@@ -35,7 +37,7 @@ impl RuleBook {
     /// `configured`: the value of `model.options.rules`, which may be null.
     pub(crate) fn new(provider: &str, configured: &Value) -> Result<Self, String> {
         let built_in = BUILT_IN.as_ref().map_err(String::clone)?;
-        let configured = read(configured).map_err(|reason| format!("model.options.rules: {reason}"))?;
+        let configured = read(configured, true).map_err(|reason| format!("model.options.rules: {reason}"))?;
         let rules = built_in.iter().cloned().chain(configured).filter(|rule| rule.is_for(provider));
         Ok(Self { rules: rules.collect(), has_prefixes: provider == "bedrock" })
     }
@@ -95,6 +97,13 @@ impl ModelRules {
         self.first(|rule| rule.strict_tools).unwrap_or(true)
     }
 
+    /// The built-in rules state a limit of OpenAI's own servers, so they count only if `is_hosted_by_openai`. Another
+    /// server may translate the request to the API for responses, which has no such limit.
+    pub(crate) fn effort_with_tools(&self, is_hosted_by_openai: bool) -> EffortWithTools {
+        let stated = self.first(|rule| rule.effort_with_tools.filter(|_| is_hosted_by_openai || rule.is_configured));
+        stated.unwrap_or(EffortWithTools::Any)
+    }
+
     pub(crate) fn takes_temperature_with_top_p(&self) -> bool {
         self.first(|rule| rule.temperature_with_top_p).unwrap_or(true)
     }
@@ -144,7 +153,11 @@ pub(crate) fn built_in_list() -> Result<Value, String> {
     Ok(document.shift_remove("rules").unwrap_or_default())
 }
 
-fn read(list: &Value) -> Result<Vec<Arc<ModelRule>>, String> {
+fn read(list: &Value, is_configured: bool) -> Result<Vec<Arc<ModelRule>>, String> {
     let rules = Option::<Vec<ModelRule>>::deserialize(list).map_err(|error| error.to_string())?;
-    Ok(rules.into_iter().flatten().map(Arc::new).collect())
+    let mut rules = rules.unwrap_or_default();
+    for rule in &mut rules {
+        rule.is_configured = is_configured;
+    }
+    Ok(rules.into_iter().map(Arc::new).collect())
 }

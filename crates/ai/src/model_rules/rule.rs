@@ -31,9 +31,13 @@ pub(super) struct ModelRule {
     pub max_tokens_field: Option<TokenLimitField>,
     pub forced_tools: Option<bool>,
     pub strict_tools: Option<bool>,
+    pub effort_with_tools: Option<EffortWithTools>,
     pub cache_points: Option<bool>,
     pub tool_result_status: Option<bool>,
     pub vertex_call_ids: Option<bool>,
+    /// Whether the rule is one of a config, and not built in.
+    #[serde(skip)]
+    pub is_configured: bool,
 }
 
 /// The maker of a model, where a provider also serves the models of others.
@@ -53,6 +57,16 @@ pub(crate) enum ThinkingControl {
     Budget,
     /// An effort.
     Adaptive,
+}
+
+/// The reasoning effort that a request with function tools can have.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum EffortWithTools {
+    Any,
+    NoneOrAbsent,
+    /// The request must state the effort `none`.
+    None,
 }
 
 /// What becomes of a top-level field of a request.

@@ -1,12 +1,12 @@
 //! Fits the fields of a client's chat or completion to the rules of its model, before any translation.
 
 use serde_json::{Value, json};
-use tidegate_plugin_kit::decode::json_object::JsonObject;
+use tidegate_plugin_kit::decode::json_object::{JsonObject, elements};
 
 use crate::chat::dropped::DroppedMembers;
 use crate::chat::reasoning::Reasoning;
 use crate::model_rules::ModelRules;
-use crate::model_rules::rule::{BOUNDED_FIELDS, FieldTreatment, ThinkingControl, Vendor};
+use crate::model_rules::rule::{BOUNDED_FIELDS, EffortWithTools, FieldTreatment, ThinkingControl, Vendor};
 use crate::provider::members::has_no_effect;
 
 const EFFORT_OF_OPENAI: &str = "reasoning_effort";
@@ -19,14 +19,16 @@ pub(crate) struct Fitting<'a> {
     pub is_of_anthropic: bool,
     /// Whether the provider has another API. The effort may then become a budget, so the translation fits it.
     pub is_translated: bool,
+    pub is_hosted_by_openai: bool,
     pub rules: &'a ModelRules,
     pub dropped: &'a DroppedMembers,
 }
 
 impl Fitting<'_> {
-    /// Returns the body. Fails if it has a field that a rule refuses.
+    /// Returns the body. Fails if it has a field that a rule refuses, or tools that the model cannot take.
     pub(crate) fn apply(mut self) -> Result<JsonObject, String> {
         self.fit_thinking();
+        self.fit_reasoning_to_tools()?;
         if !self.is_translated {
             self.fit_effort();
         }
@@ -79,9 +81,49 @@ impl Fitting<'_> {
         self.body.set_raw("thinking", thinking.encode());
 
         if reasoning.effort.is_none() {
-            let name = if self.is_of_anthropic { EFFORT_OF_ANTHROPIC } else { EFFORT_OF_OPENAI };
-            self.edit(name, Some(reasoning.level()));
+            self.edit(self.effort_name(), Some(reasoning.level()));
         }
+    }
+
+    /// Turns reasoning off if the model takes the request's tools only without it. Fails if the model always reasons.
+    fn fit_reasoning_to_tools(&mut self) -> Result<(), String> {
+        let allowed = self.rules.effort_with_tools(self.is_hosted_by_openai);
+        if allowed == EffortWithTools::Any || !self.has_function_tools() {
+            return Ok(());
+        }
+        let takes_none = self.rules.has_effort("none") == Some(true);
+        if allowed == EffortWithTools::None && !takes_none {
+            return Err("the model takes function tools only in OpenAI's API for responses, because it cannot turn \
+                        reasoning off: use that API, or another model"
+                .to_owned());
+        }
+
+        let members = self.reasoning_members();
+        match Reasoning::of(&members) {
+            None if allowed == EffortWithTools::NoneOrAbsent => return Ok(()),
+            None => {}
+            Some(reasoning) if reasoning.is_off() => reasoning.names().for_each(|name| self.edit(name, None)),
+            Some(reasoning) => reasoning.names().for_each(|name| self.drop_member(name)),
+        }
+        if takes_none {
+            self.edit(self.effort_name(), Some("none"));
+        }
+        Ok(())
+    }
+
+    /// Whether the provider gets a tool of the type `function`. In Anthropic's format, that type is `custom` or absent.
+    fn has_function_tools(&self) -> bool {
+        let tools = self.body.raw("tools").and_then(elements).unwrap_or_default();
+        tools.iter().filter_map(JsonObject::parse).any(|tool| match tool.text("type").as_deref() {
+            Some("function") => true,
+            None | Some("custom") => self.is_of_anthropic,
+            Some(_) => false,
+        })
+    }
+
+    /// Returns the member that has the effort in the request's format.
+    fn effort_name(&self) -> &'static str {
+        if self.is_of_anthropic { EFFORT_OF_ANTHROPIC } else { EFFORT_OF_OPENAI }
     }
 
     fn fit_effort(&mut self) {

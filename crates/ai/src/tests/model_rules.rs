@@ -42,6 +42,21 @@ fn with_choice(choice: Value) -> Value {
     json!({"tools": [{"type": "function", "function": {"name": "f"}}], "tool_choice": choice})
 }
 
+/// Returns a model at OpenAI's own host, and not at the URL that `proxy` sets.
+fn at_openai(name: &str, rules: Value) -> Value {
+    let mut model = with_rules("openai", name, rules);
+    model["options"]["upstream_url"] = Value::Null;
+    model
+}
+
+fn with_tool(format: &str, mut members: Value) -> Value {
+    members["tools"] = match format {
+        "anthropic" => json!([{"name": "f", "input_schema": {"type": "object"}}]),
+        _ => json!([{"type": "function", "function": {"name": "f"}}]),
+    };
+    members
+}
+
 #[test]
 fn the_built_in_rules_are_valid_in_a_config() {
     let mut rules = built_in_list().unwrap();
@@ -144,6 +159,65 @@ fn gpt_gets_a_temperature_only_while_it_does_not_reason() {
         assert_eq!(dropped.contains("temperature"), !is_sent, "{name} {effort:?}");
     }
     check("openai", &model("openai", "gpt-6-sol"), json!({"temperature": 1}), json!({"/temperature": null}), "");
+}
+
+#[test]
+fn gpt_gets_function_tools_only_with_an_effort_that_openai_accepts() {
+    let high = json!({"output_config": {"effort": "high"}});
+    let budget = json!({"thinking": {"type": "enabled", "budget_tokens": 2_000}});
+    for (format, name, members, sent, dropped) in [
+        ("anthropic", "gpt-5.2", high.clone(), Some("high"), ""),
+        ("anthropic", "gpt-5.4", high, Some("none"), "output_config.effort"),
+        ("anthropic", "gpt-5.5", json!({}), None, ""),
+        ("anthropic", "gpt-5.6-terra", json!({}), Some("none"), ""),
+        ("anthropic", "gpt-6-sol", budget.clone(), Some("none"), "thinking"),
+        ("anthropic", "gpt-6-sol", disabled(), Some("none"), ""),
+        ("openai", "gpt-5.4-mini", effort("low"), Some("none"), "reasoning_effort"),
+        ("openai", "gpt-6-sol", budget, Some("none"), "thinking"),
+        ("openai", "gpt-6-sol", effort("none"), Some("none"), ""),
+        ("openai", "gpt-6-sol", json!({"temperature": 0.5}), Some("none"), ""),
+    ] {
+        let expected = json!({"/reasoning_effort": sent, "/tools/0/function/name": "f", "/thinking": null});
+        check(format, &at_openai(name, Value::Null), with_tool(format, members), expected, dropped);
+    }
+}
+
+#[test]
+fn function_tools_are_refused_only_where_openai_refuses_them() {
+    let refusal = |format, model: &Value| translated(format, model, &chat(with_tool(format, json!({})))).err();
+    let at = |url: &str, rules: Value| {
+        let mut model = with_rules("openai", "gpt-6.2-sol", rules);
+        model["options"]["upstream_url"] = url.into();
+        model
+    };
+    let azure = |name: &str| json!({"provider": "azure", "name": name, "options": {"azure_instance": "a", "azure_deployment_id": "d"}});
+    let refusing = [
+        at_openai("gpt-6.2-sol", Value::Null),
+        azure("gpt-6.2-sol"),
+        at("https://eu.api.openai.com/v1", Value::Null),
+        at("https://proxy.test/v1", json!([{"effort_with_tools": "none"}])),
+    ];
+    let accepting = [
+        at("https://proxy.test/v1", Value::Null),
+        at_openai("gpt-6.2-sol", json!([{"effort_with_tools": "any"}])),
+        model("bedrock", "us.openai.gpt-6.2-sol"),
+        azure("gpt-35-turbo"),
+        azure("gpt-oss-120b"),
+    ];
+    for format in ["openai", "anthropic"] {
+        for model in &refusing {
+            let text = refusal(format, model).unwrap_or_default();
+            assert!(text.starts_with("400 ") && text.contains("API for responses"), "{model}: {text}");
+        }
+        for model in &accepting {
+            assert_eq!(refusal(format, model), None, "{model}");
+        }
+    }
+
+    for tools in [json!([]), json!([{"type": "custom", "custom": {"name": "f"}}])] {
+        let members = json!({"tools": tools, "reasoning_effort": "high"});
+        check("openai", &at_openai("gpt-6.2-sol", Value::Null), members, json!({"/reasoning_effort": "high"}), "");
+    }
 }
 
 #[test]
