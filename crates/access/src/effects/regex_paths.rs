@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::literal::Extractor;
 use regex_syntax::hir::{Class, Hir, HirKind, Look, Repetition};
+use tidegate_entity::syntax::bounded_regex::template::RegexTemplate;
 
 /// Maximum number of beginnings of one regex. With more, the extractor shortens them.
 const BEGINNINGS_MAX: usize = 32;
@@ -25,6 +26,10 @@ struct SampleSearch<'a> {
 
 /// Returns texts of which one begins each matching path. Each begins with `literal`, which the router has found.
 pub(super) fn beginnings(regex: &str, literal: &[u8]) -> Vec<Vec<u8>> {
+    // A parameter can begin with too many characters to list them.
+    if RegexTemplate::parse(regex).is_some() {
+        return vec![literal.to_vec()];
+    }
     // An alternative without the anchor can match anywhere in a path.
     let anchored = parse(regex).filter(|hir| hir.properties().look_set_prefix().contains(Look::Start));
     let extracted = anchored.map(|hir| Extractor::new().limit_total(BEGINNINGS_MAX).extract(&hir));

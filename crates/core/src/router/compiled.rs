@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
-use tidegate_entity::syntax::bounded_regex::route::RouteRegex;
 use uuid::Uuid;
 
 use crate::router::condition::Condition;
 use crate::router::header::HeaderCondition;
 use crate::router::host::HostPattern;
 use crate::router::host::NamePattern;
-use crate::router::literal::leading_literal;
+use crate::router::path_regex::PathRegex;
 use crate::router::priority::PathFactor;
 use crate::router::priority::Priority;
 use crate::router::priority::PriorityFactors;
@@ -75,7 +74,7 @@ pub(crate) fn compile_traditional(rule: &RouteRule, created_s: i64) -> Result<Co
 pub(crate) enum PathPattern {
     Prefix(Box<[u8]>),
     Regex {
-        regex: RouteRegex,
+        regex: PathRegex,
         /// The literal with which every match begins; may be empty.
         literal: Box<[u8]>,
     },
@@ -83,7 +82,7 @@ pub(crate) enum PathPattern {
 
 /// The capture groups of a route's regex in the path of one request.
 pub struct PathCaptures<'a> {
-    regex: &'a RouteRegex,
+    regex: &'a PathRegex,
     path: &'a [u8],
     groups: SmallVec<[Option<Range<usize>>; 4]>,
 }
@@ -252,12 +251,8 @@ fn parse_path(path: &str) -> Result<PathPattern, String> {
     let Some(pattern) = path.strip_prefix('~') else {
         return Ok(PathPattern::Prefix(path.as_bytes().into()));
     };
-    let regex = RouteRegex::path(pattern).map_err(|error| format!("{path}: {}", error.into_reason()))?;
-    let literal = match &regex {
-        RouteRegex::Linear(regex) => leading_literal(regex.regex().as_str()).into(),
-        RouteRegex::Backtracking(regex) => regex.literal.clone(),
-    };
-    Ok(PathPattern::Regex { regex, literal })
+    let regex = PathRegex::new(pattern).map_err(|error| format!("{path}: {}", error.into_reason()))?;
+    Ok(PathPattern::Regex { literal: regex.literal(), regex })
 }
 
 /// Groups the paths of a rule: all regexes in one group, and prefixes by length. The groups are in the order of first

@@ -31,6 +31,7 @@ mod literal;
 mod matcher;
 mod order;
 mod path_index;
+mod path_regex;
 mod prefix_hash;
 mod priority;
 pub mod ranked_paths;

@@ -1,5 +1,7 @@
 //! Where the paths of a rule can match and with which priority, to compare two rules without a request.
 
+use tidegate_entity::syntax::bounded_regex::template::RegexTemplate;
+
 use crate::router::host::{HostPattern, NamePattern};
 use crate::router::literal::leading_literal;
 use crate::router::priority::{PathFactor, Priority, PriorityFactors};
@@ -28,8 +30,15 @@ pub fn of_rule(rule: &RouteRule) -> Vec<RankedPath> {
         return vec![ranked(Vec::new(), PathFactor::Absent)];
     }
     let of_path = |path: &String| match path.strip_prefix('~') {
-        Some(pattern) => ranked(leading_literal(&format!("^{pattern}")), PathFactor::Regex(rule.regex_priority)),
+        Some(pattern) => ranked(literal_of(pattern), PathFactor::Regex(rule.regex_priority)),
         None => ranked(path.as_bytes().to_vec(), PathFactor::Prefix(path.len())),
     };
     rule.paths.iter().map(of_path).collect()
+}
+
+fn literal_of(pattern: &str) -> Vec<u8> {
+    match RegexTemplate::parse(pattern) {
+        Some(template) => template.literal().to_vec(),
+        None => leading_literal(&format!("^{pattern}")),
+    }
 }

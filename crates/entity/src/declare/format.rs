@@ -9,6 +9,7 @@ use std::net::Ipv6Addr;
 
 use crate::declare::StringFormat;
 use crate::syntax::bounded_regex::route::{RouteRegex, RouteRegexError};
+use crate::syntax::bounded_regex::template::RegexTemplate;
 use crate::syntax::path;
 use crate::syntax::url::UrlParts;
 
@@ -137,6 +138,9 @@ fn router_path(text: &str) -> Result<(), String> {
     }
     if regex {
         let pattern = &text[1..];
+        if RegexTemplate::parse(pattern).is_some() {
+            return Ok(());
+        }
         return RouteRegex::path(pattern).map(drop).map_err(|error| match error {
             RouteRegexError::Invalid(reason) => format!("invalid regex: '{pattern}' (PCRE returned: {reason})"),
             RouteRegexError::Unsupported(reason) => {

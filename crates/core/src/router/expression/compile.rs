@@ -20,6 +20,7 @@ use crate::router::expression::check;
 use crate::router::expression::index_keys;
 use crate::router::host::HostPattern;
 use crate::router::host::NamePattern;
+use crate::router::path_regex::PathRegex;
 use crate::router::priority::Priority;
 use crate::router::rule::RouteRuleError;
 
@@ -41,7 +42,7 @@ pub fn compile(rule: &ExpressionRule) -> Result<CompiledRule, RouteRuleError> {
     let captures = checked
         .regexes
         .into_iter()
-        .map(RouteRegex::Linear)
+        .map(|regex| PathRegex::Compiled(RouteRegex::Linear(regex)))
         .map(|regex| PathPattern::Regex { regex, literal: Box::default() });
     let prefixes = condition.iter().flat_map(index_keys::paths).map(PathPattern::Prefix);
     let paths: Box<[PathPattern]> = captures.chain(prefixes).collect();

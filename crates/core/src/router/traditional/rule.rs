@@ -5,9 +5,10 @@ use std::ops::Range;
 use smallvec::SmallVec;
 use tidegate_entity::syntax::bounded_regex::BoundedRegex;
 use tidegate_entity::syntax::bounded_regex::route::{RouteRegex, RouteRegexError};
+use tidegate_entity::syntax::bounded_regex::template::RegexTemplate;
 use uuid::Uuid;
 
-use crate::router::literal::leading_literal;
+use crate::router::path_regex::PathRegex;
 use crate::router::rule::RouteRule;
 use crate::router::traditional::header::HeaderTest;
 use crate::router::traditional::name::NameTest;
@@ -34,9 +35,9 @@ pub(super) struct PathTest {
     pub text: Box<[u8]>,
     /// The literal with which each match begins.
     pub literal: Box<[u8]>,
-    pub regex: Option<RouteRegex>,
+    pub regex: Option<PathRegex>,
     /// For a regex with `|`: the regex with an empty group at the end of its last alternative.
-    marked: Option<Box<RouteRegex>>,
+    marked: Option<Box<PathRegex>>,
 }
 
 impl TraditionalRule {
@@ -63,7 +64,7 @@ impl TraditionalRule {
     }
 
     /// Returns the regex of the path at this position.
-    pub(crate) fn regex(&self, path: usize) -> Option<&RouteRegex> {
+    pub(crate) fn regex(&self, path: usize) -> Option<&PathRegex> {
         self.paths.get(path)?.regex.as_ref()
     }
 }
@@ -76,10 +77,7 @@ impl PathTest {
         };
 
         let regex = anchored(pattern).map_err(|error| format!("{path}: {}", error.into_reason()))?;
-        let literal = match &regex {
-            RouteRegex::Linear(regex) => leading_literal(regex.regex().as_str()).into(),
-            RouteRegex::Backtracking(regex) => regex.literal.clone(),
-        };
+        let literal = regex.literal();
         let marked = pattern.contains('|').then(|| anchored(&format!("{pattern}()"))).and_then(Result::ok);
         Ok(Self { text: pattern.as_bytes().into(), literal, regex: Some(regex), marked: marked.map(Box::new) })
     }
@@ -94,7 +92,10 @@ impl PathTest {
 
 /// Compiles a pattern whose alternatives all match at the start only: for bytes, as PCRE does, or else for characters.
 /// The last resort is the form that was validated, because a route that was left out would pass its requests on.
-fn anchored(pattern: &str) -> Result<RouteRegex, RouteRegexError> {
+fn anchored(pattern: &str) -> Result<PathRegex, RouteRegexError> {
+    if let Some(template) = RegexTemplate::parse(pattern) {
+        return Ok(PathRegex::Template(template.for_bytes()));
+    }
     let linear = |flags: &str| BoundedRegex::compile(&format!("(?{flags}:{pattern})")).map(RouteRegex::Linear);
-    linear("-u").or_else(|_| linear("u")).or_else(|_| RouteRegex::path(pattern))
+    linear("-u").or_else(|_| linear("u")).or_else(|_| RouteRegex::path(pattern)).map(PathRegex::Compiled)
 }

@@ -10,6 +10,7 @@
 
 pub mod pcre;
 pub mod route;
+pub mod template;
 
 use std::cell::Cell;
 

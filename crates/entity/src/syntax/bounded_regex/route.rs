@@ -9,6 +9,7 @@ use std::ops::Range;
 use fancy_regex::{Expr, LookAround};
 
 use crate::syntax::bounded_regex::pcre::{self, PatternError, PcrePattern};
+use crate::syntax::bounded_regex::template::RegexTemplate;
 use crate::syntax::bounded_regex::{BoundedRegex, SearchBudget};
 
 /// A compiled path or header value of a route.
@@ -61,7 +62,7 @@ impl RouteRegex {
 
     /// Returns why only the flavor `traditional` accepts a pattern. `None` if all flavors do, or none.
     pub(crate) fn need_for_pcre(pattern: &str) -> Option<String> {
-        if pcre::is_linear(pattern) || Self::header(pattern).is_err() {
+        if RegexTemplate::parse(pattern).is_some() || pcre::is_linear(pattern) || Self::header(pattern).is_err() {
             return None;
         }
         BoundedRegex::compile_unanchored(pattern).err()
