@@ -163,6 +163,14 @@ impl RequestSet {
         }
     }
 
+    /// Returns the regex of an approximate set if it ends with `$`. Such a set is shorter only than a prefix.
+    pub(super) fn closed_regex(&self) -> Option<&Rc<str>> {
+        match &self.rest {
+            PathRest::Unknown(regex) => Some(regex).filter(|regex| regex.ends_with('$')),
+            PathRest::Any | PathRest::Text | PathRest::Nothing => None,
+        }
+    }
+
     pub(super) fn has_same_path(&self, other: &Self) -> bool {
         self.literal == other.literal && self.rest == other.rest
     }

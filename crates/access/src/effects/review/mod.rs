@@ -31,6 +31,7 @@ mod skips;
 mod traps;
 mod upgrade;
 mod variants;
+mod wider_sets;
 mod wording;
 
 use tidegate_core::router::flavor::RouteOrder;

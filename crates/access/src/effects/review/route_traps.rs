@@ -13,6 +13,7 @@ use crate::effects::review::analysis::Analysis;
 use crate::effects::review::example::{ExampleRequest, Examples};
 use crate::effects::review::finding::{Finding, Loss, RouteTrap};
 use crate::effects::review::intent::RouteIntent;
+use crate::effects::review::wider_sets::WiderSets;
 use crate::effects::route_map::RoutedSet;
 use crate::effects::transition::Attachment;
 use crate::effects::transition::WriteSide::After;
@@ -33,6 +34,7 @@ pub(super) fn find_as_protected(
             && it.facts.protection.is_some()
     };
     let mut roots = 0;
+    let mut wider = WiderSets::new(&analysis.routes);
     for route in routes {
         let Some(attachment) = analysis.write.served(After, route) else { continue };
         if !analysis.plugins.for_everybody(After, attachment).iter().any(is_local) {
@@ -44,8 +46,7 @@ pub(super) fn find_as_protected(
             if is_root && roots > ROOT_SETS_MAX {
                 continue;
             }
-            let above = analysis.write.after.draft.routes_for(own.requests.host.as_deref(), &own.requests.literal);
-            for wide in analysis.routes.sets(After, above)? {
+            for wide in wider.of(&own.requests)? {
                 judge(analysis, &own, &wide, plugin)?;
             }
         }
