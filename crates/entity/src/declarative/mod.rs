@@ -56,7 +56,7 @@ pub use errors::ConfigErrors;
 pub use export::{ExportWriter, export, export_to};
 pub use outline::Outline;
 pub use text::JsonProblem;
-pub use text::{parse, parse_strict_tree, parse_tree};
+pub use text::{convert_strictly_to_json, convert_to_json, parse, parse_strict_tree, parse_tree};
 pub use yaml::yaml_text;
 
 /// A configuration that passed all checks.

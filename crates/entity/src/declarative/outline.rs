@@ -64,6 +64,8 @@ pub(super) struct OutlineReader {
     is_exhausted: Cell<bool>,
     /// Whether lists of entities are kept apart from `Outline::members`.
     finds_entities: bool,
+    /// Whether each value in `Outline::members` is a string with the JSON text of that member.
+    keeps_text: bool,
     /// Whether a name that occurs twice in an object below the root is an error. If not, the last value counts.
     rejects_repeated_members: bool,
     /// Whether `yes`, `no`, `on`, `off`, `y` and `n` are strings, as in YAML 1.2. Kong reads them as booleans.
@@ -98,6 +100,7 @@ impl OutlineReader {
             entities_left: Cell::new(ENTITIES_MIN + len / TEXT_BYTES_PER_ENTITY),
             is_exhausted: Cell::new(false),
             finds_entities: true,
+            keeps_text: false,
             rejects_repeated_members: false,
             has_strict_booleans: false,
         }
@@ -111,6 +114,16 @@ impl OutlineReader {
     /// Like `new`, but the whole document becomes one tree in `Outline::members`.
     pub(super) fn of_tree(len: usize) -> Self {
         Self { entity_bytes_max: ENTITY_BYTES_MAX + LIST_BYTES_PER_BYTE * len, finds_entities: false, ..Self::new(len) }
+    }
+
+    /// Like `of_tree`, but each value in `Outline::members` is a string with the JSON text of that member.
+    pub(super) fn of_text(len: usize) -> Self {
+        Self { keeps_text: true, ..Self::of_tree(len) }
+    }
+
+    /// Like `of_text`, for YAML 1.2.
+    pub(super) fn of_strict_text(len: usize) -> Self {
+        Self { keeps_text: true, ..Self::of_strict_tree(len) }
     }
 
     /// Makes a name that occurs twice in an object below the root an error.
@@ -193,6 +206,9 @@ impl Part<'_> {
         while let Some(name) = members.next_key::<String>()? {
             tree.charge_member(&name, object.members.len())?;
             let is_repeated = match self.list(&name) {
+                None if self.reader.keeps_text => {
+                    object.members.insert(name.clone(), tree.next_value_as_text(&mut members)?.into()).is_some()
+                }
                 None => object.members.insert(name.clone(), members.next_value_seed(tree.value())?).is_some(),
                 Some((kind, name)) => {
                     let entries = match members.next_value_seed(Self { position: Position::List(kind), ..self })? {

@@ -65,6 +65,27 @@ pub fn parse_strict_tree(file: &[u8]) -> Result<(Doc, Vec<String>), String> {
     tree(file, OutlineReader::of_strict_tree)
 }
 
+/// As `parse_tree`, but returns the object as JSON text, which takes a fraction of the memory of a tree.
+pub fn convert_to_json(file: &[u8]) -> Result<(String, Vec<String>), String> {
+    json_text(file, OutlineReader::of_text)
+}
+
+/// As `convert_to_json`, for YAML 1.2; see `parse_strict_tree`.
+pub fn convert_strictly_to_json(file: &[u8]) -> Result<(String, Vec<String>), String> {
+    json_text(file, OutlineReader::of_strict_text)
+}
+
+fn json_text(file: &[u8], new_reader: NewReader) -> Result<(String, Vec<String>), String> {
+    let (members, warnings) = tree(file, new_reader)?;
+    let mut text = "{".to_owned();
+    for (at, (name, value)) in members.into_iter().enumerate() {
+        let separator = if at > 0 { "," } else { "" };
+        text.extend([separator, &Value::String(name).to_string(), ":", value.as_str().unwrap_or_default()]);
+    }
+    text.push('}');
+    Ok((text, warnings))
+}
+
 fn tree(file: &[u8], new_reader: NewReader) -> Result<(Doc, Vec<String>), String> {
     let text = saved_text::read(file)?;
     if !text.lines().any(has_content) {
@@ -275,6 +296,27 @@ mod tests {
         }
         let nested = parse(b"a: 1\na:\n- host: a.test\n  host: b.test\n").unwrap_err().report();
         assert!(nested.contains("the key 'host' occurs twice"), "{nested}");
+    }
+
+    #[test]
+    fn the_json_text_of_a_file_is_that_of_its_tree() {
+        let too_many_values = format!("a: [{}]", "{},".repeat(100_000));
+        for file in [
+            "{}",
+            "a: [1, -2, 1.5, 1e3, null, yes, '', 'x,', [], {}, [[], {b: [~]}]]\n\"b\\\"\": \"é\\n\\\\\"\n",
+            "base: &base {x: 1, 200: no}\ncopy: *base\nmerged: {<<: *base, x: 2}\n",
+            "a: 1\nb: [x]\na: 2\n---\nc: 3\n",
+            "a:\n- host: a.test\n  host: b.test\n",
+            r#"{"a": {"b": 1, "b": 2}}"#,
+            "a: [",
+            "- a",
+            &too_many_values,
+        ] {
+            let file = file.as_bytes();
+            let as_text = |(tree, warnings): (Doc, Vec<String>)| (Value::Object(tree).to_string(), warnings);
+            assert_eq!(convert_to_json(file), parse_tree(file).map(as_text));
+            assert_eq!(convert_strictly_to_json(file), parse_strict_tree(file).map(as_text));
+        }
     }
 
     #[test]

@@ -5,7 +5,8 @@
 //! length of the text and is far above what real configurations need.
 
 use std::cell::{Cell, RefCell};
-use std::fmt;
+use std::collections::HashSet;
+use std::fmt::{self, Write};
 
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Number, Value};
@@ -69,6 +70,13 @@ impl TreeReader {
     /// Returns a reader of one value below the root.
     pub(crate) fn value(&self) -> impl for<'de> DeserializeSeed<'de, Value = Value> {
         Node { reader: self, is_root: false }
+    }
+
+    /// Reads the value of a member as JSON text, within the same limit as its tree. A repeated name is always an error.
+    pub(crate) fn next_value_as_text<'de, A: MapAccess<'de>>(&self, members: &mut A) -> Result<String, A::Error> {
+        let mut text = String::new();
+        members.next_value_seed(TextNode { reader: self, text: &mut text })?;
+        Ok(text)
     }
 
     /// Subtracts the memory of a member, without its value, in an object that has `before` members so far.
@@ -198,6 +206,107 @@ impl Node<'_> {
         if !repeated.iter().any(|other| other == name) {
             repeated.push(name.to_owned());
         }
+        Ok(())
+    }
+}
+
+/// Appends one value and everything below it to a JSON text.
+struct TextNode<'r> {
+    reader: &'r TreeReader,
+    text: &'r mut String,
+}
+
+impl TextNode<'_> {
+    fn below(&mut self) -> TextNode<'_> {
+        TextNode { reader: self.reader, text: self.text }
+    }
+
+    fn push<E: de::Error>(self, scalar: impl Into<Value>) -> Result<(), E> {
+        write!(self.text, "{}", scalar.into()).map_err(E::custom)
+    }
+
+    /// Ends an array or an object, each of whose items is followed by a comma.
+    fn close(self, bracket: char) {
+        if self.text.ends_with(',') {
+            self.text.pop();
+        }
+        self.text.push(bracket);
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for TextNode<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<(), D::Error> {
+        value.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for TextNode<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
+    }
+
+    fn visit_unit<E: de::Error>(self) -> Result<(), E> {
+        self.push(Value::Null)
+    }
+
+    fn visit_none<E: de::Error>(self) -> Result<(), E> {
+        self.push(Value::Null)
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, value: D) -> Result<(), D::Error> {
+        self.deserialize(value)
+    }
+
+    fn visit_bool<E: de::Error>(self, value: bool) -> Result<(), E> {
+        self.push(value)
+    }
+
+    fn visit_i64<E: de::Error>(self, value: i64) -> Result<(), E> {
+        self.push(value)
+    }
+
+    fn visit_u64<E: de::Error>(self, value: u64) -> Result<(), E> {
+        self.push(value)
+    }
+
+    fn visit_f64<E: de::Error>(self, value: f64) -> Result<(), E> {
+        self.push(value)
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<(), E> {
+        let string = self.reader.string(text.to_owned())?;
+        self.push(string)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut elements: A) -> Result<(), A::Error> {
+        self.text.push('[');
+        while elements.next_element_seed(self.below())?.is_some() {
+            self.reader.charge(ELEMENT_BYTES)?;
+            self.text.push(',');
+        }
+        self.close(']');
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut members: A) -> Result<(), A::Error> {
+        self.reader.charge(OBJECT_BYTES)?;
+        self.text.push('{');
+        let mut names = HashSet::new();
+        while let Some(name) = members.next_key::<String>()? {
+            self.reader.charge_member(&name, names.len())?;
+            if !names.insert(name.clone()) {
+                return Err(de::Error::custom(repeated_member(&name)));
+            }
+            self.below().push(name)?;
+            self.text.push(':');
+            members.next_value_seed(self.below())?;
+            self.text.push(',');
+        }
+        self.close('}');
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use http::Method;
-use tidegate_entity::declarative::parse_strict_tree;
+use tidegate_entity::declarative::convert_strictly_to_json;
 use tidegate_entity::syntax::path_readings::other_readings;
 
 use crate::api::dialect::SchemaConverter;
@@ -54,7 +54,7 @@ impl CompiledApi {
     /// Compiles a document in JSON or YAML. The error names the place in the document.
     pub(crate) fn of(file: &[u8], base_path: &BasePath) -> Result<Self, String> {
         let mut converted = String::new();
-        let document = OpenapiDocument::parse(file, parse_strict_tree, &mut converted, &mut Remarks::default())?;
+        let document = OpenapiDocument::parse(file, convert_strictly_to_json, &mut converted, &mut Remarks::default())?;
         let root = document.root().object()?;
         let base_paths = match base_path {
             BasePath::None => None,

@@ -8,8 +8,6 @@ use std::fmt::Display;
 
 use percent_encoding::percent_decode_str;
 use referencing::unescape_segment;
-use serde_json::Value;
-use tidegate_entity::Doc;
 use tidegate_entity::syntax::excerpt::shorten;
 
 use crate::document::remarks::Remarks;
@@ -30,9 +28,9 @@ const REFERENCES_MAX: usize = 32;
 const INDEXED_MEMBERS_MIN: usize = 32;
 const BOUNDS: JsonBounds = JsonBounds { depth_max: 128, values_max: usize::MAX };
 
-/// Schemas need `parse_strict_tree`, because `enum: [yes, no]` lists strings. The configs of plugins need `parse_tree`,
-/// which reads them as Kong does.
-pub(crate) type YamlReader = fn(&[u8]) -> Result<(Doc, Vec<String>), String>;
+/// Schemas need `convert_strictly_to_json`, because `enum: [yes, no]` lists strings. The configs of plugins need
+/// `convert_to_json`, which reads them as Kong does.
+pub(crate) type YamlReader = fn(&[u8]) -> Result<(String, Vec<String>), String>;
 
 pub(crate) struct OpenapiDocument<'t> {
     pub version: OpenapiVersion,
@@ -152,11 +150,11 @@ impl<'t> OpenapiDocument<'t> {
 /// Converts YAML, or JSON in another encoding than plain UTF-8.
 fn as_json(file: &[u8], yaml: YamlReader, remarks: &mut Remarks) -> Result<String, String> {
     let unreadable = |error: String| format!("it cannot be read as YAML or JSON: {}", shorten(&error));
-    let (root, warnings) = yaml(file).map_err(unreadable)?;
+    let (text, warnings) = yaml(file).map_err(unreadable)?;
     for warning in warnings {
         remarks.add(warning, "#");
     }
-    Ok(Value::Object(root).to_string())
+    Ok(text)
 }
 
 /// Returns an error that names a place in the document.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use tidegate_base::order::Order;
 use tidegate_entity::Doc;
-use tidegate_entity::declarative::{parse_strict_tree, parse_tree, yaml_text};
+use tidegate_entity::declarative::{convert_strictly_to_json, convert_to_json, yaml_text};
 use tidegate_entity::kind::plugin_declaration::Plugins;
 
 use crate::document::part::OpenapiDocument;
@@ -45,7 +45,7 @@ struct Routed<'a, 'd> {
 pub fn translate(file: &[u8], options: &ImportOptions, plugins: &Plugins) -> Result<TranslatedApi, String> {
     let mut remarks = Remarks::default();
     let mut converted = String::new();
-    let document = OpenapiDocument::parse(file, parse_tree, &mut converted, &mut remarks)?;
+    let document = OpenapiDocument::parse(file, convert_to_json, &mut converted, &mut remarks)?;
     let api = DescribedApi::read(&document.root(), options, plugins, &mut remarks)?;
     let validation = validation(file, &api, options, plugins)?;
     let routes = routed(&api, &mut remarks)?;
@@ -82,7 +82,7 @@ fn validation(
     }
 
     let mut converted = String::new();
-    let document = OpenapiDocument::parse(file, parse_strict_tree, &mut converted, &mut Remarks::default())?;
+    let document = OpenapiDocument::parse(file, convert_strictly_to_json, &mut converted, &mut Remarks::default())?;
     // The configs of plugins may have secrets.
     let mut text = String::new();
     document.root().value.write(&mut text, &|name| name.starts_with(PLUGIN_PREFIX));

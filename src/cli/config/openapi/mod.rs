@@ -21,8 +21,7 @@ pub(super) fn run(arguments: &OpenapiArguments, settings: &Settings) -> Result<(
     settings.load_plugins().map_err(|problems| problems.join("\n"))?;
     let plugins = settings.node.declarations();
 
-    let text = read(file)?;
-    let translated = translate(&text, &options, &plugins);
+    let translated = translate(&read(file)?, &options, &plugins);
     let translated = translated.map_err(|error| without_controls(&format!("cannot translate {file}: {error}")))?;
     let checked = read_declarative(translated.yaml.as_bytes(), &plugins);
     checked.map_err(|report| format!("the configuration for {file} would be invalid:\n{report}"))?;
