@@ -217,14 +217,24 @@ pub fn read_declarative(file: &[u8], plugins: &Plugins) -> Result<LoadedConfig, 
 }
 
 fn read_with_digest(file: &[u8], plugins: &Plugins) -> Result<(LoadedConfig, SourceDigest), String> {
-    let (loaded, digest) = load_with_digest(file, plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
+    let (loaded, digest) = read_without_warnings(file, plugins)?;
+    log_warnings(&loaded, plugins);
+    Ok((loaded, digest))
+}
+
+/// The first part of `read_declarative`.
+pub(crate) fn read_without_warnings(file: &[u8], plugins: &Plugins) -> Result<(LoadedConfig, SourceDigest), String> {
+    load_with_digest(file, plugins, unix_s()).map_err(|invalid| invalid.report_on(file))
+}
+
+/// The second part of `read_declarative`. It takes longer than the first.
+pub(crate) fn log_warnings(loaded: &LoadedConfig, plugins: &Plugins) {
     loaded.warnings(plugins).iter().for_each(|warning| tracing::warn!("{warning}"));
     for warning in
         ReviewedConfig::of(loaded.checked.iter().map(|checked| checked.entity())).warnings(RouteOrder::of(plugins))
     {
         tracing::warn!("{warning}");
     }
-    Ok((loaded, digest))
 }
 
 fn ledger(store: impl Store, contents: StoreContents) -> Arc<Ledger> {

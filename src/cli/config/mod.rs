@@ -16,7 +16,7 @@ use tidegate_entity::write::condition::omission_warning;
 use tidegate_entity::{Kind, history};
 use tidegate_plugins::bundled;
 use tidegate_store::embedded::STORE_FILE;
-use tidegate_store::ledger::WriteError;
+use tidegate_store::ledger::{Ledger, WriteError};
 
 use crate::cli::arguments::{ConfigCommand, ExportOptions, GlobalOptions};
 use crate::cli::check::require_no_warning;
@@ -31,7 +31,7 @@ use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{print, print_error};
 use crate::node::members::records_on_disk;
 use crate::node::process::pid_file;
-use crate::node::stores::read_declarative;
+use crate::node::stores::{log_warnings, read_without_warnings};
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
@@ -60,11 +60,23 @@ pub(crate) fn run(global: &GlobalOptions, command: ConfigCommand) -> Result<(), 
 }
 
 pub(super) fn parse(file: &str, settings: &Settings) -> Result<declarative::LoadedConfig, String> {
+    let (loaded, _progress) = parse_without_warnings(file, settings)?;
+    log_warnings(&loaded, &settings.node.declarations());
+    Ok(loaded)
+}
+
+/// Also returns the progress, which shows the check of the file until it is dropped.
+fn parse_without_warnings(
+    file: &str,
+    settings: &Settings,
+) -> Result<(declarative::LoadedConfig, StepProgress), String> {
     settings.load_plugins().map_err(|problems| problems.join("\n"))?;
     let text = read(file).map_err(|error| format!("Failed parsing:\n{file}: {}", reason(&error)))?;
     let progress = StepProgress::new(false);
     progress.step(format!("checking {file} ({:.1} MB)", text.len() as f64 / 1e6));
-    read_declarative(&text, &settings.node.declarations()).map_err(|report| format!("Failed parsing:\n{report}"))
+    let (loaded, _) = read_without_warnings(&text, &settings.node.declarations())
+        .map_err(|report| format!("Failed parsing:\n{report}"))?;
+    Ok((loaded, progress))
 }
 
 fn read(file: &str) -> io::Result<Vec<u8>> {
@@ -85,8 +97,16 @@ fn reason(error: &io::Error) -> String {
 
 fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
     needs_database("db_import", settings)?;
-    let loaded = parse(file, settings)?;
-    if matches!(settings.database, Database::Embedded) && pid_file::running(&settings.node.prefix).is_some() {
+    let is_in_use =
+        || matches!(settings.database, Database::Embedded) && pid_file::running(&settings.node.prefix).is_some();
+    let (loaded, progress) = parse_without_warnings(file, settings)?;
+    if !is_in_use() {
+        refuse_if_too_large(&loaded, settings, &progress)?;
+    }
+    log_warnings(&loaded, &settings.node.declarations());
+    drop(progress);
+
+    if is_in_use() {
         let way_out = "stop it first with 'tidegate stop', or send the file to its Admin API with 'deck gateway apply'";
         return Err(format!("{} is in use by the running node: {way_out}", store_name(settings)).into());
     }
@@ -122,6 +142,23 @@ fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
     print("import successful\n");
     print_error(&format!("Imported {count} entities into {}\n", store_name(settings)));
     Ok(())
+}
+
+/// Refuses a file that cannot fit before the warnings and the transaction, which take three quarters of the time.
+fn refuse_if_too_large(
+    loaded: &declarative::LoadedConfig,
+    settings: &Settings,
+    progress: &StepProgress,
+) -> Result<(), CommandFailure> {
+    let entities = loaded.entities();
+    if !Ledger::are_too_large_for_this_machine(&entities) {
+        return Ok(());
+    }
+    database::with_ledger(settings, progress, async |ledger| {
+        ledger
+            .check_room_for_import(&entities)
+            .map_err(|rejection| format!("Failed importing:\n{}", rejection.message()))
+    })
 }
 
 fn db_export(global: &GlobalOptions, options: &ExportOptions) -> Result<(), CommandFailure> {

@@ -95,6 +95,21 @@ fn a_declarative_configuration_that_does_not_fit_is_refused() {
 }
 
 #[test]
+fn an_import_that_cannot_fit_is_refused_before_it_begins() {
+    let mut node = Node::new([("database", "embedded")]);
+    let consumers =
+        |count| json!({ "_format_version": "3.0", "consumers": Value::from_iter((0..count).map(consumer)) });
+    let file = node.prefix().join("large.json");
+    fs::write(&file, consumers(64).to_string()).unwrap();
+
+    node.limits = Some("ulimit -m 8192".to_owned());
+    let output = node.command(&format!("config db_import {}", file.display())).output().unwrap();
+    assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("this machine has room for"), "{output:?}");
+    node.import(&consumers(2).to_string());
+}
+
+#[test]
 fn all_members_warn_of_a_volume_without_room_for_a_rewrite() {
     let fleet = Fleet::start(2, |_| Vec::new());
     // A sparse file that is larger than the volume, and that the embedded store does not read.

@@ -36,6 +36,24 @@ impl Ledger {
         self.read(|catalog| self.check_room(catalog, &[], &difference(catalog, &entities)))
     }
 
+    /// Refuses an import of `entities` that is certain to lack room, at a fraction of the cost of its transaction.
+    pub fn check_room_for_import(&self, entities: &[Arc<Entity>]) -> Result<(), Rejection> {
+        let room = self.room();
+        self.read(|catalog| {
+            // In a store that is too full already, the import may pass because old history expires.
+            if catalog.memory_bytes() as u64 > room.max_bytes || !exceed(entities, room) {
+                return Ok(());
+            }
+            let put = |it: &Arc<Entity>| Change { kind: it.kind(), id: it.id(), entity: Some(Arc::clone(it)) };
+            self.check_room(catalog, &[], &Vec::from_iter(entities.iter().map(put)))
+        })
+    }
+
+    /// Whether `entities` alone take more than the room of this machine, including the reserve.
+    pub fn are_too_large_for_this_machine(entities: &[Arc<Entity>]) -> bool {
+        exceed(entities, SmallestMember::this_machine().room)
+    }
+
     /// Checks that there is room for a write. `changes` include the `earlier` ones of other writers in its transaction.
     pub(super) fn check_room(
         &self,
@@ -46,4 +64,9 @@ impl Ledger {
         let smallest = self.smallest.locked().clone();
         smallest.check(catalog, earlier, changes)
     }
+}
+
+fn exceed(entities: &[Arc<Entity>], room: ConfigurationRoom) -> bool {
+    let bytes: usize = entities.iter().map(|entity| entity.memory_bytes()).sum();
+    bytes as u64 > room.max_bytes_with_reserve()
 }
