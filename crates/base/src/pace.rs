@@ -1,13 +1,17 @@
 //! Keeps request latency low while other threads process a large configuration.
 //!
-//! Such work runs on threads of low priority (`run_in_background`): a worker thread that wakes up preempts them, and
-//! under full load they get a tenth of the CPU. The scheduler may still let them finish their time slice of some
-//! milliseconds before it runs a worker thread. Therefore loops over all entities call `yield_point`, which yields the
-//! CPU several times per time slice. Parsing YAML and dropping a snapshot do not; docs/reference/performance.md lists what a
-//! reload still costs requests.
+//! Such work runs on threads of low priority (`run_in_background`): under full load they get half as much CPU time as
+//! a worker thread. The scheduler may let them finish their time slice of some milliseconds before it runs a worker
+//! thread that wakes up. Therefore loops over all entities call `yield_point`, which yields the CPU several times per
+//! time slice. Parsing YAML and dropping a snapshot do not; docs/reference/performance.md lists what a reload still
+//! costs requests.
 //!
-//! The threads are not in the scheduler's idle class, because under full load a change would then never take effect.
-//! They belong to the blocking pool of the caller's runtime, and keep the low priority until they end. So any other
+//! On a busy machine, the work takes about twice as long as at normal priority. Beside `n` busy threads on its core, one
+//! second of CPU time takes `1 + n` seconds at normal priority, and `1 + 2n` seconds at half the weight. Yields add at
+//! most one second, because the thread uses as much CPU time as a yield has taken before it yields again. The weight is
+//! no lower, because a thread cannot raise its priority again when its work is late.
+//!
+//! The threads belong to the blocking pool of the caller's runtime, and keep the low priority until they end. So any other
 //! `spawn_blocking` of that runtime may run at low priority too. The threads that run asynchronous tasks keep their
 //! priority, so that messages between nodes about rate limits do not wait for other programs.
 
@@ -20,9 +24,9 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
 
-/// Nice value of background threads. The Linux scheduler gives them a weight of 110, and worker threads 1,024; see
+/// Nice value of background threads. The Linux scheduler gives them a weight of 526, and worker threads 1,024; see
 /// sched(7).
-const BACKGROUND_NICE: i32 = 10;
+const BACKGROUND_NICE: i32 = 3;
 
 /// Maximum number of bytes of JSON parsed between two checks of the clock: some tens of microseconds, including the
 /// allocation of memory for the result.
@@ -47,11 +51,16 @@ const IDLE_MIN: Duration = Duration::from_millis(20);
 /// would delay the change by many milliseconds.
 const FIRST_TIME_SLICE: Duration = Duration::from_millis(1);
 
+/// Longest wait in a yield that postpones the next one in full. A longer wait means that the process was suspended.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
 thread_local! {
     /// Number of yield points since the last check of the clock.
     static YIELD_POINTS: Cell<u32> = const { Cell::new(0) };
     /// Time from which on the next check yields; `None` before the first one.
     static NEXT_YIELD: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// CPU time of this thread before which it does not yield.
+    static NEXT_YIELD_CPU_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Runs long work on a thread of low priority. Returns an error if the work panics.
@@ -96,17 +105,28 @@ pub fn yield_point() {
 }
 
 /// Yields the CPU if `TIME_SLICE_MIN` has passed since the last yield. If other threads then ran for longer, this
-/// thread runs as long before it yields again: it gets half of the CPU, so that a configuration change completes in
-/// time also under full load. After an idle period, the first yield comes only after `FIRST_TIME_SLICE`.
+/// thread uses as much CPU time before it yields again, so it never waits longer in yields than it works.
+/// After an idle period, the first yield comes only after `FIRST_TIME_SLICE`.
 pub fn yield_if_due() {
     let now = Instant::now();
     match NEXT_YIELD.get() {
         Some(due) if now < due => return,
-        Some(due) if now < due + IDLE_MIN => std::thread::yield_now(),
+        Some(due) if now < due + IDLE_MIN => {}
         Some(_) | None => return NEXT_YIELD.set(Some(now + FIRST_TIME_SLICE)),
     }
+
+    // Elapsed time is cheaper to read, but on a busy machine the thread has run for only a small part of it.
+    let cpu_time = thread_cpu_time();
+    let remaining = NEXT_YIELD_CPU_TIME.get().saturating_sub(cpu_time);
+    if !remaining.is_zero() {
+        return NEXT_YIELD.set(Some(now + remaining));
+    }
+
+    std::thread::yield_now();
     let resumed = Instant::now();
-    NEXT_YIELD.set(Some(resumed + TIME_SLICE_MIN.max(resumed - now)));
+    let waited = WAIT_MAX.min(resumed - now);
+    NEXT_YIELD_CPU_TIME.set(cpu_time + waited);
+    NEXT_YIELD.set(Some(resumed + TIME_SLICE_MIN.max(waited)));
 }
 
 /// Returns a reader of `bytes` that yields the CPU in between.
@@ -177,6 +197,19 @@ mod tests {
         while thread_cpu_time() == before {
             assert!(begun.elapsed() < Duration::from_secs(60), "the CPU time of this thread does not grow");
         }
+    }
+
+    #[test]
+    fn a_thread_yields_again_only_after_it_has_used_the_cpu_time_of_its_last_wait() {
+        let yields = |from_cpu_time: Duration| {
+            NEXT_YIELD_CPU_TIME.set(from_cpu_time);
+            NEXT_YIELD.set(Some(Instant::now()));
+            yield_if_due();
+            NEXT_YIELD_CPU_TIME.get() != from_cpu_time
+        };
+        assert!(!yields(thread_cpu_time() + Duration::from_secs(3_600)));
+        // A check that the scheduler delays by `IDLE_MIN` counts as the start of new work.
+        assert!((0..100).any(|_| yields(Duration::ZERO)));
     }
 
     #[test]
