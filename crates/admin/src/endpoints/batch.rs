@@ -5,6 +5,7 @@
 
 use http::{Method, StatusCode};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tidegate_admin_http::body::{self, ParsedBody};
 use tidegate_admin_http::query::QueryArguments;
@@ -14,6 +15,7 @@ use tidegate_entity::Doc;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::bounded_tree::LIST_BYTES_PER_BYTE;
 use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_entity::syntax::saved_text;
 
 use crate::endpoints::kind_endpoints;
 use crate::entities::conditional::RequestConditions;
@@ -42,14 +44,21 @@ pub(crate) fn plan<'a>(
     body: &[u8],
     methods_of: FixedMethods,
 ) -> Result<PlannedWrite<'a>, Reply> {
+    if let Some(count) = list_len(body).filter(|count| *count > OPERATIONS_MAX) {
+        let text = format!("a batch can have {OPERATIONS_MAX} operations, not {count}: split it");
+        return Err(reply::bad_request(&text));
+    }
     let value = body::json(body, LIST_BYTES_PER_BYTE).map_err(|error| error.reply())?;
     let operations: Vec<Operation> = serde_json::from_value(value)
         .map_err(|error| reply::bad_request(&format!("expected a list of operations: {error}")))?;
-    if operations.len() > OPERATIONS_MAX {
-        let text = format!("a batch can have {OPERATIONS_MAX} operations, not {}: split it", operations.len());
-        return Err(reply::bad_request(&text));
-    }
     Ok(Box::new(move |draft| Ok(execute_all(entities, &operations, methods_of, draft))))
+}
+
+/// Returns the number of items in a JSON list, without memory for any of them. `None` if the body is no such list.
+fn list_len(body: &[u8]) -> Option<usize> {
+    let text = saved_text::decode(body).ok()?;
+    let items: Vec<IgnoredAny> = serde_json::from_reader(pace::yielding_reader(text.as_bytes())).ok()?;
+    Some(items.len())
 }
 
 /// Executes all operations on the draft. If one fails, all changes are removed from the draft, and the response has the

@@ -158,6 +158,12 @@ async fn an_operation_of_a_batch_can_have_a_condition() {
 }
 
 #[tokio::test]
+async fn the_operations_of_a_batch_are_counted_before_they_are_parsed() {
+    let answer = AdminTestNode::new().call("POST /batch", json!(vec![json!({"a": [1]}); 1001])).await;
+    assert_eq!(answer.json()["message"], "a batch can have 1000 operations, not 1001: split it");
+}
+
+#[tokio::test]
 async fn invalid_batches_are_rejected() {
     let node = AdminTestNode::new();
     let one = |method: &str, path: &str| json!([{ "method": method, "path": path }]);
