@@ -38,7 +38,7 @@ impl EarlierCounts {
     /// Reads the counters for the import with this number.
     pub(super) async fn growth(
         self,
-        tables: KongTables,
+        tables: &KongTables,
         kong: &Catalog,
         number: u64,
     ) -> Result<CountGrowth, StoreError> {

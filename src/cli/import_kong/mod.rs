@@ -6,9 +6,11 @@
 
 mod counts;
 mod left_behind;
+mod memory_guard;
 mod merging;
 mod older_plugins;
 mod reading;
+mod shortcut;
 
 use std::time::Duration;
 
@@ -16,15 +18,17 @@ use tidegate_core::router::flavor::{RouteOrder, RouterFlavor};
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::kong_merge::ConflictPolicy;
 use tidegate_plugins::installed;
-use tidegate_store::postgres::{self, ImportLock, ImportSurvey, PostgresAccess, PostgresStore};
-use tidegate_store::{KongDrift, Store, StoreError};
+use tidegate_store::StoreError;
+use tidegate_store::postgres::{self, ImportLock, ImportSurvey, PostgresAccess};
 use tokio::time::timeout;
 
 use crate::cli::arguments::MigrationOptions;
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
-use crate::cli::import_kong::merging::Merging;
+use crate::cli::import_kong::memory_guard::MemoryGuard;
+use crate::cli::import_kong::merging::{Merging, OwnStore};
 use crate::cli::import_kong::reading::KongContents;
+use crate::cli::import_kong::shortcut::Backlog;
 use crate::cli::progress::StepProgress;
 use crate::cli::terminal::{listed, printable};
 use crate::settings::Settings;
@@ -35,9 +39,10 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// One run of the command.
 struct Import<'a> {
     flags: &'a MigrationOptions,
-    settings: &'a Settings,
+    plugins: &'a Plugins,
     access: &'a PostgresAccess,
     progress: StepProgress,
+    guard: MemoryGuard,
 }
 
 pub(crate) fn run(
@@ -45,10 +50,11 @@ pub(crate) fn run(
     settings: &Settings,
     access: &PostgresAccess,
 ) -> Result<(), CommandFailure> {
-    let import = Import::new(flags, settings, access)?;
-    database::block_on(async {
-        let (_lock, survey) = import.take_turn().await?;
-        import.run(&survey, import.source(&survey)?).await
+    guarded(flags, settings, access, |import| {
+        database::block_on(async {
+            let (_lock, survey) = import.take_turn().await?;
+            import.run(&survey, import.source(&survey)?).await
+        })
     })
 }
 
@@ -58,18 +64,16 @@ pub(crate) fn run_if_first(
     settings: &Settings,
     access: &PostgresAccess,
 ) -> Result<bool, CommandFailure> {
-    let is_due = |survey: &ImportSurvey| {
-        let has_kong = !survey.kongs.is_empty() || flags.kong_schema.is_some();
-        survey.needs_import || (has_kong && survey.entities == 0 && !survey.is_imported())
-    };
-    if !is_due(&database::block_on(async { ImportSurvey::of(access.clone()).await.map_err(text) })?) {
+    if !is_due(flags, &database::block_on(async { ImportSurvey::of(access.clone()).await.map_err(text) })?) {
         return Ok(false);
     }
+    guarded(flags, settings, access, import_first)
+}
 
-    let import = Import::new(flags, settings, access)?;
+fn import_first(import: Import<'_>) -> Result<bool, CommandFailure> {
     database::block_on(async {
         let (_lock, survey) = import.take_turn().await?;
-        if !is_due(&survey) {
+        if !is_due(import.flags, &survey) {
             return Ok(false);
         }
         let source = import.source(&survey)?;
@@ -98,18 +102,23 @@ pub(crate) fn run_again(
     if !has_source(&database::block_on(async { ImportSurvey::of(access.clone()).await.map_err(text) })?) {
         return Ok(());
     }
+    guarded(flags, settings, access, import_again)
+}
 
-    let mut import = Import::new(flags, settings, access)?;
+fn import_again(mut import: Import<'_>) -> Result<(), CommandFailure> {
     database::block_on(async {
         let (_lock, survey) = import.take_turn().await?;
-        let store = PostgresStore::new(access.clone()).map_err(text)?;
-        if store.kong_drift().await.map_err(text)? == KongDrift::Settled {
-            import.progress = StepProgress::new(true);
+        let source = &import.access.with_schema(Some(import.source(&survey)?.to_owned()));
+        let own = import.own_store(&survey)?;
+        match shortcut::take(source, &own.store, import.plugins).await.map_err(text)? {
+            Backlog::Nothing => return Ok(()),
+            Backlog::Issued => import.progress = StepProgress::new(true),
+            Backlog::Configuration => {}
         }
 
-        let source = &access.with_schema(Some(import.source(&survey)?.to_owned()));
-        let kong = &import.read(source).await?;
-        let is_unchanged = store.import_records().last_digest().await.map_err(text)?.as_ref() == Some(&kong.digest);
+        let kong = &import.read(&survey, source, &own).await?;
+        let last_digest = own.store.import_records().last_digest().await.map_err(text)?;
+        let is_unchanged = last_digest.as_ref() == Some(&kong.digest);
         if !is_unchanged && kong.entities.everything().next().is_none() {
             return Err(
                 "Kong's tables are empty, so a merge would delete all that was imported: drop these tables, or \
@@ -117,17 +126,30 @@ pub(crate) fn run_again(
                     .to_owned(),
             );
         }
-        import.merge(&survey, source, kong, is_unchanged).await
+        import.merge(&survey, source, kong, own, is_unchanged).await
     })
 }
 
-impl<'a> Import<'a> {
-    fn new(flags: &'a MigrationOptions, settings: &'a Settings, access: &'a PostgresAccess) -> Result<Self, String> {
-        settings.load_plugins().map_err(|problems| problems.join("\n"))?;
-        settings.node.history.install();
-        Ok(Self { flags, settings, access, progress: StepProgress::new(flags.quiet) })
-    }
+/// Runs `work` under a `MemoryGuard`.
+fn guarded<T: Send + 'static>(
+    flags: &MigrationOptions,
+    settings: &Settings,
+    access: &PostgresAccess,
+    work: fn(Import<'_>) -> Result<T, CommandFailure>,
+) -> Result<T, CommandFailure> {
+    settings.load_plugins().map_err(|problems| problems.join("\n"))?;
+    settings.node.history.install();
 
+    let plugins = declarations(settings);
+    let flags = flags.clone();
+    let access = access.clone();
+    MemoryGuard::watch(move |guard| {
+        let progress = StepProgress::new(flags.quiet);
+        work(Import { flags: &flags, plugins: &plugins, access: &access, progress, guard })
+    })
+}
+
+impl Import<'_> {
     /// Waits for other imports, and returns what they have left.
     async fn take_turn(&self) -> Result<(ImportLock, ImportSurvey), String> {
         self.progress.step("waiting for the database, and for other imports".to_owned());
@@ -160,21 +182,28 @@ impl<'a> Import<'a> {
     async fn run(&self, survey: &ImportSurvey, source: &str) -> Result<(), String> {
         self.check_target(survey)?;
         let source = &self.access.with_schema(Some(source.to_owned()));
-        self.merge(survey, source, &self.read(source).await?, false).await
+        let own = self.own_store(survey)?;
+        let kong = &self.read(survey, source, &own).await?;
+        self.merge(survey, source, kong, own, false).await
     }
 
-    async fn read(&self, source: &PostgresAccess) -> Result<KongContents, String> {
-        reading::contents(source, &self.declarations(), &self.progress).await.map_err(text)
+    fn own_store(&self, survey: &ImportSurvey) -> Result<OwnStore, String> {
+        OwnStore::new(self.access.with_schema(Some(survey.target.clone()))).map_err(text)
     }
 
-    /// With any router flavor, a route may have the regular expressions that Kong's older routers accept.
-    fn declarations(&self) -> Plugins {
-        let node = &self.settings.node;
-        let plugins = installed::declarations().with_policy(node.unsupported_plugins);
-        match (node.router_flavor, node.route_order) {
-            (RouterFlavor::TraditionalCompatible, RouteOrder::ByPriority) => plugins,
-            (RouterFlavor::Expressions, _) | (_, RouteOrder::Traditional) => plugins.with_kind(node.route_kind()),
+    /// Reads tidegate's entities first, so that Kong's can share their rows.
+    async fn read(
+        &self,
+        survey: &ImportSurvey,
+        source: &PostgresAccess,
+        own: &OwnStore,
+    ) -> Result<KongContents, String> {
+        if survey.entities > 0 && survey.status.problem().is_none() {
+            self.guard.expect_entities(survey.entities);
+            self.progress.step("reading the database".to_owned());
+            own.ledger.catch_up().await.map_err(text)?;
         }
+        reading::contents(source, self.plugins, &own.ledger, &self.guard, &self.progress).await.map_err(text)
     }
 
     /// `is_unchanged`: whether Kong's configuration is that of the last import, so that only tokens and counts are new.
@@ -183,10 +212,11 @@ impl<'a> Import<'a> {
         survey: &ImportSurvey,
         source: &PostgresAccess,
         kong: &KongContents,
+        own: OwnStore,
         is_unchanged: bool,
     ) -> Result<(), String> {
-        let Self { flags, progress, .. } = self;
-        let plugins = &self.declarations();
+        let Self { flags, progress, guard, .. } = self;
+        let plugins = self.plugins;
         if !kong.refused.is_empty() && !flags.partial && !is_unchanged {
             return Err("nothing was imported: change these rows in Kong, or leave them out with --partial".to_owned());
         }
@@ -199,7 +229,7 @@ impl<'a> Import<'a> {
             progress.print(&format!("Dry run: would import {subject}\n"));
         } else {
             progress.print(&format!("Importing {subject}...\n"));
-            postgres::bootstrap(access.clone()).await.map_err(text)?;
+            postgres::bootstrap(access).await.map_err(text)?;
         }
         if !has_tables && survey.entities > 0 {
             progress
@@ -208,8 +238,9 @@ impl<'a> Import<'a> {
         }
 
         progress.step("comparing the entities with the database".to_owned());
-        let merging = Merging { source, kong, plugins, policy: self.policy(), skips_watched: is_unchanged, progress };
-        let target = merging.load(access, has_tables).await.map_err(text)?;
+        let merging =
+            Merging { source, kong, plugins, policy: self.policy(), skips_watched: is_unchanged, guard, progress };
+        let target = merging.load(own, has_tables).await.map_err(text)?;
         let mut merged = match flags.dry_run {
             true => merging.rehearse(&target),
             false => self.with_progress("writing", merging.commit(&target)).await?,
@@ -268,6 +299,22 @@ impl<'a> Import<'a> {
                 Err(_) => self.progress.print_for_log(&format!("  still {activity}\n")),
             }
         }
+    }
+}
+
+/// Whether a deployment has to make the first import.
+fn is_due(flags: &MigrationOptions, survey: &ImportSurvey) -> bool {
+    let has_kong = !survey.kongs.is_empty() || flags.kong_schema.is_some();
+    survey.needs_import || (has_kong && survey.entities == 0 && !survey.is_imported())
+}
+
+/// With any router flavor, a route may have the regular expressions that Kong's older routers accept.
+fn declarations(settings: &Settings) -> Plugins {
+    let node = &settings.node;
+    let plugins = installed::declarations().with_policy(node.unsupported_plugins);
+    match (node.router_flavor, node.route_order) {
+        (RouterFlavor::TraditionalCompatible, RouteOrder::ByPriority) => plugins,
+        (RouterFlavor::Expressions, _) | (_, RouteOrder::Traditional) => plugins.with_kind(node.route_kind()),
     }
 }
 

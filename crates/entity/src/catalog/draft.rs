@@ -112,6 +112,20 @@ impl<'a> Draft<'a> {
         edits
     }
 
+    /// As `take_edits`, without a result.
+    pub(crate) fn discard_edits(&mut self) {
+        self.replaced.clear();
+    }
+
+    /// Returns the entities that were written. They are all entities if the catalog is empty.
+    pub(crate) fn written(&self) -> &Catalog {
+        &self.written
+    }
+
+    pub(crate) fn into_written(self) -> Catalog {
+        self.written
+    }
+
     /// Returns what `take_edits` would return now.
     pub fn edits(&self) -> Vec<EntityEdit> {
         let edit = |(&(kind, id), before): (&(Kind, Uuid), &Option<Arc<Entity>>)| EntityEdit {

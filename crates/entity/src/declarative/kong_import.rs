@@ -96,7 +96,12 @@ impl<'a> KongImport<'a> {
     }
 
     /// Validates a row of the table of `kind`. The rows that it refers to must have been added before.
-    pub fn add(&mut self, kind: Kind, mut row: Doc) {
+    pub fn add(&mut self, kind: Kind, row: Doc) {
+        self.add_shared(kind, row, |_| None);
+    }
+
+    /// As `add`. If `equal` finds an equal entity that is in memory anyway, the import keeps that one and no copy.
+    pub fn add_shared(&mut self, kind: Kind, mut row: Doc, equal: impl FnOnce(&Entity) -> Option<Arc<Entity>>) {
         let id = text(&row, "id").unwrap_or_default();
         let name = text(&row, "name").or_else(|| text(&row, "username"));
         if let Some(workspace) = text(&row, "ws_id")
@@ -129,7 +134,7 @@ impl<'a> KongImport<'a> {
         {
             convert(&mut input);
         }
-        match self.check(kind, input) {
+        match self.check(kind, input, equal) {
             Ok(()) => self.accepted += 1,
             Err(Rejection::UniqueTaken { .. }) if self.needs_newest_first(kind) => self.skipped.superseded += 1,
             Err(rejection) => self.refused.push(RefusedRow { kind, id, name, reason: rejection.message() }),
@@ -138,8 +143,17 @@ impl<'a> KongImport<'a> {
 
     /// Returns the warnings about the accepted entities, as for a declarative file.
     pub fn warnings(&self) -> Vec<String> {
-        let accepted = Kind::all().iter().flat_map(|kind| self.draft.peek_all(*kind));
-        warnings::of_entities(&Vec::from_iter(accepted.cloned().map(Checked::of_stored)), self.plugins)
+        warnings::of_catalog(self.draft.written(), self.plugins)
+    }
+
+    /// Returns the average `Entity::memory_bytes` of the accepted entities; `None` if there are none.
+    pub fn average_bytes(&self) -> Option<usize> {
+        self.draft.written().memory_bytes().checked_div(self.accepted)
+    }
+
+    /// As `into_entities`, with the indexes that the import has built.
+    pub fn into_catalog(self) -> Catalog {
+        self.draft.into_written()
     }
 
     /// Returns all accepted entities.
@@ -148,9 +162,18 @@ impl<'a> KongImport<'a> {
     }
 
     /// Validates an entity and adds it to the draft.
-    fn check(&mut self, kind: Kind, input: Doc) -> Result<(), Rejection> {
+    fn check(
+        &mut self,
+        kind: Kind,
+        input: Doc,
+        equal: impl FnOnce(&Entity) -> Option<Arc<Entity>>,
+    ) -> Result<(), Rejection> {
         let checked = prepare(kind, input, Intent::Copy, &self.draft, self.plugins, self.now_s)?;
-        self.draft.insert(supported(checked, self.plugins)?).map(drop)
+        let checked = supported(checked, self.plugins)?;
+        let shared = equal(checked.entity()).map_or(checked, Checked::of_stored);
+        self.draft.insert(shared)?;
+        self.draft.discard_edits();
+        Ok(())
     }
 }
 

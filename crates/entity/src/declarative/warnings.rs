@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tidegate_base::pace;
 use uuid::Uuid;
 
+use crate::catalog::Catalog;
 use crate::declarative::places::NAME_FIELDS;
 use crate::declare::FieldType;
 use crate::doc::Doc;
@@ -36,28 +37,42 @@ struct SharedWarning {
 }
 
 pub(super) fn of_entities(all: &[Checked], plugins: &Plugins) -> Vec<String> {
-    let mut found: Vec<SharedWarning> = Vec::new();
     let by_id = LazyCell::new(|| {
         let all = all.iter().inspect(|_| pace::yield_point());
         all.map(|checked| ((checked.kind().name, checked.id()), checked.entity())).collect::<HashMap<_, _>>()
     });
     let find = |kind: Kind, id| by_id.get(&(kind.declaration().name, id)).copied().cloned();
-    let overlaps = PlanOverlaps::new(all.iter().map(Checked::entity).inspect(|_| pace::yield_point()), &find);
-    let known = LazyCell::new(|| {
-        idle_blocks::most_known(all.iter().map(Checked::entity).inspect(|_| pace::yield_point()), plugins)
-    });
-    let limits = LimitsByScope::new(all.iter().map(Checked::entity).inspect(|_| pace::yield_point()), plugins);
-    for checked in all.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
+    collect(|| all.iter().map(|checked| (checked.entity(), checked.input_warnings())), find, plugins)
+}
+
+pub(super) fn of_catalog(catalog: &Catalog, plugins: &Plugins) -> Vec<String> {
+    let all = || Kind::all().iter().flat_map(|kind| catalog.all(*kind)).map(|entity| (entity, &[][..]));
+    collect(all, |kind, id| catalog.get(kind, id).cloned(), plugins)
+}
+
+/// `all` returns each entity with the warnings about its input.
+fn collect<'e, I: Iterator<Item = (&'e Arc<Entity>, &'e [String])>>(
+    all: impl Fn() -> I,
+    find: impl Fn(Kind, Uuid) -> Option<Arc<Entity>> + Copy,
+    plugins: &Plugins,
+) -> Vec<String> {
+    let entities = || all().map(|(entity, _)| entity).inspect(|_| pace::yield_point());
+    let overlaps = PlanOverlaps::new(entities(), &find);
+    let known = LazyCell::new(|| idle_blocks::most_known(entities(), plugins));
+    let limits = LimitsByScope::new(entities(), plugins);
+
+    let mut found: Vec<SharedWarning> = Vec::new();
+    for (entity, input_warnings) in all().filter(|(entity, _)| write::may_have_warnings(entity.kind())) {
         pace::yield_point();
-        let kind = checked.kind();
-        let doc = checked.doc();
-        let mut texts = checked.input_warnings().to_vec();
+        let kind = entity.kind();
+        let doc = entity.doc();
+        let mut texts = input_warnings.to_vec();
         texts.extend(write::warnings(kind, &doc, plugins));
         texts.dedup();
-        texts.extend(write::parent_warning(checked.entity(), find));
-        texts.extend(overlaps.warnings(checked.entity(), &find));
-        texts.extend(limits.warning(checked.entity(), plugins, &find));
-        texts.extend(idle_blocks::warning(checked.entity(), || *known).map(str::to_owned));
+        texts.extend(write::parent_warning(entity, find));
+        texts.extend(overlaps.warnings(entity, &find));
+        texts.extend(limits.warning(entity, plugins, &find));
+        texts.extend(idle_blocks::warning(entity, || *known).map(str::to_owned));
         for text in texts {
             let at = found.iter().position(|other| other.kind == kind && other.text == text).unwrap_or(found.len());
             if at == found.len() && at < WARNINGS_MAX {

@@ -6,6 +6,7 @@
 
 mod fields;
 mod plan;
+pub mod sparse;
 
 #[cfg(test)]
 mod tests;
@@ -94,6 +95,11 @@ pub fn watched_kinds() -> impl Iterator<Item = Kind> {
     merged_kinds().filter(|kind| is_watched(*kind))
 }
 
+/// Returns the kinds among `merged_kinds` that are not `watched_kinds`, such as tokens and sessions.
+pub fn unwatched_kinds() -> impl Iterator<Item = Kind> {
+    merged_kinds().filter(|kind| !is_watched(*kind))
+}
+
 fn is_watched(kind: Kind) -> bool {
     !ISSUED.contains(&kind) && kind != Kind::ACME_STORAGE
 }
@@ -101,21 +107,27 @@ fn is_watched(kind: Kind) -> bool {
 impl KongMerge<'_> {
     /// Writes Kong's changes to a draft that has no edits.
     pub fn run(&self, draft: &mut Draft<'_>) -> KongMergeReport {
-        self.merge(draft, false)
+        self.merge(draft, self.kong.everything(), false)
     }
 
     /// As `run`, but leaves out the `watched_kinds`, for when Kong has not changed their rows since the last import. Such
     /// rows can still read differently, because a key has expired or a release has another default.
     pub fn run_without_watched(&self, draft: &mut Draft<'_>) -> KongMergeReport {
-        self.merge(draft, true)
+        self.merge(draft, self.kong.everything(), true)
     }
 
-    fn merge(&self, draft: &mut Draft<'_>, skips_watched: bool) -> KongMergeReport {
+    /// Of Kong's entities, merges the `candidates` and those that have a base.
+    fn merge<'e>(
+        &self,
+        draft: &mut Draft<'_>,
+        candidates: impl Iterator<Item = &'e Arc<Entity>>,
+        skips_watched: bool,
+    ) -> KongMergeReport {
         let revoked = self.revoked_logins(draft);
         let mut plan = MergePlan::default();
         let mut report = KongMergeReport::default();
         let mut undone = Vec::new();
-        for key in self.keys(draft, skips_watched) {
+        for key in self.keys(draft, candidates, skips_watched) {
             let (kind, id) = key;
             let sides = self.sides(key, draft);
             match self.choose(key, &sides, draft).and_then(|choice| sides.unless_revoked(choice, &revoked)) {
@@ -131,7 +143,7 @@ impl KongMerge<'_> {
             // The base of a revoked credential outlasts Kong's row, which may return with another id.
             let is_revoked = sides.base.as_ref().and_then(FieldDigests::login).is_some_and(|it| revoked.contains(&it));
             if sides.theirs != sides.base && (sides.theirs.is_some() || !is_revoked) {
-                report.bases.push((kind, id, sides.theirs.map(|digests| self.base(key, &digests))));
+                report.bases.push((kind, id, sides.theirs.map(|digests| ImportBase::with(key, &digests, self.kong))));
             }
         }
 
@@ -144,11 +156,17 @@ impl KongMerge<'_> {
     }
 
     /// Returns the entities that the merge may change.
-    fn keys(&self, draft: &Draft<'_>, skips_watched: bool) -> BTreeSet<MergeKey> {
+    fn keys<'e>(
+        &self,
+        draft: &Draft<'_>,
+        candidates: impl Iterator<Item = &'e Arc<Entity>>,
+        skips_watched: bool,
+    ) -> BTreeSet<MergeKey> {
         let key = |entity: &Arc<Entity>| (entity.kind(), entity.id());
-        let mut keys = BTreeSet::from_iter(self.kong.everything().map(key).chain(self.bases.keys().copied()));
+        let mut keys = BTreeSet::from_iter(candidates.map(key).chain(self.bases.keys().copied()));
         if self.policy == ConflictPolicy::Replace {
-            keys.extend(merged_kinds().flat_map(|kind| draft.visible(kind)).map(key));
+            let ours = merged_kinds().flat_map(|kind| draft.visible(kind)).map(key);
+            keys.extend(ours.filter(|(kind, id)| self.kong.get(*kind, *id).is_none()));
         } else {
             for refused in self.refused.iter().filter_map(RefusedRow::key) {
                 keys.remove(&refused);
@@ -251,18 +269,6 @@ impl KongMerge<'_> {
         Ok(Choice::Write(Arc::new(merged)))
     }
 
-    fn base(&self, key: MergeKey, digests: &FieldDigests) -> ImportBase {
-        ImportBase { customer: self.customer(key), digests: serde_json::to_string(digests).ok() }
-    }
-
-    /// Returns the consumer that an entity of Kong belongs to. References between kinds have no cycles.
-    fn customer(&self, (kind, id): MergeKey) -> Option<Uuid> {
-        if kind == Kind::CONSUMERS {
-            return Some(id);
-        }
-        parents(self.kong.get(kind, id)?).into_iter().find_map(|parent| self.customer(parent))
-    }
-
     fn add_conflicts(&self, mut plan: MergePlan, draft: &Draft<'_>, report: &mut KongMergeReport) {
         // A token keeps its base too, so that it follows when the conflict of its client is settled.
         if self.policy == ConflictPolicy::Report {
@@ -286,6 +292,15 @@ impl KongMerge<'_> {
 }
 
 impl ImportBase {
+    /// Returns the base that records the present state of an entity of `kong`.
+    pub fn of(entity: &Entity, kong: &Catalog) -> Self {
+        Self::with((entity.kind(), entity.id()), &FieldDigests::of(entity), kong)
+    }
+
+    fn with(key: MergeKey, digests: &FieldDigests, kong: &Catalog) -> Self {
+        Self { customer: customer(key, kong), digests: serde_json::to_string(digests).ok() }
+    }
+
     /// Without digests, both sides count as changed.
     fn fields(&self) -> FieldDigests {
         self.digests.as_deref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
@@ -315,6 +330,14 @@ impl Sides {
             (Some(_), Some(_)) => "differs in tidegate, and gets Kong's values",
         }
     }
+}
+
+/// Returns the consumer that an entity of Kong belongs to. References between kinds have no cycles.
+fn customer((kind, id): MergeKey, kong: &Catalog) -> Option<Uuid> {
+    if kind == Kind::CONSUMERS {
+        return Some(id);
+    }
+    parents(kong.get(kind, id)?).into_iter().find_map(|parent| customer(parent, kong))
 }
 
 /// Hashes an API key if tidegate has hashed that credential or that key.

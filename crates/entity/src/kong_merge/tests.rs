@@ -73,6 +73,23 @@ impl Pair {
         let mut draft = Draft::new(ours, 0);
         let report = KongMerge { kong, refused, bases, plugins: &Plugins::default(), policy }.run(&mut draft);
         let changes = draft.into_changes();
+
+        // The sparse merge must have the same result in all tests.
+        let shared = kong.everything().map(|it| sparse::equal_in(ours, it).unwrap_or_else(|| it.clone()));
+        let kong = &Catalog::of(shared, Revision::default());
+        let mut sparse_bases = sparse::SparseBases::default();
+        for (&(kind, id), base) in bases.iter() {
+            sparse_bases.add(kind, id, base.clone(), kong);
+        }
+        let plugins = &Plugins::default();
+        let merge = sparse::SparseMerge { kong, refused, bases: &sparse_bases, plugins, policy, skips_watched: false };
+        let mut draft = Draft::new(ours, 0);
+        let (mut other, adopted) = merge.run(&mut draft);
+        other.bases.extend(adopted.iter().map(|it| (it.kind(), it.id(), Some(ImportBase::of(it, kong)))));
+        other.bases.sort_by_key(|(kind, id, _)| (*kind, *id));
+        assert_eq!(draft.into_changes(), changes);
+        assert_eq!((&other.conflicts, &other.undone, &other.bases), (&report.conflicts, &report.undone, &report.bases));
+
         ours.apply(&changes, Revision::default());
         for (kind, id, base) in report.bases.clone() {
             bases.remove(&(kind, id));

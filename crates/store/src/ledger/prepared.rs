@@ -14,7 +14,7 @@ use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Change, history};
 use tidegate_proto::Revision;
 
-use crate::ledger::{Ledger, WriteError};
+use crate::ledger::{Ledger, Turn, WriteError};
 
 /// Number of decisions before a transaction. Then the write is decided within one, so that it does not starve.
 const ATTEMPTS_MAX: usize = 2;
@@ -53,6 +53,27 @@ impl Ledger {
             }
         }
         self.write(now_s, &decide).await
+    }
+
+    /// Commits the changes of a command to a shared database, if `holds` is true for its latest state. Returns whether
+    /// it was. The catalog gets the changes only with the next `catch_up`, so they are neither copied nor indexed.
+    pub async fn write_unapplied(
+        &self,
+        now_s: i64,
+        mut changes: Vec<Change>,
+        holds: impl FnOnce(&Catalog) -> bool,
+    ) -> Result<bool, WriteError> {
+        self.read(|catalog| self.check_for_members(catalog, &[], &changes)).map_err(WriteError::Rejected)?;
+        let (_write_lock, group) = self.begin(Turn::for_replacing()).await.map_err(WriteError::Store)?;
+        if !self.read(holds) {
+            return Ok(false);
+        }
+
+        for entry in changes.iter_mut().filter(|change| change.kind.is_history()) {
+            *entry = self.read(|catalog| history::placed(&Draft::new(catalog, now_s), entry));
+        }
+        self.track_reachability(group.transaction.commit(changes).await).map_err(WriteError::Store)?;
+        Ok(true)
     }
 }
 

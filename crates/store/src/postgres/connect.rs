@@ -11,13 +11,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::StoreError;
 use crate::known_entities::KnownEntities;
+use crate::postgres::attachment::AttachedRecord;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::fingerprints::RevisionFingerprints;
 use crate::postgres::layout::locate;
 use crate::postgres::options::{PostgresAccess, PostgresOptions, quoted};
 use crate::postgres::restore::{DETECT_RESTORE, EXCLUDE_RESTORE};
 use crate::postgres::servers::PostgresServers;
-use crate::postgres::statement::Statement;
 
 /// Time limit for telling the server that a connection ends.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub struct PostgresConnector {
     /// The schema in which that check has found the tables.
     schema: Mutex<String>,
     /// The record of an import from Kong, which becomes a part of the next commit.
-    pub(super) attachment: Mutex<Option<Arc<[Statement]>>>,
+    pub(super) attachment: Mutex<Option<Arc<AttachedRecord>>>,
     pub fingerprints: RevisionFingerprints,
     /// As given to `Store::reuse_entities`.
     pub(super) known: Mutex<KnownEntities>,

@@ -6,6 +6,7 @@
 //! would not help, because writes run one at a time, and requests never use the database. A connection that was closed
 //! while idle is replaced; an operation is not retried once a change was sent.
 
+mod attachment;
 mod connect;
 mod counts;
 mod deposits;
@@ -35,9 +36,9 @@ mod tls;
 mod usage;
 mod write;
 
-pub use kong::record::{ImportRecord, ImportRecords, ImportedCounts};
+pub use kong::record::{ImportRecord, ImportRecords, ImportedCounts, RecordSupplement};
 pub use kong::site::{ImportLock, ImportSurvey, has_configuration};
-pub use kong::tables::{KongRelease, KongTables};
+pub use kong::tables::{KongRelease, KongTables, TrafficFingerprint};
 pub use migrate::{bootstrap, status, up};
 pub use options::{ConnectionParameters, ServerAddress};
 pub use options::{PostgresAccess, PostgresOptions};

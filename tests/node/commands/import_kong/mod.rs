@@ -1,6 +1,7 @@
 //! `tidegate migrations import-kong` with the tables of Kong in a real PostgreSQL.
 
 mod conversion;
+mod scale;
 pub mod shop;
 mod side_by_side;
 mod swap;

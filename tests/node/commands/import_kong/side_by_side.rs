@@ -99,4 +99,15 @@ fn running_counts_are_imported_and_never_twice() {
     });
     assert_eq!(remaining(&node), "200 0 30");
     assert_eq!(remaining(&node), "429 0 -");
+
+    // A deployment imports counts without a merge, also those of a consumer's own plugin.
+    database.sql(&format!("UPDATE plugins SET consumer_id = '{ID}' WHERE name = 'rate-limiting'"));
+    prints(&node, "migrations deploy", 0, &["Changes: 1"]);
+    let books = "SELECT max(count) || '/' || (SELECT number FROM tidegate.kong_import) FROM tidegate.kong_counts";
+    assert_eq!(database.sql(books), "98/5");
+    database.sql("UPDATE ratelimiting_metrics SET value = value + 5");
+    for _ in 0..2 {
+        assert_eq!(prints(&node, "migrations deploy", 0, &[]), "Database already bootstrapped\n");
+        assert_eq!(database.sql(books), "103/6");
+    }
 }

@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use tidegate_base::lock::Lock;
+use tidegate_entity::Kind;
 use tidegate_entity::kong_merge::{merged_kinds, watched_kinds};
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
@@ -19,6 +20,8 @@ use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
 
 /// Time limit for a statement that reads whole tables.
 pub(super) const SCAN_LIMIT: Duration = Duration::from_secs(120);
+/// The hash of one row. Sums of it are stored, so it must not change.
+pub(super) const ROW_HASH: &str = "hashtextextended(row_to_json(kong_row)::text, 0)";
 /// Age at which a hash is computed again, because statistics can be lost or turned off.
 const DIGEST_AGE_MAX: Duration = Duration::from_secs(3_600);
 
@@ -84,16 +87,31 @@ pub(super) fn merged_names() -> Vec<&'static str> {
 }
 
 pub(super) fn watched_tables() -> Vec<&'static str> {
-    let declarations = watched_kinds().map(|kind| kind.declaration());
+    tables_of(watched_kinds())
+}
+
+/// Returns all names that the tables of these kinds can have.
+pub(super) fn tables_of(kinds: impl Iterator<Item = Kind>) -> Vec<&'static str> {
+    let declarations = kinds.map(|kind| kind.declaration());
     declarations.flat_map(|kind| kind.kong_tables.iter().copied().chain([kind.name])).collect()
 }
 
 /// Returns a hash of all rows of these tables. `schema` is quoted, and the time zone of the transaction is UTC.
 pub(super) async fn digest(client: &Client, schema: &str, names: &[&str]) -> Result<String, PostgresError> {
+    sum(client, schema, names, ROW_HASH, "").await
+}
+
+/// Returns the sum of the expression `term` over the rows of these tables that `clause` selects.
+pub(super) async fn sum(
+    client: &Client,
+    schema: &str,
+    names: &[&str],
+    term: &str,
+    clause: &str,
+) -> Result<String, PostgresError> {
     let mut sum = "0".to_owned();
     for name in names {
-        let hash = "hashtextextended(row_to_json(kong_row)::text, 0)";
-        sum += &format!(" + (SELECT coalesce(sum({hash}), 0) FROM {schema}.{} AS kong_row)", quoted(name));
+        sum += &format!(" + (SELECT coalesce(sum({term}), 0) FROM {schema}.{} AS kong_row {clause})", quoted(name));
     }
     let query = format!("SELECT ({sum})::text");
     Ok(within(SCAN_LIMIT, client.query_typed_one(&query, &[])).await?.try_get(0)?)

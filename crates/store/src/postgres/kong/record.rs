@@ -3,25 +3,30 @@
 //! The record, the counts and the entities are one transaction, so a failed import leaves nothing to be counted twice.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use tidegate_base::lock::Lock;
-use tidegate_entity::Kind;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::kong_merge::sparse::SparseBases;
 use tidegate_entity::kong_merge::{ImportBase, ImportBases};
+use tidegate_entity::{Entity, Kind};
 use tokio_postgres::Row;
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
 use crate::StoreError;
+use crate::postgres::attachment::AttachedRecord;
 use crate::postgres::connect::PostgresConnector;
 use crate::postgres::counts::execute;
 use crate::postgres::erasures::CLEAR_BASES;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::kong::drift::SCAN_LIMIT;
+use crate::postgres::kong::tables::TrafficFingerprint;
 use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
 use crate::postgres::statement::Statement;
 
 /// Maximum number of rows in one statement.
-const ROWS_MAX: usize = 10_000;
+const ROWS_MAX: usize = 5_000;
 
 /// If another import has come between, because a lock was lost, the number is null and the transaction fails.
 const WRITE_IMPORT: &str = "INSERT INTO kong_import (number, kong_schema, digest) VALUES ($1, $2, $3) ON CONFLICT (one) \
@@ -29,6 +34,15 @@ const WRITE_IMPORT: &str = "INSERT INTO kong_import (number, kong_schema, digest
 const DELETE_BASES: &str = "DELETE FROM kong_bases WHERE (kind, id) IN (SELECT * FROM unnest($1, $2))";
 const WRITE_BASES: &str = "INSERT INTO kong_bases (kind, id, customer, digests) SELECT * FROM unnest($1, $2, $3, $4) \
      ON CONFLICT (kind, id) DO UPDATE SET customer = excluded.customer, digests = excluded.digests";
+const NEXT_BASES: &str =
+    "SELECT kind, id, customer, digests FROM kong_bases WHERE (kind, id) > ($1, $2) ORDER BY kind, id LIMIT $3";
+/// The fingerprint is a row of `kong_bases` that all readers of bases skip, because it has no known kind. Its text begins
+/// with the number of its import, so the import of a release without fingerprints makes it invalid.
+const WRITE_FINGERPRINT: &str = "INSERT INTO kong_bases (kind, id, digests) \
+     VALUES ('fingerprint', '00000000-0000-0000-0000-000000000000', $1) \
+     ON CONFLICT (kind, id) DO UPDATE SET digests = excluded.digests";
+const READ_FINGERPRINT: &str = "SELECT split_part(digests, ' ', 2), split_part(digests, ' ', 3) \
+     FROM kong_bases, kong_import WHERE kind = 'fingerprint' AND split_part(digests, ' ', 1) = number::text";
 const WRITE_COUNTS: &str = "INSERT INTO kong_counts (key, ends_s, count) SELECT * FROM unnest($1, $2, $3) \
      ON CONFLICT (key, ends_s) DO UPDATE SET count = excluded.count";
 /// The delay allows for a clock that is behind.
@@ -48,6 +62,14 @@ pub struct ImportRecord<'a> {
     /// The counts that have grown, and an encoded count book with their growth.
     pub counts: &'a ImportedCounts,
     pub book: &'a [u8],
+}
+
+/// The parts of a record that `ImportRecord` lacks.
+pub struct RecordSupplement<'a> {
+    pub fingerprint: &'a TrafficFingerprint,
+    pub kong: Arc<Catalog>,
+    /// Further entities of `kong` that get `ImportBase::of`. Their bases are computed while they are written.
+    pub adopted: Vec<Arc<Entity>>,
 }
 
 /// Reads and writes the record in one store.
@@ -71,11 +93,38 @@ impl ImportRecords<'_> {
 
     pub async fn bases(&self) -> Result<ImportBases, StoreError> {
         self.select("SELECT kind, id, customer, digests FROM kong_bases", |row| {
-            let id: Uuid = row.try_get(1)?;
-            let base = ImportBase { customer: row.try_get(2)?, digests: row.try_get(3)? };
-            Ok(Kind::named(row.try_get(0)?).map(|kind| ((kind, id), base)))
+            let (name, id, base) = base_in(row)?;
+            Ok(Kind::named(name).map(|kind| ((kind, id), base)))
         })
         .await
+    }
+
+    /// As `bases`, but reads them page by page, and keeps only what `kong` does not imply.
+    pub async fn bases_relative_to(&self, kong: &Catalog) -> Result<SparseBases, StoreError> {
+        let mut bases = SparseBases::default();
+        let mut after = (String::new(), Uuid::nil());
+        loop {
+            let parameters: [(&(dyn ToSql + Sync), Type); 3] =
+                [(&after.0, Type::TEXT), (&after.1, Type::UUID), (&(ROWS_MAX as i64), Type::INT8)];
+            let rows = self.pool.run(|leased| execute(leased, NEXT_BASES, &parameters, SCAN_LIMIT)).await?;
+            for row in &rows {
+                let (name, id, base) = base_in(row).map_err(PostgresError::from)?;
+                if let Some(kind) = Kind::named(name) {
+                    bases.add(kind, id, base, kong);
+                }
+                after = (name.to_owned(), id);
+            }
+            if rows.len() < ROWS_MAX {
+                return Ok(bases);
+            }
+        }
+    }
+
+    /// Returns the fingerprint of the last import, if it has stored one.
+    pub async fn last_fingerprint(&self) -> Result<Option<TrafficFingerprint>, StoreError> {
+        let read = |row: &Row| Ok(Some(TrafficFingerprint { issued: row.try_get(0)?, counters: row.try_get(1)? }));
+        let mut found: Vec<_> = self.select(READ_FINGERPRINT, read).await?;
+        Ok(found.pop())
     }
 
     pub async fn counts(&self) -> Result<ImportedCounts, StoreError> {
@@ -85,7 +134,17 @@ impl ImportRecords<'_> {
 
     /// Makes the record a part of the store's next commit, in place of one that was attached before. Call `finish` then.
     pub fn attach(&self, record: &ImportRecord<'_>) {
-        *self.connector.attachment.locked() = Some(record.statements().into());
+        let attached = AttachedRecord { statements: record.statements(), ..AttachedRecord::default() };
+        *self.connector.attachment.locked() = Some(Arc::new(attached));
+    }
+
+    /// As `attach`, with a supplement.
+    pub fn attach_with(&self, record: &ImportRecord<'_>, supplement: RecordSupplement<'_>) {
+        let RecordSupplement { fingerprint: TrafficFingerprint { issued, counters }, kong, adopted } = supplement;
+        let mut statements = record.statements();
+        let text = format!("{} {issued} {counters}", record.number);
+        statements.push(Statement::new(WRITE_FINGERPRINT).with(text, Type::TEXT));
+        *self.connector.attachment.locked() = Some(Arc::new(AttachedRecord { statements, kong, adopted }));
     }
 
     /// Detaches the record. Unless a commit has had it, because no entity has changed, writes it first.
@@ -117,16 +176,10 @@ impl ImportRecord<'_> {
         let mut statements = vec![import, Statement::new(EXPIRE_COUNTS)];
 
         for part in self.bases.chunks(ROWS_MAX) {
-            let with_keys = |sql: &'static str, is_written: bool| {
-                let rows = part.iter().filter(|(.., base)| base.is_some() == is_written);
-                let (kinds, ids): (Vec<_>, Vec<_>) = rows.map(|(kind, id, _)| (kind.declaration().name, *id)).unzip();
-                Statement::new(sql).with(kinds, Type::TEXT_ARRAY).with(ids, Type::UUID_ARRAY)
-            };
-            let written = part.iter().filter_map(|(.., base)| base.clone());
-            let (customers, digests): (Vec<_>, Vec<_>) = written.map(|base| (base.customer, base.digests)).unzip();
-            statements.push(with_keys(DELETE_BASES, false));
-            statements
-                .push(with_keys(WRITE_BASES, true).with(customers, Type::UUID_ARRAY).with(digests, Type::TEXT_ARRAY));
+            let removed = part.iter().filter(|(.., base)| base.is_none());
+            let (kinds, ids): (Vec<_>, Vec<_>) = removed.map(|(kind, id, _)| (kind.declaration().name, *id)).unzip();
+            statements.push(Statement::new(DELETE_BASES).with(kinds, Type::TEXT_ARRAY).with(ids, Type::UUID_ARRAY));
+            statements.push(write_bases(part.iter().filter_map(|(kind, id, base)| Some((*kind, *id, base.clone()?)))));
         }
         // For an erasure since the bases were read.
         statements.push(Statement::new(CLEAR_BASES));
@@ -146,8 +199,13 @@ impl ImportRecord<'_> {
 
 /// Writes the attached record, if there is one, in the open transaction.
 pub async fn write_attached(leased: &LeasedConnection) -> Result<(), PostgresError> {
-    let attachment = leased.connector.attachment.locked().clone();
-    for statement in attachment.as_deref().unwrap_or_default() {
+    let Some(attached) = leased.connector.attachment.locked().clone() else { return Ok(()) };
+    // First, because one of the statements clears the bases of erased customers.
+    for part in attached.adopted.chunks(ROWS_MAX) {
+        let statement = write_bases(part.iter().map(|it| (it.kind(), it.id(), ImportBase::of(it, &attached.kong))));
+        within(SCAN_LIMIT, statement.run(&leased.connection.client)).await?;
+    }
+    for statement in &attached.statements {
         within(SCAN_LIMIT, statement.run(&leased.connection.client)).await?;
     }
     Ok(())
@@ -161,6 +219,20 @@ async fn write_alone(leased: LeasedConnection) -> Result<(), PostgresError> {
     within(leased.timeout(), client.batch_execute("COMMIT")).await?;
     leased.release();
     Ok(())
+}
+
+fn write_bases(bases: impl Iterator<Item = (Kind, Uuid, ImportBase)>) -> Statement {
+    let rows = bases.map(|(kind, id, base)| (kind.declaration().name, id, base.customer, base.digests));
+    let (kinds, ids, customers, digests): (Vec<_>, Vec<_>, Vec<_>, Vec<_>) = rows.collect();
+    Statement::new(WRITE_BASES)
+        .with(kinds, Type::TEXT_ARRAY)
+        .with(ids, Type::UUID_ARRAY)
+        .with(customers, Type::UUID_ARRAY)
+        .with(digests, Type::TEXT_ARRAY)
+}
+
+fn base_in(row: &Row) -> Result<(&str, Uuid, ImportBase), tokio_postgres::Error> {
+    Ok((row.try_get(0)?, row.try_get(1)?, ImportBase { customer: row.try_get(2)?, digests: row.try_get(3)? }))
 }
 
 fn unsigned(row: &Row, column: usize) -> Result<u64, tokio_postgres::Error> {

@@ -8,7 +8,9 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use tidegate_entity::Doc;
+use tidegate_base::version::VERSION;
+use tidegate_entity::kong_merge::{merged_kinds, unwatched_kinds};
+use tidegate_entity::{Doc, Kind};
 use tokio_postgres::types::{ToSql, Type};
 
 use crate::StoreError;
@@ -35,6 +37,15 @@ pub struct KongTables {
     /// Names of all tables in the schema.
     names: BTreeSet<String>,
     pub release: KongRelease,
+}
+
+/// Hashes of the rows that Kong's traffic writes, and that `KongTables::digest` therefore leaves out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrafficFingerprint {
+    /// Of tokens, sessions and ACME's storage. If there are any, also of this release, which may read them differently.
+    pub issued: String,
+    /// Of the counters that `KongTables::read_counters` returns.
+    pub counters: String,
 }
 
 /// A release of Kong, such as 3.9.
@@ -98,11 +109,24 @@ impl KongTables {
         self.select(name, order, self.timeout, receive).await
     }
 
+    /// Calls `receive` with each row of the table `name` whose id is in `column` of the table `referrer`.
+    pub async fn read_referenced(
+        &self,
+        name: &str,
+        referrer: &str,
+        column: &str,
+        receive: impl FnMut(Doc),
+    ) -> Result<(), StoreError> {
+        if !self.names.contains(name) || !self.names.contains(referrer) {
+            return Ok(());
+        }
+        let clause = format!("WHERE id IN (SELECT {} FROM {}.{})", quoted(column), self.schema, quoted(referrer));
+        self.select(name, &clause, self.timeout + drift::SCAN_LIMIT, receive).await
+    }
+
     /// Calls `receive` with each counter of a rate limit in the hour, day, month or year of `now_s`.
     pub async fn read_counters(&self, now_s: u64, mut receive: impl FnMut(Doc)) -> Result<(), StoreError> {
-        let running = format!(
-            "WHERE period_date = date_trunc(substring(period FROM '(hour|day|month|year)$'), to_timestamp({now_s}))"
-        );
+        let running = running_at(now_s);
         for name in COUNTER_TABLES.into_iter().filter(|name| self.names.contains(*name)) {
             self.select(name, &running, self.timeout + drift::SCAN_LIMIT, &mut receive).await?;
         }
@@ -113,6 +137,30 @@ impl KongTables {
     pub async fn digest(&self) -> Result<String, StoreError> {
         let names = Vec::from_iter(drift::watched_tables().into_iter().filter(|name| self.names.contains(*name)));
         Ok(drift::digest(&self.connection.client, &self.schema, &names).await?)
+    }
+
+    /// Returns the fingerprint at `now_s`. The server computes it, as it does `digest`.
+    pub async fn fingerprint(&self, now_s: u64) -> Result<TrafficFingerprint, StoreError> {
+        let client = &self.connection.client;
+        let mut issued = drift::digest(client, &self.schema, &self.tables_of(unwatched_kinds())).await?;
+        if issued != "0" {
+            issued += &format!("/{VERSION}");
+        }
+        let names = Vec::from_iter(COUNTER_TABLES.into_iter().filter(|name| self.names.contains(*name)));
+        let counters = drift::sum(client, &self.schema, &names, drift::ROW_HASH, &running_at(now_s)).await?;
+        Ok(TrafficFingerprint { issued, counters })
+    }
+
+    /// Returns the number of rows that may become entities.
+    pub async fn count(&self) -> Result<u64, StoreError> {
+        let count = drift::sum(&self.connection.client, &self.schema, &self.tables_of(merged_kinds()), "1", "").await?;
+        Ok(count.parse().unwrap_or_default())
+    }
+
+    /// Returns the existing tables of these kinds.
+    fn tables_of(&self, kinds: impl Iterator<Item = Kind>) -> Vec<&'static str> {
+        let names = BTreeSet::from_iter(drift::tables_of(kinds));
+        names.into_iter().filter(|name| self.names.contains(*name)).collect()
     }
 
     async fn select(
@@ -137,6 +185,11 @@ impl KongTables {
         }
         Ok(())
     }
+}
+
+/// Returns the clause for the counters in the hour, day, month or year of `now_s`.
+fn running_at(now_s: u64) -> String {
+    format!("WHERE period_date = date_trunc(substring(period FROM '(hour|day|month|year)$'), to_timestamp({now_s}))")
 }
 
 /// Returns the release that the migrations belong to, or an error with the command to run if it is not supported.
