@@ -14,6 +14,14 @@ fn release_command() -> &'static str {
 }
 
 #[test]
+fn the_release_command_has_the_time_that_the_manual_states() {
+    let (_, rest) = include_str!("../../../../fly.toml").split_once("release_command_timeout = \"").unwrap();
+    let (minutes, _) = rest.split_once("m\"").unwrap();
+    let manual = include_str!("../../../../docs/start/fly-variations.md");
+    assert!(manual.contains(&format!("`release_command_timeout` to {minutes} minutes")));
+}
+
+#[test]
 fn the_release_command_imports_and_then_merges_or_names_the_conflict() {
     let (database, node) = shop("public");
     let before = contents(&database);
