@@ -108,7 +108,10 @@ pub fn yield_point() {
 /// thread uses as much CPU time before it yields again, so it never waits longer in yields than it works.
 /// After an idle period, the first yield comes only after `FIRST_TIME_SLICE`.
 pub fn yield_if_due() {
-    let now = Instant::now();
+    yield_if_due_at(Instant::now());
+}
+
+fn yield_if_due_at(now: Instant) {
     match NEXT_YIELD.get() {
         Some(due) if now < due => return,
         Some(due) if now < due + IDLE_MIN => {}
@@ -203,13 +206,13 @@ mod tests {
     fn a_thread_yields_again_only_after_it_has_used_the_cpu_time_of_its_last_wait() {
         let yields = |from_cpu_time: Duration| {
             NEXT_YIELD_CPU_TIME.set(from_cpu_time);
-            NEXT_YIELD.set(Some(Instant::now()));
-            yield_if_due();
+            let now = Instant::now();
+            NEXT_YIELD.set(Some(now));
+            yield_if_due_at(now);
             NEXT_YIELD_CPU_TIME.get() != from_cpu_time
         };
         assert!(!yields(thread_cpu_time() + Duration::from_secs(3_600)));
-        // A check that the scheduler delays by `IDLE_MIN` counts as the start of new work.
-        assert!((0..100).any(|_| yields(Duration::ZERO)));
+        assert!(yields(Duration::ZERO));
     }
 
     #[test]
