@@ -47,7 +47,7 @@ fn customers_are_imported_and_merged_without_a_second_copy() {
 fn a_kong_that_does_not_fit_is_refused_with_the_numbers() {
     let (database, mut node) = shop("public");
     add_customers(&database, 3_000);
-    database.sql("UPDATE consumers SET custom_id = repeat(md5(username), 60)");
+    database.sql("UPDATE consumers SET tags = ARRAY[repeat(md5(username), 60)]");
 
     // The process runs out of memory while it reads.
     limit_memory(&mut node, 8);
