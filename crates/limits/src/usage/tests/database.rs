@@ -93,7 +93,7 @@ fn a_node_on_standby_seldom_writes_but_completes_the_database() {
         near.node.persister.set_standby(is_standby);
         for _ in 0..30 {
             near.node.request(1, "ann");
-            near.pass(TICK_S);
+            (0..TICK_S).for_each(|_| near.pass(1));
         }
         near.pass(30);
 

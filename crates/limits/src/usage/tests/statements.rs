@@ -79,7 +79,7 @@ fn a_period_has_the_plan_of_its_last_second_and_a_late_response_counts_in_the_ne
     node.set_limit(10);
     let mut slow = node.request_of_ann(10);
     let mut endless = node.request_of_ann(10);
-    node.pass(TICK_S);
+    node.pass(2);
     node.set_limit(20);
     node.pass(1);
     node.set_limit(30);
