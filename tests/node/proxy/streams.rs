@@ -1,7 +1,7 @@
 //! TCP and UDP streams: their ends, their limits, their plugins, and what operators see of them.
 //! `tests/counterparts/streams.rs` has the tests with programs of others.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream, UdpSocket};
 
 use serde_json::{Value, json};
@@ -239,9 +239,14 @@ fn open_streams_cannot_lock_out_requests_and_unread_bytes_count_as_memory() {
 
     let endless = Backend::with_handler(|mut socket| while socket.write_all(&[0; 1 << 16]).is_ok() {});
     add_route(&node, "lines", "tcp", address, tcp(endless.address));
-    // Each holds only the rest of its last read, which is short if the service is slow.
-    let _not_reading = Vec::from_iter((0..48).map(|_| TcpStream::connect(address).unwrap()));
+    // Each stream holds only the rest of its last read, which is short if the service has not run ahead by then. So the
+    // clients read slowly, instead of not at all.
+    let slow = Vec::from_iter((0..48).map(|_| TcpStream::connect(address).unwrap()));
+    slow.iter().for_each(|client| client.set_nonblocking(true).unwrap());
     node.wait_for("no stream was closed for its memory", WAIT_MAX, |node| {
+        for mut client in &slow {
+            let _ = client.read(&mut [0; 1 << 17]);
+        }
         metric(node, r#"tidegate_client_connections_closed_total{limit="memory"}"#) > 0
     });
     assert_eq!(first.ask("z"), "a z");
