@@ -112,8 +112,15 @@ impl Carryover {
     }
 
     /// Adds `amount`, which strict limits have admitted, to their twins: the estimated counters that peers receive.
+    #[inline(always)]
     pub(crate) fn add<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], amount: u64, unix_ms: u64) {
-        let Some(estimated) = self.estimated.as_ref().filter(|_| self.is_on()) else { return };
+        if self.is_on() {
+            self.add_to_twins(subject, limits, amount, unix_ms);
+        }
+    }
+
+    fn add_to_twins<P: Copy + Into<AnyPeriod>>(&self, subject: u64, limits: &[Limit<P>], amount: u64, unix_ms: u64) {
+        let Some(estimated) = &self.estimated else { return };
         // After the clocks have gone back, a twin may be in a later window than the spent permits. Skip that twin.
         let now_s = estimated.parameters.past_cluster_ms(unix_ms) / 1_000;
         let window = |period| estimated.counts(subject ^ TWIN_MASK, Consistency::Cluster, period, unix_ms).window;

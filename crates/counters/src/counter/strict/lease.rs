@@ -78,6 +78,7 @@ impl StrictCounters {
 
 impl StrictShard {
     /// Whether the record on the disk covers `more` further permits of a window. True if the window needs no record.
+    #[inline(always)]
     pub(super) fn is_recorded(&self, key: u64, window: AnyWindow, more: u64) -> bool {
         let is_covered = |counter: &StrictCounter| {
             let mut windows = counter.windows.iter().zip(counter.lease.recorded);
@@ -136,6 +137,7 @@ impl StrictShard {
 impl StrictCounter {
     /// Whether the lease of the window at index `at` must be written again: less than half of it is left, or the disk
     /// allows more than a whole lease. False if a write is already queued.
+    #[inline(always)]
     pub(super) fn is_record_due(&self, at: usize) -> bool {
         let permits = &self.windows[at];
         permits.window.period.is_lasting() && !self.lease.is_due && {
