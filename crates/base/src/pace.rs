@@ -51,7 +51,8 @@ const IDLE_MIN: Duration = Duration::from_millis(20);
 /// would delay the change by many milliseconds.
 const FIRST_TIME_SLICE: Duration = Duration::from_millis(1);
 
-/// Longest wait in a yield that postpones the next one in full. A longer wait means that the process was suspended.
+/// A thread that has waited in a yield works as long before it yields again, but at most this long. A longer wait means
+/// that the process was suspended.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 thread_local! {

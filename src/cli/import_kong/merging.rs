@@ -89,8 +89,8 @@ impl Merging<'_> {
         target.ledger.read(|catalog| self.merge(target, &mut Draft::new(catalog, unix_s())).0)
     }
 
-    /// Writes the entities, their entry in the history, the counts and the record in one transaction. The result of a
-    /// first import lists no edits.
+    /// Writes the entities, their entry in the history, the counts and the record in one transaction. After a first
+    /// import, the result's list of edits is empty, because it would name every entity.
     pub(super) async fn commit(&self, target: &Target) -> Result<Merged, String> {
         target.ledger.load_members().await.map_err(|error| error.to_string())?;
         let records = target.store.import_records();

@@ -97,10 +97,11 @@ impl ModelRules {
         self.first(|rule| rule.strict_tools).unwrap_or(true)
     }
 
-    /// The built-in rules state a limit of OpenAI's own servers, so they count only if `is_hosted_by_openai`. Another
-    /// server may translate the request to the API for responses, which has no such limit.
+    /// Returns the reasoning effort that a request with function tools can have. Built-in rules apply only to the
+    /// servers of OpenAI and Azure: a proxy may translate the request to OpenAI's API for responses, which takes any.
     pub(crate) fn effort_with_tools(&self, is_hosted_by_openai: bool) -> EffortWithTools {
-        let stated = self.first(|rule| rule.effort_with_tools.filter(|_| is_hosted_by_openai || rule.is_configured));
+        let stated =
+            self.first(|rule| if is_hosted_by_openai || rule.is_configured { rule.effort_with_tools } else { None });
         stated.unwrap_or(EffortWithTools::Any)
     }
 

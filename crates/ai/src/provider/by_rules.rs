@@ -111,7 +111,7 @@ impl Fitting<'_> {
         Ok(())
     }
 
-    /// Whether the provider gets a tool of the type `function`. In Anthropic's format, that type is `custom` or absent.
+    /// Whether the request has a function tool. Anthropic's format gives such a tool the type `custom`, or no type.
     fn has_function_tools(&self) -> bool {
         let tools = self.body.raw("tools").and_then(elements).unwrap_or_default();
         tools.iter().filter_map(JsonObject::parse).any(|tool| match tool.text("type").as_deref() {

@@ -55,13 +55,17 @@ pub(super) fn stated_names() -> impl Iterator<Item = SpelledName> {
 /// Returns the spelling of the lines of `sent`: that in `own`, or else that of the client or of the plugin that has set
 /// the line.
 pub(super) fn spelled_names(exchange: &Exchange<'_>, sent: &HeaderMap, own: &[SpelledName]) -> Vec<SpelledName> {
-    // HTTP/2 has no spelling. An identity header is that of a plugin, even if the client has sent one too.
-    let lines = exchange.request.fields().lines().filter(|_| exchange.request.version != Version::HTTP_2);
-    let received = lines.filter_map(|line| Some(SpelledName::new(HeaderName::from_bytes(line.name).ok()?, line.name)));
-    let received = received.filter(|name| identity_headers().all(|identity| name != identity));
+    let mut received = Vec::new();
+    // HTTP/2 sends all names in lower case, so there is no spelling to keep.
+    if exchange.request.version != Version::HTTP_2 {
+        let lines = exchange.request.fields().lines();
+        let names = lines.filter_map(|line| Some(SpelledName::new(HeaderName::from_bytes(line.name).ok()?, line.name)));
+        // The server gets identity headers only from plugins, even if the client has sent one too.
+        received.extend(names.filter(|name| identity_headers().all(|identity| name != identity)));
+    }
     let of_plugins = exchange.request_edits.headers.spelled_lines().map(|(name, _)| name.clone());
 
-    let names = received.chain(of_plugins).filter(|name| sent.contains_key(name.header()));
+    let names = received.into_iter().chain(of_plugins).filter(|name| sent.contains_key(name.header()));
     let names = names.map(|name| own.iter().find(|own| own.header() == name.header()).cloned().unwrap_or(name));
     names.chain(own.iter().cloned()).collect()
 }

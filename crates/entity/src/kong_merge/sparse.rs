@@ -67,8 +67,8 @@ impl SparseBases {
 }
 
 impl SparseMerge<'_> {
-    /// Writes Kong's changes to a draft that has no edits. Besides the report, returns the entities that are equal in
-    /// both gateways and lack a base. The caller stores `ImportBase::of` for each.
+    /// Writes Kong's changes to `draft`, which must have no edits yet. Returns the report, and the entities that are
+    /// equal in both gateways but have no base (the state at the last import). The caller stores one for each of them.
     pub fn run(&self, draft: &mut Draft<'_>) -> (KongMergeReport, Vec<Arc<Entity>>) {
         let Self { kong, refused, plugins, policy, skips_watched, .. } = *self;
         let mut bases = self.bases.differing.clone();

@@ -44,7 +44,8 @@ struct Parameter {
 }
 
 impl RegexTemplate {
-    /// Parses a path without its prefix `~`. Returns `None` for any other pattern than a template, valid or not.
+    /// Parses the regex of a route's path, without the prefix `~`. Returns `None` if it is not a template; the regex
+    /// engine then has to compile or reject it.
     pub fn parse(pattern: &str) -> Option<Self> {
         if pattern.len() > PATTERN_BYTES_MAX {
             return None;
@@ -145,7 +146,7 @@ impl Parameter {
         Some(Self { is_group, name, delimiters, literal, suffix_len })
     }
 
-    /// Whether the text after the parameter has a slash.
+    /// Whether a slash follows before the next parameter, which is then in a later segment of the path.
     fn ends_segment(&self) -> bool {
         self.suffix_len < self.literal.len()
     }
@@ -215,7 +216,7 @@ mod tests {
         ("(?<z>[^/]+)", "b"),
         ("/(?<w>[^#?/]+)", "/ab"),
     ];
-    /// Parts that are no templates, or change the meaning of their neighbours.
+    /// Regex syntax that a template must not contain, or that changes the meaning of the part next to it.
     const OTHER_PARTS: &[&str] = &[
         "?",
         "+",

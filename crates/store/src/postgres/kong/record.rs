@@ -64,7 +64,8 @@ pub struct ImportRecord<'a> {
     pub book: &'a [u8],
 }
 
-/// The parts of a record that `ImportRecord` lacks.
+/// Further data that is stored with an `ImportRecord`. It is separate, because new fields would break programs that
+/// construct that public struct.
 pub struct RecordSupplement<'a> {
     pub fingerprint: &'a TrafficFingerprint,
     pub kong: Arc<Catalog>,
