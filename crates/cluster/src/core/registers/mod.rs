@@ -13,6 +13,7 @@
 //! Tombstones expire because frequent creation and deletion would otherwise fill the memory. Entries have no vector
 //! clock as in `crdts::Map`, because a write replaces a whole document, so there is nothing to merge within one.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -36,12 +37,14 @@ pub enum Presence {
     Deleted,
 }
 
-/// Timestamp and writer of a write. All registers share the names of the writers, to save memory.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The epoch and the name of a writer.
+type StampSource = Arc<(u64, Box<str>)>;
+
+/// The stamp of a write. Registers share the sources, because a node has a register for each entity.
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct SharedStamp {
-    epoch: u64,
     time: u64,
-    origin: Arc<str>,
+    source: StampSource,
 }
 
 type Register = LWWReg<Presence, SharedStamp>;
@@ -75,8 +78,8 @@ pub struct AdoptionPlan<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct Registers {
     kinds: BTreeMap<Arc<str>, RegistersById>,
-    /// Names of all writers, shared by the registers.
-    origins: BTreeSet<Arc<str>>,
+    /// The sources of all stamps, by epoch and name.
+    sources: BTreeMap<u64, BTreeMap<Box<str>, StampSource>>,
     /// Number of registers, tombstones included.
     len: usize,
     /// Number of tombstones.
@@ -87,8 +90,8 @@ impl Registers {
     /// Returns the stamp of the last write to an entity, also if that write deleted it. `None`: no write is known.
     pub fn stamp_of(&self, kind: &str, id: &[u8; 16]) -> Option<Stamp> {
         self.register(kind, id).map(|register| {
-            let SharedStamp { epoch, time, origin } = &register.marker;
-            Stamp { epoch: *epoch, time: *time, origin: origin.to_string() }
+            let (epoch, time, origin) = register.marker.parts();
+            Stamp { epoch, time, origin: origin.to_owned() }
         })
     }
 
@@ -99,10 +102,7 @@ impl Registers {
 
     /// Whether a stamp (epoch, timestamp, writer) is newer than that of an entity's last write.
     pub fn is_newer(&self, kind: &str, id: &[u8; 16], stamp: (u64, u64, &str)) -> bool {
-        self.register(kind, id).is_none_or(|register| {
-            let SharedStamp { epoch, time, origin } = &register.marker;
-            stamp > (*epoch, *time, &**origin)
-        })
+        self.register(kind, id).is_none_or(|register| stamp > register.marker.parts())
     }
 
     /// Returns the changes of a span (transactions of one writer) that are newer than this node's registers, at most
@@ -141,7 +141,7 @@ impl Registers {
         if !self.is_newer(kind, id, stamp) {
             return false;
         }
-        let marker = SharedStamp { epoch: stamp.0, time: stamp.1, origin: self.shared_origin(stamp.2) };
+        let marker = SharedStamp { time: stamp.1, source: self.shared_source(stamp.0, stamp.2) };
         let register = Register { val: presence, marker };
         let registers = self.registers_of(kind);
         match registers.get_mut(id) {
@@ -299,13 +299,33 @@ impl Registers {
         self.kinds.entry(kind.into()).or_default()
     }
 
-    fn shared_origin(&mut self, name: &str) -> Arc<str> {
-        if let Some(shared) = self.origins.get(name) {
+    fn shared_source(&mut self, epoch: u64, origin: &str) -> StampSource {
+        let of_epoch = self.sources.entry(epoch).or_default();
+        if let Some(shared) = of_epoch.get(origin) {
             return Arc::clone(shared);
         }
-        let shared: Arc<str> = name.into();
-        self.origins.insert(Arc::clone(&shared));
+        let shared = Arc::new((epoch, origin.into()));
+        of_epoch.insert(origin.into(), Arc::clone(&shared));
         shared
+    }
+}
+
+impl SharedStamp {
+    /// Returns the epoch, the timestamp and the writer, in the order in which they decide which write is newer.
+    fn parts(&self) -> (u64, u64, &str) {
+        (self.source.0, self.time, &self.source.1)
+    }
+}
+
+impl Ord for SharedStamp {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.parts().cmp(&other.parts())
+    }
+}
+
+impl PartialOrd for SharedStamp {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -341,8 +361,8 @@ fn presence_of(exists: bool) -> Presence {
 }
 
 fn entry<'a>(kind: &'a str, id: &'a [u8; 16], register: &'a Register) -> RegisterEntry<'a> {
-    let SharedStamp { epoch, time, origin } = &register.marker;
-    RegisterEntry { kind, id, epoch: *epoch, time: *time, origin, presence: register.val }
+    let (epoch, time, origin) = register.marker.parts();
+    RegisterEntry { kind, id, epoch, time, origin, presence: register.val }
 }
 
 #[cfg(test)]
