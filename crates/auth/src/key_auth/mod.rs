@@ -16,7 +16,7 @@ use serde::Deserialize;
 use tidegate_core::plugin::directory::api_keys::bearer_token;
 use tidegate_core::plugin::directory::{Credential, Directory, Principal};
 use tidegate_core::plugin::exchange::validation_note::ValidationNote;
-use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, text_value};
+use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
@@ -202,9 +202,10 @@ impl KeyAuth {
                 ParameterValue::Missing | ParameterValue::NotText => continue,
                 ParameterValue::Multiple => return Err(AuthenticationError::Duplicated),
                 ParameterValue::Text(key) => {
+                    let key: &[u8] = &key;
                     let is_ambiguous =
-                        || !self.config.hide_credentials && self.has_other_key(name, &key, exchange, fields.as_ref());
-                    match find_credential(exchange, &key) {
+                        || !self.config.hide_credentials && self.has_other_key(name, key, exchange, fields.as_ref());
+                    match find_credential(exchange, key) {
                         Ok(_) if is_ambiguous() => Err(AuthenticationError::Duplicated),
                         // The whole value comes first, because a stored key may itself begin with `Bearer `.
                         Err(AuthenticationError::Unknown | AuthenticationError::Expired(_))
@@ -348,7 +349,7 @@ impl KeyName {
 
     /// Returns the value of the header with this name, or of the one with `-` in place of `_`.
     fn header_value<'e>(&'e self, exchange: &'e Exchange<'_>) -> ParameterValue<'e> {
-        let parameter = |name| text_value(exchange.header_bytes(name));
+        let parameter = |name| exchange.header_parameter(name);
         parameter(&self.header).or_else(|| self.dashed.as_ref().map_or(ParameterValue::Missing, parameter))
     }
 }

@@ -64,6 +64,7 @@ use crate::plugin::stand_in::StandIn;
 use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
+use crate::plugin::values::parameter::{ParameterValue, text_value};
 use crate::traffic::models::ModelCall;
 
 /// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
@@ -396,7 +397,6 @@ pub struct Exchange<'a> {
 
 impl Exchange<'_> {
     /// Makes a consumer that the directory has returned the consumer of the exchange. `None`: it has no consumer.
-    #[inline]
     pub fn set_consumer(&mut self, consumer: Option<&Arc<Principal>>) {
         self.consumer = consumer.and_then(|consumer| {
             let held = self.details.external_consumers().and_then(|all| all.hold(consumer));
@@ -434,6 +434,11 @@ impl Exchange<'_> {
     #[inline]
     pub fn header_bytes<'e>(&'e self, name: &'e HeaderName) -> impl Iterator<Item = &'e [u8]> {
         self.request_edits.headers.field_values(self.request.fields(), name)
+    }
+
+    /// As `header_bytes`, but returns a single value, or that the header is missing or repeated.
+    pub fn header_parameter<'e>(&'e self, name: &'e HeaderName) -> ParameterValue<'e> {
+        text_value(self.header_bytes(name))
     }
 
     /// Whether a response has a header, or gets it from `response_headers`.

@@ -117,7 +117,6 @@ impl Directory {
     }
 
     /// Returns the credential of this kind with this lookup key.
-    #[inline]
     pub fn find_credential(&self, kind: Kind, lookup_key: &str) -> Option<Arc<Credential>> {
         self.credentials.with_kind(kind)?.find(lookup_key, || self.rows()?.credential(kind, lookup_key))
     }

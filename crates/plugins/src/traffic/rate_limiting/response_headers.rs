@@ -13,11 +13,13 @@ pub(crate) static RATE_LIMIT_REMAINING: StaticHeaderName = header_name!(exactly 
 pub(crate) static RATE_LIMIT_RESET: StaticHeaderName = header_name!(exactly "RateLimit-Reset");
 pub(crate) static RETRY_AFTER: StaticHeaderName = header_name!("retry-after");
 
-/// The state of one period's limit, with the header values for the limit and the remaining requests.
+/// The state of one period's limit.
+#[derive(Clone, Copy)]
 struct PeriodLimit {
     period: Period,
     remaining: f64,
-    values: [HeaderValue; 2],
+    /// The position of its header for the limit. That for the remaining requests follows it.
+    position: usize,
 }
 
 /// Returns the values of `limits` for response headers, in the same order.
@@ -40,20 +42,19 @@ pub(crate) fn add(
         let unused = limit.limit - *usage as f64;
         let remaining = if verdict.admitted { unused - 1.0 } else { unused }.max(0.0);
         let [limit_name, remaining_name] = names(limit.period);
-        let values = [limit_header.clone(), number_header(remaining)];
-        headers.push((limit_name, values[0].clone()));
-        headers.push((remaining_name, values[1].clone()));
-        if tightest.as_ref().is_none_or(|other| remaining <= other.remaining) {
-            tightest = Some(PeriodLimit { period: limit.period, remaining, values });
+        if tightest.is_none_or(|other| remaining <= other.remaining) {
+            tightest = Some(PeriodLimit { period: limit.period, remaining, position: headers.len() });
         }
+        headers.push((limit_name, limit_header.clone()));
+        headers.push((remaining_name, number_header(remaining)));
     }
-    let Some(PeriodLimit { period, values: [limit, remaining], .. }) = tightest else { return };
-    let reset_s = short_value::number(if *is_provisional { 1 } else { reset_s(period, verdict.at_ms / 1000) });
-    headers.push((&RATE_LIMIT_LIMIT, limit));
-    headers.push((&RATE_LIMIT_REMAINING, remaining));
-    headers.push((&RATE_LIMIT_RESET, reset_s.clone()));
+    let Some(PeriodLimit { period, position, .. }) = tightest else { return };
+    let reset_s = if *is_provisional { 1 } else { reset_s(period, verdict.at_ms / 1000) };
+    headers.push((&RATE_LIMIT_LIMIT, headers[position].1.clone()));
+    headers.push((&RATE_LIMIT_REMAINING, headers[position + 1].1.clone()));
+    headers.push((&RATE_LIMIT_RESET, short_value::number(reset_s)));
     if !verdict.admitted {
-        headers.push((&RETRY_AFTER, reset_s));
+        headers.push((&RETRY_AFTER, short_value::number(reset_s)));
     }
 }
 
