@@ -7,7 +7,7 @@ use quinn::ConnectionError;
 use tidegate::cluster::transport::MeshEvent;
 use tidegate::cluster::transport::auth::identity::Credentials;
 use tidegate_proto::close::CloseReason;
-use tidegate_proto::frame::{FRAME_LEN_MAX, Frame, Hello, Pull};
+use tidegate_proto::frame::{FRAME_LEN_MAX, Frame, Hello, Pull, Query, VERSION};
 
 use crate::harness::process::free_addresses;
 use crate::harness::relay::Relay;
@@ -201,6 +201,21 @@ async fn a_peer_that_does_not_read_uses_bounded_memory_and_delays_no_other() {
     assert!(full.is_some());
     expect_close(&raw_peer, CloseReason::TooSlow).await;
     assert_eq!((a.closed("r").await.as_str(), a.protocol_violations("backlog")), ("backlog", 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_that_is_cancelled_within_its_query_resets_the_stream() {
+    let mut a = NodeOptions::new("a").start();
+    let raw_peer = RawPeer::join(a.address(), &secret(SECRET, None), Hello { newest: VERSION, ..hello("r") }).await;
+    a.connected("r").await;
+    // Longer than the window of the peer, which does not read.
+    let query = Query { topic: "large".into(), arguments: vec![1; 200_000], extensions: Vec::new() };
+    let call = a.mesh.query_peer("r", query).unwrap();
+    let (_send, mut recv) = raw_peer.connection.accept_bi().await.unwrap();
+
+    drop(call);
+    let reset = tokio::time::timeout(WAIT_MAX, recv.received_reset()).await;
+    assert!(matches!(reset, Ok(Ok(Some(_)))), "a peer closes the connection after an incomplete frame: {reset:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

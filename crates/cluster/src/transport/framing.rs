@@ -4,7 +4,8 @@
 //! The reader rejects lengths beyond a bound, and allocates memory only for bytes that have arrived.
 
 use bytes::Bytes;
-use quinn::{RecvStream, SendStream};
+use quinn::{RecvStream, SendStream, VarInt};
+use tidegate_proto::call::CallError;
 use tidegate_proto::codec::Decoded;
 use tidegate_proto::frame::Frame;
 use tidegate_proto::kind::FrameKind;
@@ -20,6 +21,22 @@ pub enum FramingError {
     Reset(u64),
     /// The peer violated the protocol; with a label for metrics.
     Violation(&'static str),
+}
+
+/// A stream in the middle of a frame. If the writer gives up, this resets the stream. quinn would finish it, and the
+/// peer would take the incomplete frame for a violation and close the whole connection.
+struct UnfinishedFrame<'a> {
+    stream: &'a mut SendStream,
+    is_written: bool,
+}
+
+impl Drop for UnfinishedFrame<'_> {
+    fn drop(&mut self) {
+        if !self.is_written {
+            // Fails only if the stream has ended already.
+            let _ = self.stream.reset(VarInt::from_u32(CallError::Lost.code()));
+        }
+    }
 }
 
 /// Reads the next frame of a known kind. Returns `None` if the stream ended after the previous frame.
@@ -48,7 +65,7 @@ pub fn decode(bytes: &[u8], metrics: &MeshMetrics) -> Result<Option<Frame>, Fram
     }
 }
 
-/// Writes an encoded frame of this kind.
+/// Writes an encoded frame of this kind. Resets the stream if the future is dropped before the frame is complete.
 pub async fn write(
     stream: &mut SendStream,
     kind: FrameKind,
@@ -58,7 +75,9 @@ pub async fn write(
     let len = bytes.len();
     let prefix = u32::try_from(len).map_err(|_| FramingError::Disconnected)?.to_be_bytes();
     let mut parts = [Bytes::copy_from_slice(&prefix), bytes];
-    stream.write_all_chunks(&mut parts).await.map_err(|_| FramingError::Disconnected)?;
+    let mut frame = UnfinishedFrame { stream, is_written: false };
+    frame.stream.write_all_chunks(&mut parts).await.map_err(|_| FramingError::Disconnected)?;
+    frame.is_written = true;
     metrics.count_sent(kind, len);
     Ok(())
 }
