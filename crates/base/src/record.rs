@@ -22,8 +22,19 @@ impl RecordDefect {
 
 /// Returns the record of `message`.
 pub fn frame(message: &[u8]) -> Vec<u8> {
+    frame_with(message.len(), |record| record.extend_from_slice(message))
+}
+
+/// As `frame`, without a copy of the message: `write` appends its `len` bytes to the record.
+pub fn frame_with(len: usize, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    let mut record = Vec::with_capacity(PREFIX_LEN + len);
+    record.resize(PREFIX_LEN, 0);
+    write(&mut record);
+
+    let (prefix, message) = record.split_at_mut(PREFIX_LEN);
     let len = u32::try_from(message.len()).unwrap_or(u32::MAX);
-    [&len.to_le_bytes()[..], &crc32fast::hash(message).to_le_bytes(), message].concat()
+    prefix.copy_from_slice([len.to_le_bytes(), crc32fast::hash(message).to_le_bytes()].as_flattened());
+    record
 }
 
 /// Returns the length of the message of the record at the start of `bytes`.

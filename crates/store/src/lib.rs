@@ -29,6 +29,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tidegate_cluster::core::member_record::MemberRecord;
 use tidegate_entity::{Change, Entity, StampedChange};
@@ -323,6 +324,11 @@ pub trait CountTable: Send + Sync {
 
     /// Returns all books, the oldest first.
     fn load(&self) -> BoxFuture<'_, Result<Vec<StoredBook>, StoreError>>;
+
+    /// As `load`, but may leave the books in the buffers in which they arrived. A million counts take 10 MB.
+    fn load_shared(&self) -> BoxFuture<'_, Result<Vec<(i64, Bytes)>, StoreError>> {
+        Box::pin(async { Ok(self.load().await?.into_iter().map(|(id, book)| (id, book.into())).collect()) })
+    }
 
     /// Returns the greatest id of a book; 0 if there is none.
     fn last_id(&self) -> BoxFuture<'_, Result<i64, StoreError>> {

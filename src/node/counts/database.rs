@@ -37,9 +37,9 @@ pub(super) async fn read(
         sleep(CONTACT_CHECK_INTERVAL).await;
     }
 
-    let rows = table(context)?.load().await?;
+    let rows = table(context)?.load_shared().await?;
     let (stored, merged) = blocking(move || {
-        let stored = StoredCounts::read(rows, rules);
+        let stored = StoredCounts::read_shared(rows, rules);
         let merged = replaces.then(|| stored.book.encode());
         (stored, merged)
     })

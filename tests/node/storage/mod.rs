@@ -4,6 +4,7 @@ mod capacity;
 mod certificates;
 mod conditions;
 mod connections;
+mod count_table;
 mod crash;
 mod databases;
 mod disks;

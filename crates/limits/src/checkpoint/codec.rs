@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::{Buf, Bytes};
 use prost::Message;
 use prost::encoding::{decode_varint, encode_varint};
 use tidegate_base::record::{self, RecordDefect};
@@ -55,10 +56,10 @@ struct GroupMessage {
     #[prost(bool, tag = "5")]
     is_local: bool,
     /// The packed encodings of `repeated fixed64` and `repeated uint64`. Decoded lists would take twice the memory.
-    #[prost(bytes = "vec", tag = "6")]
-    keys: Vec<u8>,
-    #[prost(bytes = "vec", tag = "7")]
-    counts: Vec<u8>,
+    #[prost(bytes = "bytes", tag = "6")]
+    keys: Bytes,
+    #[prost(bytes = "bytes", tag = "7")]
+    counts: Bytes,
 }
 
 /// The keys and the counts of each group, as in `GroupMessage`.
@@ -85,14 +86,21 @@ impl Checkpoint {
 
     /// Decodes the record at the start of `bytes`, and advances `bytes` to its end. The error names the defect.
     pub fn decode(bytes: &mut &[u8]) -> Result<Self, &'static str> {
-        Self::decode_known(bytes).map(|(checkpoint, _)| checkpoint)
+        let message = record::take(bytes).map_err(RecordDefect::as_str)?;
+        Self::decode_message(message).map(|(checkpoint, _)| checkpoint)
     }
 
-    /// Like `decode`. Also returns false if the record has fields or periods from a later release, which were skipped.
-    pub(crate) fn decode_known(bytes: &mut &[u8]) -> Result<(Self, bool), &'static str> {
-        let message = record::take(bytes).map_err(RecordDefect::as_str)?;
+    /// Like `decode`, without a copy of the keys and counts. Also returns false if the record has fields or periods from
+    /// a later release, which were skipped.
+    pub(crate) fn decode_known(bytes: &Bytes) -> Result<(Self, bool), &'static str> {
+        let message = record::take(&mut &bytes[..]).map_err(RecordDefect::as_str)?;
+        Self::decode_message(bytes.slice_ref(message))
+    }
+
+    fn decode_message(message: impl Buf) -> Result<(Self, bool), &'static str> {
+        let len = message.remaining();
         let known = CheckpointMessage::decode(message).map_err(|_| "the message is malformed")?;
-        let mut is_whole = known.encoded_len() >= message.len();
+        let mut is_whole = known.encoded_len() >= len;
         let CheckpointMessage { key, key_created_ms, processes, groups } = known;
         let mut table = ProcessTable::default();
         let mut ids = vec![FOLDED];
@@ -137,6 +145,7 @@ fn encode(key: Option<HashKey>, processes: &ProcessTable, columns: Columns) -> V
     let groups = columns.into_iter().filter_map(|(TotalGroup { process, window, limit, is_local }, [keys, counts])| {
         let process = *positions.get(&process)?;
         let period = window.period.code();
+        let (keys, counts) = (keys.into(), counts.into());
         Some(GroupMessage { process, period, window: window.number, limit, is_local, keys, counts })
     });
     let processes = processes.iter().map(|(_, process)| {
@@ -148,9 +157,9 @@ fn encode(key: Option<HashKey>, processes: &ProcessTable, columns: Columns) -> V
         key_created_ms: key.map_or(0, |key| key.created_ms),
         processes: processes.collect(),
         groups: groups.collect(),
-    }
-    .encode_to_vec();
-    record::frame(&message)
+    };
+    // Encoding fails only for lack of room, and a `Vec` grows.
+    record::frame_with(message.encoded_len(), |record| _ = message.encode(record))
 }
 
 /// Passes each key with its count to `add`. `None` if one is invalid, or if their numbers differ.

@@ -1,11 +1,12 @@
 //! The table `counts`: encoded checkpoints, apart from the configuration and its revisions.
 //!
 //! Checkpoints merge in any order and any number of times, so rows need no lock, and a repeated insertion does no harm.
-//! Each operation takes one round trip.
+//! Each operation takes one round trip, except the replacement with a large merge.
 
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, try_join3};
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, try_join, try_join3};
 use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
 
@@ -17,6 +18,9 @@ use crate::{CountTable, StoreError, StoredBook};
 const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// Slowest transfer that the time limit of an insertion allows for, in bytes per ms.
 const BYTES_PER_MS: u64 = 500;
+/// A longer merge is sent in parts of this many bytes, because the client makes two copies of a parameter, and keeps
+/// their buffers.
+const PART_LEN: usize = 1 << 20;
 
 /// A merge is due when there are many rows, when the rows are twice as large as the last merge, and once an hour, so
 /// that expired windows are removed.
@@ -28,11 +32,20 @@ const LAST_ID: &str = "SELECT coalesce(max(id), 0) FROM counts";
 
 const LOAD: &str = "SELECT id, book FROM counts ORDER BY id";
 
-/// If another node has replaced all these rows meanwhile, its merge has the same counts.
-const REPLACE: &str = "WITH removed AS (DELETE FROM counts WHERE id = ANY($1) RETURNING id) \
-     INSERT INTO counts (book) SELECT $2 WHERE EXISTS (SELECT FROM removed)";
+/// A part is a row that only its own transaction ever sees.
+const ADD_PART: &str = "INSERT INTO counts (book) VALUES ($1) RETURNING id";
+
+/// Replaces the rows `$1` with a book that consists of the parts `$2` and the bytes `$3`. If another node has replaced
+/// all these rows meanwhile, its merge has the same counts.
+const REPLACE: &str = "WITH removed AS (DELETE FROM counts WHERE id = ANY($1) RETURNING id), \
+     parts AS (DELETE FROM counts WHERE id = ANY($2) RETURNING id, book) \
+     INSERT INTO counts (book) SELECT (SELECT coalesce(string_agg(book, ''::bytea ORDER BY id), ''::bytea) FROM parts) || $3 \
+     WHERE EXISTS (SELECT FROM removed)";
 
 type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
+
+/// A result of `LOAD`, as the owner of its book.
+struct BookRow(Row);
 
 impl CountTable for SingleConnectionPool {
     fn append<'a>(&'a self, book: &'a [u8]) -> BoxFuture<'a, Result<bool, StoreError>> {
@@ -45,9 +58,16 @@ impl CountTable for SingleConnectionPool {
     }
 
     fn load(&self) -> BoxFuture<'_, Result<Vec<StoredBook>, StoreError>> {
+        Box::pin(async { Ok(self.load_shared().await?.into_iter().map(|(id, book)| (id, book.into())).collect()) })
+    }
+
+    fn load_shared(&self) -> BoxFuture<'_, Result<Vec<(i64, Bytes)>, StoreError>> {
         Box::pin(async move {
             let rows = self.run(|leased| execute(leased, LOAD, &[], TRANSFER_TIME)).await?;
-            let read = |row: Row| -> Result<StoredBook, PostgresError> { Ok((row.try_get(0)?, row.try_get(1)?)) };
+            let read = |row: Row| -> Result<_, PostgresError> {
+                row.try_get::<_, &[u8]>(1)?;
+                Ok((row.try_get(0)?, Bytes::from_owner(BookRow(row))))
+            };
             Ok(rows.into_iter().map(read).collect::<Result<_, _>>()?)
         })
     }
@@ -60,12 +80,37 @@ impl CountTable for SingleConnectionPool {
     }
 
     fn replace<'a>(&'a self, ids: &'a [i64], book: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(async move {
-            let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&ids, Type::INT8_ARRAY), (&book, Type::BYTEA)];
-            self.run(|leased| execute(leased, REPLACE, &parameters, TRANSFER_TIME)).await?;
-            Ok(())
-        })
+        Box::pin(async move { Ok(self.run(|leased| replace(leased, ids, book)).await?) })
     }
+}
+
+impl AsRef<[u8]> for BookRow {
+    fn as_ref(&self) -> &[u8] {
+        // `load_shared` has checked the column.
+        self.0.try_get(1).unwrap_or_default()
+    }
+}
+
+/// Replaces the rows `ids` with `book`, in one transaction.
+async fn replace(leased: LeasedConnection, ids: &[i64], book: &[u8]) -> Result<(), PostgresError> {
+    let client = &leased.connection.client;
+    let prelude = leased.connector.prelude("ISOLATION LEVEL READ COMMITTED");
+    let (parts, rest) = book.split_at(book.len() - book.len() % PART_LEN);
+
+    let write = async {
+        let mut part_ids: Vec<i64> = Vec::new();
+        for part in parts.chunks(PART_LEN) {
+            for row in client.query_typed(ADD_PART, &[(&part, Type::BYTEA)]).await? {
+                part_ids.push(row.try_get(0)?);
+            }
+        }
+        let parameters: [(&(dyn ToSql + Sync), Type); 3] =
+            [(&ids, Type::INT8_ARRAY), (&part_ids, Type::INT8_ARRAY), (&rest, Type::BYTEA)];
+        try_join(client.query_typed(REPLACE, &parameters), client.batch_execute("COMMIT")).await
+    };
+    within(leased.timeout() + TRANSFER_TIME, try_join(client.batch_execute(&prelude), write)).await?;
+    leased.release();
+    Ok(())
 }
 
 /// Runs one statement in a transaction of its own. `transfer` is added to the time limit.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BookDigests;
 
@@ -82,7 +83,7 @@ pub enum PersisterTask {
     Store(Arc<Checkpoint>),
     /// Query the greatest row id in the database, or 0 without rows, to detect changes.
     Probe,
-    /// Load all rows, and pass them to `StoredCounts::read`. With `replaces`, also replace them with one merged row.
+    /// Load all rows, and pass them to `StoredCounts`. With `replaces`, also replace them with one merged row.
     Read { rules: MergeRules, replaces: bool },
 }
 
@@ -132,13 +133,18 @@ pub struct StoredCounts {
 impl StoredCounts {
     /// Merges rows, each an id and an encoded checkpoint.
     pub fn read(rows: Vec<(i64, Vec<u8>)>, rules: MergeRules) -> Self {
+        Self::read_shared(rows.into_iter().map(|(id, bytes)| (id, bytes.into())).collect(), rules)
+    }
+
+    /// As `read`, for rows in the buffers in which they arrived.
+    pub fn read_shared(rows: Vec<(i64, Bytes)>, rules: MergeRules) -> Self {
         let last_id = rows.iter().map(|(id, _)| *id).max().unwrap_or(0);
         let mut ids = Vec::new();
         let mut checkpoints = Vec::new();
         let mut len = 0;
         let count = rows.len();
         for (id, bytes) in rows {
-            let decoded = Checkpoint::decode_known(&mut &bytes[..]);
+            let decoded = Checkpoint::decode_known(&bytes);
             // A damaged row may be replaced, because no version can read it. A row of a later version must stay.
             ids.extend(decoded.as_ref().map_or(Some(id), |(_, is_whole)| is_whole.then_some(id)));
             let skipped = |defect: &&str| tracing::warn!(id, "skipped a row of the table counts: {defect}");
