@@ -191,24 +191,17 @@ fn initial_config(declarative: &DeclarativeSettings, plugins: &Plugins) -> Resul
         }
         (None, None) => return Ok(None),
     };
-    let read = || {
-        let (mut loaded, digest) = read_with_digest(&text, plugins)?;
-        if let Some(warning) = loaded.fix_billing_dates() {
-            tracing::warn!("{warning}");
-        }
-        Ok::<_, String>((EntityBatch::pack(&loaded.entities()), digest))
-    };
-    // Parse on a separate thread, so that the allocator returns the memory that only parsing needed when the thread
-    // ends.
-    let reading = std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().name("read-config".to_owned()).spawn_scoped(scope, read);
-        thread.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-    });
-    match reading {
-        Ok(Ok((batch, digest))) => Ok(Some((batch.unpack(), digest))),
-        Ok(Err(report)) => Err(format!("error parsing declarative config file {name}:\n{report}")),
-        Err(error) => Err(format!("cannot start a thread to read {name}: {error}")),
+    let (mut loaded, digest) = read_with_digest(&text, plugins)
+        .map_err(|report| format!("error parsing declarative config file {name}:\n{report}"))?;
+    drop(text);
+    if let Some(warning) = loaded.fix_billing_dates() {
+        tracing::warn!("{warning}");
     }
+
+    let batch = EntityBatch::pack(&loaded.entities());
+    // Before the entities are unpacked, so that they take its place in the heap.
+    drop(loaded);
+    Ok(Some((batch.unpack(), digest)))
 }
 
 /// Checks a declarative configuration and logs the warnings about it. The error is a report for the terminal.

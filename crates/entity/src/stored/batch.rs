@@ -1,11 +1,8 @@
-//! A compact copy of many entities, for moving them to another thread.
+//! A compact copy of many entities, for moving them within the heap.
 //!
-//! Parsing a configuration takes ten times the memory of its entities, so it runs on a thread of its own: the allocator
-//! has a heap per thread and returns free memory to the operating system when the thread ends. Entities that were
-//! allocated one by one in that heap would keep its pages in use. The parsing thread therefore packs the entities into
-//! two allocations, and the receiving thread unpacks them into its own heap.
-//!
-//! Asking the allocator to return free memory would need `unsafe`.
+//! Parsing a configuration takes ten times the memory of its entities. Entities that were allocated in between keep
+//! those pages in use, so the allocator cannot return them to the operating system. The parser therefore packs the
+//! entities, frees everything else, and unpacks them side by side.
 
 use std::sync::Arc;
 
@@ -14,32 +11,53 @@ use uuid::Uuid;
 use crate::kind::Kind;
 use crate::stored::Entity;
 
-/// A sequence of entities that takes only two allocations.
+/// Number of entities in a chunk. Chunks fit into memory that the parser has freed; one large buffer would need more.
+const CHUNK_LEN: usize = 512;
+
+/// A sequence of entities that takes few allocations.
 #[derive(Debug, Default)]
 pub struct EntityBatch {
+    chunks: Vec<BatchChunk>,
+}
+
+#[derive(Debug)]
+struct BatchChunk {
     /// Kind, id and length in `packed` of each entity.
     headers: Vec<(Kind, Uuid, usize)>,
-    /// The packed documents of all entities, one after the other.
+    /// The packed documents of the entities, one after the other.
     packed: Vec<u8>,
 }
 
 impl EntityBatch {
     pub fn pack(entities: &[Arc<Entity>]) -> Self {
+        Self { chunks: entities.chunks(CHUNK_LEN).map(BatchChunk::pack).collect() }
+    }
+
+    /// Returns the entities in their original order, allocated by the calling thread.
+    pub fn unpack(self) -> Vec<Arc<Entity>> {
+        let mut entities = Vec::with_capacity(self.chunks.iter().map(|chunk| chunk.headers.len()).sum());
+        for chunk in self.chunks {
+            entities.extend(chunk.entities());
+        }
+        entities
+    }
+}
+
+impl BatchChunk {
+    fn pack(entities: &[Arc<Entity>]) -> Self {
         let headers = entities.iter().map(|entity| (entity.kind, entity.id, entity.packed.len())).collect();
         let mut packed = Vec::with_capacity(entities.iter().map(|entity| entity.packed.len()).sum());
         entities.iter().for_each(|entity| packed.extend_from_slice(&entity.packed));
         Self { headers, packed }
     }
 
-    /// Returns the entities in their original order, allocated by the calling thread.
-    pub fn unpack(self) -> Vec<Arc<Entity>> {
+    fn entities(&self) -> impl Iterator<Item = Arc<Entity>> {
         let mut rest = &self.packed[..];
-        let entity = |&(kind, id, len): &(Kind, Uuid, usize)| {
+        self.headers.iter().filter_map(move |&(kind, id, len)| {
             let (packed, after) = rest.split_at_checked(len)?;
             rest = after;
             Some(Arc::new(Entity::new(kind, id, packed.into())))
-        };
-        self.headers.iter().filter_map(entity).collect()
+        })
     }
 }
 
@@ -53,8 +71,8 @@ mod tests {
             let text = format!(r#"{{"id":"{}","name":"s{number}"}}"#, Uuid::from_u128(number));
             Entity::from_text(Kind::SERVICES, &text).map(Arc::new)
         };
-        let entities: Vec<_> = (0..20).filter_map(service).collect();
-        assert_eq!(entities.len(), 20);
+        let entities: Vec<_> = (0..1_200).filter_map(service).collect();
+        assert!(entities.len() > 2 * CHUNK_LEN);
         assert_eq!(EntityBatch::pack(&entities).unpack(), entities);
         assert_eq!(EntityBatch::pack(&[]).unpack(), []);
     }
