@@ -11,9 +11,11 @@ use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::descriptions::{has_effect_in_plugin, of_plugin};
 use tidegate_plugins::installed;
 
-/// Names of fields whose texts usually have several lines: keys, code and prompts.
+/// Names of fields whose texts usually have several lines: keys, code, schemas and prompts.
 const LONG_NAMES: &[&str] = &[
+    "api_spec",
     "body",
+    "body_schema",
     "cert",
     "cert_alt",
     "condition",
