@@ -151,6 +151,10 @@ run_availability() {
 }
 
 run_capacity() {
+    # While the linker's pages are cached, the kernel maps 8 MB more of the program than after a start from the disk.
+    sync "$release"
+    dd if="$release" iflag=nocache count=0 status=none
+
     check_beside on_machines reference_figures memory million copies refusal
     check on_machines reference_days --deck "$tmp/go-programs/deck"
     check release_tests
