@@ -1,8 +1,8 @@
 //! Ends an import with an explanation shortly before the kernel would kill it for lack of memory.
 //!
-//! The ledger refuses a configuration that is too large for this machine, but only once all rows are in memory. So the
-//! guard watches the memory in use, and exits when nearly all is taken. That is safe at any time, because an import is
-//! one transaction.
+//! The usual check whether a configuration fits this machine comes too late: it runs only after all of Kong's rows are
+//! in memory. So the guard watches the memory in use, and exits when nearly all is taken. That is safe at any time,
+//! because an import is one transaction.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};

@@ -208,7 +208,7 @@ async fn a_call_that_is_cancelled_within_its_query_resets_the_stream() {
     let mut a = NodeOptions::new("a").start();
     let raw_peer = RawPeer::join(a.address(), &secret(SECRET, None), Hello { newest: VERSION, ..hello("r") }).await;
     a.connected("r").await;
-    // Longer than the window of the peer, which does not read.
+    // The peer reads nothing, so a query that exceeds its receive window cannot be sent completely.
     let query = Query { topic: "large".into(), arguments: vec![1; 200_000], extensions: Vec::new() };
     let call = a.mesh.query_peer("r", query).unwrap();
     let (_send, mut recv) = raw_peer.connection.accept_bi().await.unwrap();

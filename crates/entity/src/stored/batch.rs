@@ -1,8 +1,8 @@
-//! A compact copy of many entities, for moving them within the heap.
+//! A compact copy of many entities, with which a node defragments its heap after parsing a configuration.
 //!
-//! Parsing a configuration takes ten times the memory of its entities. Entities that were allocated in between keep
-//! those pages in use, so the allocator cannot return them to the operating system. The parser therefore packs the
-//! entities, frees everything else, and unpacks them side by side.
+//! Parsing needs ten times the memory of the entities, which end up scattered among its temporary data. The allocator
+//! cannot return a page to the operating system while an entity is on it. So the caller packs the entities into a
+//! batch, frees the originals and the temporary data, and then unpacks the batch into few pages.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl EntityBatch {
         Self { chunks: entities.chunks(CHUNK_LEN).map(BatchChunk::pack).collect() }
     }
 
-    /// Returns the entities in their original order, allocated by the calling thread.
+    /// Returns new copies of the entities, in their original order.
     pub fn unpack(self) -> Vec<Arc<Entity>> {
         let mut entities = Vec::with_capacity(self.chunks.iter().map(|chunk| chunk.headers.len()).sum());
         for chunk in self.chunks {

@@ -18,8 +18,8 @@ use crate::{CountTable, StoreError, StoredBook};
 const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// Slowest transfer that the time limit of an insertion allows for, in bytes per ms.
 const BYTES_PER_MS: u64 = 500;
-/// A longer merge is sent in parts of this many bytes, because the client makes two copies of a parameter, and keeps
-/// their buffers.
+/// Size in bytes of the parts in which a large merged checkpoint is uploaded. tokio-postgres copies each parameter into
+/// two buffers, which then stay that large until the connection ends.
 const PART_LEN: usize = 1 << 20;
 
 /// A merge is due when there are many rows, when the rows are twice as large as the last merge, and once an hour, so
@@ -32,11 +32,11 @@ const LAST_ID: &str = "SELECT coalesce(max(id), 0) FROM counts";
 
 const LOAD: &str = "SELECT id, book FROM counts ORDER BY id";
 
-/// A part is a row that only its own transaction ever sees.
+/// Uploads one part as a temporary row. `REPLACE` deletes it in the same transaction, so no other node sees it.
 const ADD_PART: &str = "INSERT INTO counts (book) VALUES ($1) RETURNING id";
 
-/// Replaces the rows `$1` with a book that consists of the parts `$2` and the bytes `$3`. If another node has replaced
-/// all these rows meanwhile, its merge has the same counts.
+/// Deletes the rows with the ids `$1`, and inserts their merge: the uploaded parts with the ids `$2`, followed by the
+/// remaining bytes `$3`. Inserts nothing if all those rows are gone, because another node has then merged them.
 const REPLACE: &str = "WITH removed AS (DELETE FROM counts WHERE id = ANY($1) RETURNING id), \
      parts AS (DELETE FROM counts WHERE id = ANY($2) RETURNING id, book) \
      INSERT INTO counts (book) SELECT (SELECT coalesce(string_agg(book, ''::bytea ORDER BY id), ''::bytea) FROM parts) || $3 \
@@ -44,7 +44,7 @@ const REPLACE: &str = "WITH removed AS (DELETE FROM counts WHERE id = ANY($1) RE
 
 type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
 
-/// A result of `LOAD`, as the owner of its book.
+/// Wraps a row of `LOAD`, so that `Bytes` can refer to its column `book` without a copy.
 struct BookRow(Row);
 
 impl CountTable for SingleConnectionPool {

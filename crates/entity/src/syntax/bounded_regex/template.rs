@@ -216,7 +216,7 @@ mod tests {
         ("(?<z>[^/]+)", "b"),
         ("/(?<w>[^#?/]+)", "/ab"),
     ];
-    /// Regex syntax that a template must not contain, or that changes the meaning of the part next to it.
+    /// Regex syntax that templates do not support, and syntax such as `?` that changes the meaning of a supported part.
     const OTHER_PARTS: &[&str] = &[
         "?",
         "+",

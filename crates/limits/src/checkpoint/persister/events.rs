@@ -83,7 +83,8 @@ pub enum PersisterTask {
     Store(Arc<Checkpoint>),
     /// Query the greatest row id in the database, or 0 without rows, to detect changes.
     Probe,
-    /// Load all rows, and pass them to `StoredCounts`. With `replaces`, also replace them with one merged row.
+    /// Load all rows of the database, and merge them with `StoredCounts::read_shared`. With `replaces`, also store the
+    /// result as one row in their place.
     Read { rules: MergeRules, replaces: bool },
 }
 

@@ -64,8 +64,8 @@ pub struct ImportRecord<'a> {
     pub book: &'a [u8],
 }
 
-/// Further data that is stored with an `ImportRecord`. It is separate, because new fields would break programs that
-/// construct that public struct.
+/// Data that is stored together with an `ImportRecord`. That struct is public, so adding these fields to it would break
+/// the programs that construct one.
 pub struct RecordSupplement<'a> {
     pub fingerprint: &'a TrafficFingerprint,
     pub kong: Arc<Catalog>,
