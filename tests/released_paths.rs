@@ -552,3 +552,4 @@ mod cc4bbc6f {
 
 paths_of!(eb3eec13, tidegate, "releases/eb3eec13/paths/tidegate.rs.in");
 paths_of!(f811cbd6, tidegate, "releases/f811cbd6/paths/tidegate.rs.in");
+paths_of!(release_2824fb2d, tidegate, "releases/2824fb2d/paths/tidegate.rs.in");

@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import hmac
 import json
 import subprocess
 import time
@@ -81,6 +82,15 @@ def create_sessions(node):
     return log_in(node), ended
 
 
+def create_routes_with_sessions(node, plugins):
+    """Creates routes that respond with 200. `plugins` has the further plugins of each route."""
+    shared = {"session": {"secret": "secret"}, "request-termination": {"status_code": 200, "message": "ok"}}
+    for route, own in plugins.items():
+        node.create("/routes", name=route, paths=[f"/{route}"])
+        for name, config in (own | shared).items():
+            node.create(f"/routes/{route}/plugins", name=name, config=config)
+
+
 def create_session_with_groups(node, key):
     """Returns a cookie of `session`. The route `staff` admits it only because of the group that its login had."""
     login = {"issuer": ISSUER, "auth_methods": ["bearer"], "audience_required": ["app"]}
@@ -89,9 +99,21 @@ def create_session_with_groups(node, key):
         "login": {"openid-connect": login | claims},
         "staff": {"acl": {"allow": ["staff"], "always_use_authenticated_groups": True}},
     }
-    shared = {"session": {"secret": "secret"}, "request-termination": {"status_code": 200, "message": "ok"}}
-    for route, own in plugins.items():
-        node.create("/routes", name=route, paths=[f"/{route}"])
-        for name, config in (own | shared).items():
-            node.create(f"/routes/{route}/plugins", name=name, config=config)
+    create_routes_with_sessions(node, plugins)
     return browse(node, "GET", "/login", Authorization=f"Bearer {token(key, 'at+jwt', groups=['staff'])}")[1]
+
+
+def create_sessions_with_users(node):
+    """Returns two cookies of `session` for one consumer, and blocks the user of the second one."""
+    node.create("/consumers/ann/jwt", key="app", secret="secret")
+    create_routes_with_sessions(node, {"jwt": {"jwt": {}}, "users": {}})
+
+    def log_in_as(user):
+        parts = ({"alg": "HS256", "typ": "JWT"}, {"iss": "app", "sub": user})
+        message = ".".join(encode(json.dumps(part).encode()) for part in parts)
+        signature = encode(hmac.digest(b"secret", message.encode(), "sha256"))
+        return browse(node, "GET", "/jwt", Authorization=f"Bearer {message}.{signature}")[1]
+
+    cookies = log_in_as("alice"), log_in_as("mallory")
+    node.create("/blocks", subject="mallory")
+    return cookies

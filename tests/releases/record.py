@@ -22,6 +22,8 @@ PKI = HERE.parent / "scenarios" / "pki"
 PG_HOST, PG_PORT = "127.0.9.9", "15432"
 TTL_MAX_S = 100_000_000
 SHORT_TTL_S = 8
+# Long enough for a hint.
+NAMED_KEY = "acme_the_named_key_of_the_samples_of_releases"
 ODD = "zoë 日本 🌊 \"double\" 'single' back\\slash: #not a comment {a} [b] & * ! % $1\ttab\nsecond line \u2028 "
 # Texts that YAML reads as other types unless they are quoted.
 LOOK_ALIKES = ["null", "true", "no", "~", "007", "1e3", "0x1F", "2001-12-14", "- a", " blank "]
@@ -53,6 +55,7 @@ class Node:
             "proxy_access_log": "off",
             "admin_access_log": "off",
             "log_level": "error",
+            "api_key_prefix": "acme_",
         }
 
     def run(self, *words):
@@ -139,6 +142,8 @@ def create_entities(node):
         "metering": {},
         "forward-auth": {"url": "http://127.0.0.1:9/auth", "user_header": "X-User"},
         "prometheus": {"per_consumer": True},
+        "oas-validation": {"api_spec": '{"openapi": "3.1.0", "paths": {"/orders": {"get": {"summary": "zoë"}}}}'},
+        "request-validator": {"version": "draft7", "body_schema": '{"type": "object", "required": ["zoë"]}'},
     }.items():
         create(
             "/routes/orders/plugins", name=name, instance_name=f"{name}-1", config=config, enabled=name != "http-log"
@@ -201,7 +206,25 @@ def create_credentials(node):
     node.create("/consumers/blocked/key-auth", key="blocked")
     if node.create("/consumers/blocked/blocks", reason="unpaid"):
         requests.append({"path": "/key-auth", "headers": {"apikey": "blocked"}, "status": 403})
-    return requests
+    return requests + create_conditions(node)
+
+
+def create_conditions(node):
+    """Creates a key with a name and a hint, and plugins with conditions. Returns requests with their statuses."""
+    key = node.create("/consumers/ann/key-auth", key=NAMED_KEY, name="website", tags=["read"], hash_key=True)
+    assert key["key_hint"], key
+    node.create("/consumers/ann/key-auth", key="unnamed")
+
+    node.create("/routes", name="conditions", paths=["/conditions"])
+    node.create("/routes/conditions/plugins", name="key-auth", condition="http.path != '/conditions/open'")
+    for_one_key = {"config": {"status_code": 418}, "condition": 'credential.name == "website"'}
+    node.create("/routes/conditions/plugins", name="request-termination", **for_one_key)
+    return [
+        {"path": "/conditions/open", "headers": {}, "status": 503},
+        {"path": "/conditions", "headers": {}, "status": 401},
+        {"path": "/conditions", "headers": {"apikey": "unnamed"}, "status": 503},
+        {"path": "/conditions", "headers": {"apikey": NAMED_KEY}, "status": 418},
+    ]
 
 
 def write_listing(node, requests, path):
@@ -213,7 +236,9 @@ def write_listing(node, requests, path):
     def lines(items):
         return "[\n" + ",\n".join(json.dumps(item, ensure_ascii=False) for item in items) + "\n]"
 
-    wait_until(lambda: all(map(has_status, requests)), "each request gets its status", tolerated=ConnectionError)
+    # Faster rounds would use up the consumer's limit of 1,000 requests an hour.
+    pacing = {"tolerated": ConnectionError, "interval_s": 1}
+    wait_until(lambda: all(map(has_status, requests)), "each request gets its status", **pacing)
     listed_at = int(time.time())
     pages = {name: call(node.admin, "GET", name) for name in LISTS}
     # The uses of keys are no part of the configuration; record_whole.py records them.

@@ -11,8 +11,17 @@ import time
 from pathlib import Path
 
 from kit.processes import WAIT_S, Process, environment, free_port
-from logins import DAY_S, ISSUER, PROVIDER, create_session_with_groups, create_sessions, provider, token
-from record import HERE, PG_HOST, PG_PORT, Node, call, compress, dump, postgres
+from logins import (
+    DAY_S,
+    ISSUER,
+    PROVIDER,
+    create_session_with_groups,
+    create_sessions,
+    create_sessions_with_users,
+    provider,
+    token,
+)
+from record import HERE, NAMED_KEY, PG_HOST, PG_PORT, Node, call, compress, create_conditions, dump, postgres
 
 SERVICE = (PG_HOST, 15434)
 SETTINGS = {"region": "fra", "cluster_secret": "the secret of the samples of releases", "trusted_ips": "127.0.0.1"}
@@ -49,6 +58,12 @@ def ask_about_blocks_and_marks(talk, key):
 
     health = talk.ask("admin", "GET /upstreams/pool/health", 200, members=["data"], needs_prefix=True)
     assert health["data"][0]["health"] == "UNHEALTHY", health
+
+
+def ask_about_conditions(talk, requests):
+    talk.ask("admin", "POST /api-keys/lookup", 200, body={"key": NAMED_KEY}, members=["id", "name", "key_hint"])
+    for request in requests:
+        talk.ask("proxy", f"GET {request['path']}", request["status"], headers=request["headers"])
 
 
 def create_plans(node):
@@ -200,6 +215,8 @@ def record(node, work, folder, save_database, *, crashes):
         kept, ended = create_sessions(node)
         with_groups = create_session_with_groups(node, key)
         create_blocks_and_marks(node)
+        of_user, of_blocked_user = create_sessions_with_users(node)
+        conditional_requests = create_conditions(node)
         tokens = create_tokens(node)
         node.create("/services", name="orders", url="http://127.0.0.1:9", tags=["team"])
         assert call(node.admin, "PATCH", "/services/orders", {"port": 10}, tokens["team"])[0] == 200
@@ -221,6 +238,9 @@ def record(node, work, folder, save_database, *, crashes):
         for headers, status in [({"Cookie": kept}, 503), ({"Cookie": ended}, 302), (bearer, 503)]:
             talk.ask("proxy", "GET /app", status, headers=headers, needs_prefix=True)
         talk.ask("proxy", "GET /staff", 200, headers={"Cookie": with_groups})
+        talk.ask("proxy", "GET /users", 200, headers={"Cookie": of_user})
+        talk.ask("proxy", "GET /users", 403, headers={"Cookie": of_blocked_user})
+        ask_about_conditions(talk, conditional_requests)
         ask_about_blocks_and_marks(talk, key)
         ask_about_changes(talk, tokens)
         ask_about_rollouts(talk)
