@@ -13,6 +13,7 @@ use tidegate_limits::usage::terms::PlanSource;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::node::counts::plans::SnapshotPlans;
 use crate::node::database_access::DatabaseAccess;
@@ -28,6 +29,8 @@ pub(super) struct PersisterContext {
     pub started: Instant,
     /// Whether the wait for the counts is over. Their key assigns the credits to customers.
     pub has_counts: AtomicBool,
+    /// As `EarlierRequests::ended`.
+    pub predecessors_ended: CancellationToken,
 }
 
 /// The limits that the plugins of the live configuration declare.

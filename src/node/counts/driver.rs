@@ -81,6 +81,8 @@ pub(super) struct Surroundings {
     pub limits: ConfiguredLimits,
     /// `DatabaseAccess::is_standby`.
     pub is_standby: bool,
+    /// Whether earlier processes of the node may still pass on counts and usage.
+    pub has_draining: bool,
 }
 
 pub(super) struct NextCalls<Call> {
@@ -276,7 +278,9 @@ impl<K: Persister> PersisterDriver<K> {
 
     fn update(&self, persister: &mut K) {
         let is_standby = self.context.access.as_ref().is_some_and(|access| access.is_standby());
-        let surroundings = Surroundings { peers: self.context.peers(), limits: self.context.limits(), is_standby };
+        let has_draining = !self.context.predecessors_ended.is_cancelled();
+        let surroundings =
+            Surroundings { peers: self.context.peers(), limits: self.context.limits(), is_standby, has_draining };
         *self.surroundings.locked() = surroundings.clone();
 
         let requests = std::mem::take(&mut *self.requests.locked());

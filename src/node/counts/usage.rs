@@ -54,6 +54,7 @@ impl Persister for UsagePersister {
     fn update(&mut self, surroundings: Surroundings, removed: BTreeSet<String>, now: Now) {
         self.set_peers(surroundings.peers);
         self.set_standby(surroundings.is_standby);
+        self.set_draining(surroundings.has_draining);
         if surroundings.limits.is_metered {
             self.start_metering();
         }

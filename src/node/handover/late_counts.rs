@@ -27,6 +27,7 @@ use tidegate_limits::counter::decision::{DrainState, OwnerAnswers};
 use tidegate_limits::counter::strict::PermitReturns;
 use tidegate_proto::call::messages::{CachePurge, InFlightRow};
 use tidegate_snapshot::live::LiveSnapshot;
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::node::limits::in_flight::InFlightExchange;
@@ -46,6 +47,8 @@ pub(crate) struct LateState {
     pub in_flight: InFlightExchange,
     pub log_level: ErrorLogLevel,
     pub others: Arc<EarlierProcesses>,
+    /// Cancelled when the node has all counts and usage of the processes that have handed over.
+    pub predecessors_ended: CancellationToken,
 }
 
 /// The JSON that follows `NOTES_HEADER`.

@@ -10,7 +10,6 @@ use tidegate_base::supervisor::Supervisor;
 use tidegate_limits::counter::decision::Predecessors;
 use tidegate_limits::usage::drain_deltas::{self, TOTALS_HEADER};
 use tokio::task::spawn_blocking;
-use tokio_util::sync::CancellationToken;
 
 use crate::node::handover::late_counts::{AnswerFile, HeldFile, LateNotes, LateState, NOTES_HEADER};
 use crate::node::handover::late_folder::{LateFolderReading, read_answers, take_batch, write_answers};
@@ -35,24 +34,21 @@ impl LateReceiver {
         Self::new(state).follow(LateFolderReading::of(&state.prefix).held);
     }
 
-    /// Adopts the present batches at once, and later ones as they come. The node must have its first snapshot. The token
-    /// is cancelled when no process drains any more.
-    pub(crate) fn start(state: &LateState, supervisor: &Supervisor) -> CancellationToken {
-        let complete = CancellationToken::new();
-        let guard = complete.clone().drop_guard();
-        let Some(mut receiver) = Self::new(state).receive(true) else { return complete };
+    /// Adopts the present batches at once, and later ones as they come. The node must have its first snapshot.
+    pub(crate) fn start(state: &LateState, supervisor: &Supervisor) {
+        let ended = state.predecessors_ended.clone().drop_guard();
+        let Some(mut receiver) = Self::new(state).receive(true) else { return };
 
-        let open_hour = state.counters.meter().hold_hour(state.counters.cluster_ms(unix_ms()));
         let stop = supervisor.stopping();
         let following = async move {
-            let _open = (guard, open_hour);
             while stop.run_until_cancelled(tokio::time::sleep(receiver.pause())).await.is_some() {
-                let Ok(Some(next)) = spawn_blocking(move || receiver.receive(false)).await else { break };
+                let Ok(Some(next)) = spawn_blocking(move || receiver.receive(false)).await else { return };
                 receiver = next;
             }
+            // The processes still drain, so the last save of this one must leave their hours open for its successor.
+            ended.disarm();
         };
         supervisor.spawn_once("late counts", following.boxed());
-        complete
     }
 
     fn new(state: &LateState) -> Self {

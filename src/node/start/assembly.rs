@@ -21,7 +21,7 @@ use crate::node::acme::task::AcmeTask;
 use crate::node::capacity::CapacityWatch;
 use crate::node::catch_up::StartGate;
 use crate::node::counting_alone::CountingAlone;
-use crate::node::counts::LastingCounts;
+use crate::node::counts::{EarlierRequests, LastingCounts};
 use crate::node::handover::late_counts::LateState;
 use crate::node::handover::late_receiver::LateReceiver;
 use crate::node::limits::anchors::NodeAnchors;
@@ -71,6 +71,7 @@ impl Node {
             publisher,
             key_uses,
             is_current,
+            is_handed_over,
         } = groundwork;
         let telemetry = &process.telemetry;
         let plugins = settings.node.enabled_plugins();
@@ -107,7 +108,8 @@ impl Node {
         let members = LastingMembers::start(&settings, &ledger, &cluster, &supervisor);
         let departed = members.as_ref().map(|members| members.departed.clone()).unwrap_or_default();
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
-        let counts = LastingCounts::new(counts, is_current, &settings.node, &ledger, &cluster, &live);
+        let earlier = EarlierRequests { is_handed_over, ended: CancellationToken::new() };
+        let counts = LastingCounts::new(counts, is_current, &earlier, &settings.node, &ledger, &cluster, &live);
         let strict = strict.with_reclaim(&counts, &live, has_moved);
         let in_flight = InFlightExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
@@ -132,6 +134,7 @@ impl Node {
             in_flight: in_flight.clone(),
             log_level: telemetry.level.clone(),
             others: Arc::default(),
+            predecessors_ended: earlier.ended,
         };
         LateReceiver::hold_amounts(&late);
         CapacityWatch::new(&settings, &ledger, &cluster, &counters, &response_cache, &late.others)
@@ -222,7 +225,6 @@ impl Node {
             plugin_tasks,
             lua,
             calls,
-            predecessors_ended: None,
             settings,
         };
         node.start_tasks(opened, admitted, response_cache);

@@ -54,6 +54,8 @@ pub(super) struct Groundwork {
     /// Whether the configuration and the counts are those of a process that was serving a moment ago. The proxy then opens
     /// without waiting for the database or a peer.
     pub is_current: bool,
+    /// Whether the node was released a moment ago, in a zero-downtime restart.
+    pub is_handed_over: bool,
 }
 
 impl Groundwork {
@@ -106,6 +108,7 @@ impl Groundwork {
             publisher,
             key_uses: Vec::new(),
             is_current: false,
+            is_handed_over: false,
         })
     }
 }

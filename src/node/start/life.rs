@@ -116,6 +116,7 @@ impl ProcessLife<'_> {
                 Groundwork::new(&settings, self.parts, opened)?
             }
         };
+        let groundwork = Groundwork { is_handed_over: released.is_some(), ..groundwork };
         let node = Node::assemble(settings, self.parts, groundwork).await?;
         node.late.others.set_stand_in(self.ownership.legacy.stand_in);
         if legacy.is_drained {

@@ -105,8 +105,6 @@ pub(super) struct Node {
     pub plugin_tasks: Supervisor,
     pub lua: Arc<LuaNode>,
     pub calls: CallTable,
-    /// Cancelled when the node has all counts of the processes that have handed over. Set with `proxy`.
-    pub predecessors_ended: Option<CancellationToken>,
 }
 
 impl Node {
@@ -165,7 +163,7 @@ impl Node {
     }
 
     fn open_proxy(&mut self) -> Result<(), String> {
-        self.predecessors_ended = Some(LateReceiver::start(&self.late, &self.supervisor));
+        LateReceiver::start(&self.late, &self.supervisor);
         let resets = limits::credits::take_over_resets(self.ledger.clone(), &self.counters, &self.cluster.view());
         self.supervisor
             .spawn_once("resets", self.supervisor.stopping().run_until_cancelled_owned(resets).map(drop).boxed());
@@ -231,8 +229,9 @@ impl Node {
         let wind_down = async {
             tokio::time::sleep(delay).await;
             admin.drain(ADMIN_DRAIN_MAX.min(limit)).await;
-            if let Some((proxy, predecessors_ended)) = proxy.zip(self.predecessors_ended) {
-                let _ = join(proxy.drain(limit), tokio::time::timeout(limit, predecessors_ended.cancelled())).await;
+            if let Some(proxy) = proxy {
+                let predecessors_ended = self.late.predecessors_ended.cancelled();
+                let _ = join(proxy.drain(limit), tokio::time::timeout(limit, predecessors_ended)).await;
             }
         };
         // Whoever stops the node allows for the whole drain, so the last calls may use the time that requests have left.

@@ -9,6 +9,7 @@ mod evicted_usage;
 mod fullest;
 mod held;
 mod in_progress;
+mod last_requests;
 mod lasting;
 mod limits;
 pub mod limits_cluster;

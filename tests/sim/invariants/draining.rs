@@ -69,6 +69,8 @@ impl LateFolder {
         let (process, now) = cluster.enter(node);
         process.plans = Some(Vec::new());
         process.persister.await_counts(None, now);
+        process.metering.persister.continue_predecessor(now);
+        process.metering.persister.set_draining(true);
         self.owner = Some(Predecessors::new(process.counters.clone()));
         cluster.configure(node);
         cluster.enter(node).0.rights.expect_peers(now);
@@ -100,6 +102,8 @@ impl LateFolder {
                 Batch::Permits(_) => {}
             }
         }
+
+        process.metering.persister.set_draining(!self.draining.is_empty());
 
         let states = self.draining.iter().map(|(id, process)| (id.to_string(), process.state.clone())).collect();
         owner.follow(states, |name| self.draining[&name.parse().unwrap()].answers.clone());

@@ -22,6 +22,8 @@ mod moves;
 mod operations;
 mod operator;
 mod oracle;
+#[cfg(test)]
+mod period_ends;
 pub mod process;
 #[cfg(test)]
 mod quotas;

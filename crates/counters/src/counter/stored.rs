@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::counter::Counters;
+use crate::counter::admission::hit::{CounterHit, HitKind};
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
@@ -135,9 +136,11 @@ impl Counters {
     }
 
     /// Adds what earlier processes counted to a local counter. `counts` are for the window before `window`, and
-    /// `window`.
+    /// `window`. Only a new counter gets the first of them.
     pub fn restore_local(&self, key: u64, window: AnyWindow, limit: u64, counts: [u64; 2], now_ms: u64) {
-        self.restore(key, window, Consistency::Local, limit, counts, now_ms);
+        let [previous, current] = counts;
+        let previous = if self.find(key).is_none() { previous } else { 0 };
+        self.restore(key, window, Consistency::Local, limit, [previous, current], now_ms);
     }
 
     /// Adds counts to the own count of this process, in the window before `window` and in `window`.
@@ -154,9 +157,12 @@ impl Counters {
         let subject = Self::subject_of(key, window.period);
         let limits = [Limit { period: window.period, limit: limit as f64 }];
         let add = |count, at_ms| self.estimated.add_at(subject, consistency, &limits, Charge::spent(count), at_ms);
-        // A counter cannot go back to an earlier window, so the previous count is restored only into a new counter.
         if previous > 0 && self.find(key).is_none() {
             add(previous, now_ms.saturating_sub(window.period.length_s() * 1_000));
+        } else if previous > 0 {
+            // A counter cannot go back to an earlier window.
+            let hit = self.estimated.hit_at(subject, consistency, (window.period, limit), now_ms);
+            self.estimated.count_in(window.previous(), &CounterHit { amount: previous, kind: HitKind::Spent, ..hit });
         }
         if current > 0 {
             add(current, now_ms);

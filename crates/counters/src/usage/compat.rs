@@ -1,4 +1,4 @@
-//! The released functions for usage without contexts and doubts.
+//! Released functions: for usage without contexts and doubts, and to keep an hour open.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -6,6 +6,9 @@ use crate::usage::context::UsageContext;
 use crate::usage::entry::{UsageCounts, UsageEntry, UsageKey};
 use crate::usage::line::UsageLine;
 use crate::usage::{MeteredRequest, MeteredStart, UsageMeter};
+
+/// A dummy request that keeps its hour open, and adds no usage when it is dropped.
+struct HeldHour(MeteredRequest);
 
 impl UsageEntry {
     pub fn add(&mut self, hour: u8, counts: &UsageCounts) {
@@ -28,6 +31,17 @@ impl UsageMeter {
     ) -> MeteredRequest {
         let start = MeteredStart { key, username, custom_id, variant: xxh3_64(key.service.as_bytes()), units, now_ms };
         self.start(start, || (service(), UsageContext::default()))
+    }
+
+    /// Keeps the present hour from closing, as an unsettled request does, until the result is dropped.
+    pub fn hold_hour(&self, now_ms: u64) -> impl Send + use<> {
+        HeldHour(self.start(MeteredStart { now_ms, ..MeteredStart::default() }, Default::default))
+    }
+}
+
+impl Drop for HeldHour {
+    fn drop(&mut self) {
+        self.0.ignore();
     }
 }
 

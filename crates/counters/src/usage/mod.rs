@@ -98,9 +98,6 @@ pub struct MeteredRequest {
     units: Option<u64>,
 }
 
-/// A dummy request that keeps its hour open, and adds no usage when it is dropped.
-struct HeldHour(MeteredRequest);
-
 /// The usage that `UsageMeter::collect` has taken from the meter.
 pub struct CollectedUsage {
     /// The usage lines, by the number of their day since 1970.
@@ -232,11 +229,6 @@ impl UsageMeter {
         }
     }
 
-    /// Keeps the present hour from closing, as an unsettled request does, until the result is dropped.
-    pub fn hold_hour(&self, now_ms: u64) -> impl Send + use<> {
-        HeldHour(self.start(MeteredStart { now_ms, ..MeteredStart::default() }, Default::default))
-    }
-
     /// Takes all recorded usage, and closes the hours that are due. `closed_s` is `CollectedUsage::closed_s` of the
     /// last call. `cuts` has the times of day at which the known billing periods begin and end.
     pub fn collect(&self, closed_s: u64, mut cuts: DayCuts, now_s: u64) -> CollectedUsage {
@@ -341,12 +333,6 @@ impl MeteredRequest {
     /// Adds what the request has used besides units, such as tokens.
     pub fn add_totals(&self, totals: &UsageTotals) {
         self.slot.locked().totals.add(totals);
-    }
-}
-
-impl Drop for HeldHour {
-    fn drop(&mut self) {
-        self.0.ignore();
     }
 }
 

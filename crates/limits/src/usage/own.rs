@@ -11,7 +11,7 @@ use crate::usage::segments::{EncodedIncrement, SegmentStore, follow};
 use tidegate_counters::usage::cuts::DayCuts;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 use tidegate_counters::usage::line::UsageLine;
-use tidegate_counters::usage::{UsageMeter, day_of, hour_of};
+use tidegate_counters::usage::{PATIENCE_S, UsageMeter, day_of, hour_of};
 
 /// Maximum number of lines in an increment.
 const INCREMENT_LINES: usize = 2_000;
@@ -46,6 +46,23 @@ impl OwnParts {
         Self { next: me, ..Self::default() }
     }
 
+    /// Sets the hours that are closed at the start. The previous process of this node may have left hours open for
+    /// requests that still drain. They stay open if it has crashed or, with `is_handed_over`, has restarted without
+    /// downtime. After a regular stop, peers may have called them final. Returns whether an hour that has ended is open.
+    pub(super) fn begin(&mut self, segments: &SegmentStore, is_handed_over: bool, now_s: u64) -> bool {
+        let spans = segments.index.cuts | DayCuts::HOURS;
+        let present_s = spans.floor(now_s);
+        self.next.closed_s = present_s;
+
+        let own = segments.heads(0).map(|(_, head)| head).filter(|head| head.node_id == self.next.node_id);
+        if let Some(previous) = own.max_by_key(|head| (head.incarnation, head.closed_s, head.has_ended))
+            && (is_handed_over || !previous.has_ended)
+        {
+            self.next.closed_s = previous.closed_s.clamp(spans.floor(now_s.saturating_sub(PATIENCE_S)), present_s);
+        }
+        self.next.closed_s < present_s
+    }
+
     pub(super) fn has_notes(&self) -> bool {
         !self.notes.is_empty()
     }
@@ -71,12 +88,14 @@ impl OwnParts {
     }
 
     /// Takes the new counts from the meter, and returns them and the queued notes as increments. With `is_announced`,
-    /// the process creates a part even without requests, so that reports on other nodes wait for it.
+    /// the process creates a part even without requests, so that reports on other nodes wait for it. The hour that
+    /// contains `open_s` (Unix seconds) does not close.
     pub(super) fn collect(
         &mut self,
         meter: &UsageMeter,
         index: &mut SegmentIndex,
         is_announced: bool,
+        open_s: u64,
         now_s: u64,
     ) -> Vec<UsagePiece> {
         let unwritten_len: usize = self.unwritten.iter().map(|increment| increment.bytes.len()).sum();
@@ -89,6 +108,9 @@ impl OwnParts {
             self.next.closed_s = hour_of(now_s);
         }
         let mut collected = meter.collect(self.next.closed_s, index.cuts, now_s);
+        let held_s = (collected.cuts | DayCuts::HOURS).floor(open_s);
+        collected.closed_s = collected.closed_s.min(held_s).max(self.next.closed_s);
+
         let counted_s = if collected.days.is_empty() { self.counted_s } else { now_s };
         for line in collected.days.values_mut().flatten() {
             leave_closed(line, self.next.closed_s);

@@ -45,7 +45,7 @@ use crate::usage::statements::StatementSheet;
 use crate::usage::terms::PlanSource;
 use tidegate_counters::usage::cuts::DayCuts;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
-use tidegate_counters::usage::{day_of, hour_of};
+use tidegate_counters::usage::{PATIENCE_S, day_of, hour_of};
 
 #[doc(hidden)]
 pub use crate::usage::persister::UsagePersister as UsageKeeper;
@@ -70,6 +70,8 @@ pub struct UsagePersister {
     reviews: Reviews,
     /// Whether an instance of `metering` was configured since the start.
     is_metered: bool,
+    /// Whether earlier processes of this node may still pass on usage.
+    has_draining: bool,
     /// Monotonic times in ms at which the meter is next collected, and at which the next expired day is deleted.
     tick_ms: u64,
     expiry_ms: u64,
@@ -102,15 +104,30 @@ impl UsagePersister {
         if !has_database {
             segments.check_stubs(0, |_| PartVersion::default());
         }
+        let mut own = OwnParts::new(me);
+        let is_metered = own.begin(&segments, false, now.cluster_ms / 1_000);
         Self {
             counters,
-            stock: Stock { segments, own: OwnParts::new(me), retention_days, eviction },
+            stock: Stock { segments, own, retention_days, eviction },
             calls: CallPlanner::new(has_database),
             reviews: Reviews::default(),
-            is_metered: false,
+            is_metered,
+            has_draining: false,
             tick_ms: now.mono_ms,
             expiry_ms: now.mono_ms + EXPIRY_INTERVAL_MS,
         }
+    }
+
+    /// Keeps the hours open that the previous process has left open, after a zero-downtime restart. To be called first.
+    pub fn continue_predecessor(&mut self, now: Now) {
+        // Only a part of this process shows other nodes that these hours are open.
+        self.is_metered |= self.stock.own.begin(&self.stock.segments, true, now.cluster_ms / 1_000);
+    }
+
+    /// Sets whether earlier processes of this node may still add usage to the meter. Their requests can belong to any
+    /// hour, so each hour then stays open for as long as it would for an unsettled request.
+    pub fn set_draining(&mut self, has_draining: bool) {
+        self.has_draining = has_draining;
     }
 
     /// Reports that the configuration has an instance of `metering`.
@@ -436,8 +453,11 @@ impl UsagePersister {
 
     fn collect(&mut self, now: Now) {
         self.reviews.observe(&mut self.stock, &self.counters, now);
+        let now_s = now.cluster_ms / 1_000;
+        let open_s = if self.has_draining { now_s.saturating_sub(PATIENCE_S) } else { now_s };
+
         let Stock { segments, own, .. } = &mut self.stock;
-        let pieces = own.collect(self.counters.meter(), &mut segments.index, self.is_metered, now.cluster_ms / 1_000);
+        let pieces = own.collect(self.counters.meter(), &mut segments.index, self.is_metered, open_s, now_s);
         if std::mem::take(&mut own.needs_review) {
             self.reviews.request(now);
         }
