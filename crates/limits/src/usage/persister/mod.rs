@@ -33,17 +33,15 @@ use crate::usage::files::UsageFiles;
 use crate::usage::finality::{Evidence, UsageStanding};
 use crate::usage::message::{PartVersion, UsageAnswer, UsageQuestion};
 use crate::usage::own::OwnParts;
-use crate::usage::part::{PartHead, PartId};
+use crate::usage::part::PartHead;
 use crate::usage::persister::calls::CallPlanner;
 pub use crate::usage::persister::calls::{UsageCall, UsageErrand};
-use crate::usage::persister::gaps::{damage_sentence, loss_sentence};
 use crate::usage::persister::reviews::{Reviews, TURNS_MAX};
 use crate::usage::persister::stock::{PERIOD_DAYS_MAX, Stock};
 use crate::usage::reading::{ListedPart, UsagePeriod};
 use crate::usage::segments::SegmentStore;
 use crate::usage::statements::StatementSheet;
 use crate::usage::terms::PlanSource;
-use tidegate_counters::usage::cuts::DayCuts;
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 use tidegate_counters::usage::{PATIENCE_S, day_of, hour_of};
 
@@ -250,7 +248,7 @@ impl UsagePersister {
     pub fn period(&self, refresh: &UsageRefresh, now: Now) -> UsagePeriod {
         let segments = &self.stock.segments;
         let first_day = self.stock.first_day(now);
-        let kept = refresh.of(self.readable(&refresh.range, now));
+        let kept = refresh.of(self.stock.readable(&refresh.range, now));
         let days = kept.days();
         let ids = segments.ranks(*days.start()).map(|(id, _)| id).take_while(|id| days.contains(&id.day));
 
@@ -357,20 +355,13 @@ impl UsagePersister {
 
     /// Returns a problem text for the operator while writes to the disk fail.
     pub fn disk_problem(&self) -> Option<String> {
-        self.stock.segments.failure.clone().or_else(|| self.stock.segments.files.failure()).map(|error| {
-            format!(
-                "cannot write to the folder 'usage' under prefix: {error}: repair the disk, or reports are incomplete"
-            )
-        })
+        gaps::disk_problem(&self.stock.segments)
     }
 
     /// Returns a problem text for the operator while a damaged file has not been replaced, or while the database lacks
     /// a part that this node has evicted.
     pub fn damage_problem(&self) -> Option<String> {
-        let SegmentStore { damaged, lost, .. } = &self.stock.segments;
-        let Some(last) = damaged.last() else { return loss_sentence(lost, &(0..=u32::MAX)) };
-        let sentence = damage_sentence(*last, &self.stock.own.next.node_id);
-        Some(if damaged.len() > 1 { format!("{sentence}; the log names further files") } else { sentence })
+        gaps::damage_problem(&self.stock)
     }
 
     /// Whether usage cannot be stored in the database because calls to it keep failing.
@@ -380,49 +371,16 @@ impl UsagePersister {
             .is_some_and(|copy| copy.offer.has_failed() && copy.survey.has_failed() || copy.offer.failures() > 2)
     }
 
-    /// Rounds the bounds of a period, and leaves out the days that have expired.
-    fn readable(&self, period: &Range<u64>, now: Now) -> Range<u64> {
-        let cuts = self.stock.segments.index.cuts | DayCuts::HOURS;
-        let rounded = |unix_s: u64| if cuts.has(unix_s) { unix_s } else { hour_of(unix_s) };
-        let is_running = period.end > hour_of(now.cluster_ms / 1_000) && !cuts.has(period.end);
-        let end_s = if is_running { DayCuts::HOURS.next(period.end) } else { rounded(period.end) };
-
-        let first_s = u64::from(self.stock.first_day(now)) * DAY_S;
-        rounded(period.start).max(first_s)..end_s.max(first_s)
-    }
-
     fn standing(&self, refresh: &UsageRefresh, now: Now) -> UsageStanding {
         let closed_s = |peer: &PersisterPeer| {
             let copy = self.calls.copy_of(peer).filter(|_| peer.presence.is_reached())?;
             if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
         };
-        self.evidence(closed_s, now).standing(&refresh.range, self.pending_stores(refresh))
-    }
-
-    /// Returns a problem text for each failing disk, damaged file or unanswered database call that keeps the period of
-    /// `refresh` from being final.
-    fn pending_stores(&self, refresh: &UsageRefresh) -> Vec<String> {
-        let Stock { segments, own, .. } = &self.stock;
-        let mut pending = Vec::new();
-        if !own.is_written() || segments.files.failure().is_some() {
-            pending.extend(self.disk_problem());
-        }
-        if let Some(error) = &segments.list_failure {
-            pending.push(format!("cannot read the folder 'usage' under prefix: {error}: repair the disk"));
-        }
-
-        let is_lacking = |id: &&PartId| refresh.days().contains(&id.day) && segments.head(**id).is_none();
-        pending.extend(segments.damaged.iter().filter(is_lacking).map(|id| damage_sentence(*id, &own.next.node_id)));
-        pending.extend(loss_sentence(&segments.lost, &refresh.days()));
-        for peer in &self.calls.members {
-            let first = self.calls.copy_of(peer).and_then(|copy| copy.damaged.iter().find(is_lacking));
-            pending.extend(first.map(|id| damage_sentence(*id, &peer.node_id)));
-        }
-
+        let mut pending = gaps::in_days(&self.stock, &self.calls, &refresh.days());
         if self.calls.database().is_some_and(|copy| self.closed_by(copy, refresh).is_none()) {
             pending.push("the database has not answered: ask again".to_owned());
         }
-        pending
+        self.evidence(closed_s, now).standing(&refresh.range, pending)
     }
 
     fn is_active(&self) -> bool {

@@ -1,6 +1,8 @@
 //! The *stock* is all usage that this node can send: the parts in its segment store, and its own increments that are
 //! not on the disk yet.
 
+use std::ops::Range;
+
 use crate::process::Now;
 use crate::usage::copies::{UsageCopy, by_span, digest};
 use crate::usage::eviction::UsageEviction;
@@ -8,7 +10,9 @@ use crate::usage::head::PartId;
 use crate::usage::message::{DAMAGED_VERSION, PIECES_LEN, PartVersion, UsageAnswer, UsageFetch, UsageSurvey, len_of};
 use crate::usage::own::OwnParts;
 use crate::usage::segments::SegmentStore;
-use tidegate_counters::usage::day_of;
+use tidegate_counters::usage::cuts::DayCuts;
+use tidegate_counters::usage::entry::DAY_S;
+use tidegate_counters::usage::{day_of, hour_of};
 
 /// Maximum number of UTC days that a quota period overlaps: a leap year that does not begin at midnight UTC.
 pub(super) const PERIOD_DAYS_MAX: u32 = 367;
@@ -33,6 +37,17 @@ impl Stock {
     /// Returns the first day that has not expired.
     pub(super) fn first_day(&self, now: Now) -> u32 {
         self.segments.index.first_kept_day(today(now), self.retention_days)
+    }
+
+    /// Rounds the bounds of a period, and leaves out the days that have expired.
+    pub(super) fn readable(&self, period: &Range<u64>, now: Now) -> Range<u64> {
+        let cuts = self.segments.index.cuts | DayCuts::HOURS;
+        let rounded = |unix_s: u64| if cuts.has(unix_s) { unix_s } else { hour_of(unix_s) };
+        let is_running = period.end > hour_of(now.cluster_ms / 1_000) && !cuts.has(period.end);
+        let end_s = if is_running { DayCuts::HOURS.next(period.end) } else { rounded(period.end) };
+
+        let first_s = u64::from(self.first_day(now)) * DAY_S;
+        rounded(period.start).max(first_s)..end_s.max(first_s)
     }
 
     /// Returns the parts to evict once the database has them, the oldest first.
