@@ -42,6 +42,8 @@ pub struct Invoices {
     /// Whether the reports that end now have to be complete, and final.
     pub expects: (bool, bool),
     pub statements: StatementRecord,
+    /// Bytes of the questions and answers about usage between nodes.
+    pub peer_bytes: u64,
 }
 
 impl Invoices {

@@ -246,7 +246,8 @@ impl LimitCluster {
                 return process.metering.persister.on_answer(errand, answer, now);
             }
         };
-        let (sender, question) = UsageQuestion::from_bytes(&question.into_bytes(&errand.sender)).unwrap();
+        let bytes = question.into_bytes(&errand.sender);
+        let (sender, question) = UsageQuestion::from_bytes(&bytes).unwrap();
         let answer = match &errand.peer {
             None => self.is_database_up().then(|| self.counts.usage.answer(question)),
             Some(peer) => {
@@ -257,6 +258,10 @@ impl LimitCluster {
                 })
             }
         };
+        if errand.peer.is_some() {
+            let answer_len = answer.as_ref().map_or(0, |answer| answer.to_bytes().len());
+            self.invoices.peer_bytes += (bytes.len() + answer_len) as u64;
+        }
         let is_late = answer.is_none() && errand.peer.is_some();
         let delay_ms = if is_late { 3_000 } else { self.usage_delay_ms(node, &errand) };
         self.after_at(node, delay_ms, Job::Usage(UsageJob::Answer(errand, answer.ok_or(CallError::Lost))));

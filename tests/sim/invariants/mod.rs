@@ -37,6 +37,8 @@ mod statements;
 pub mod storage;
 pub mod strict;
 mod traffic;
+#[cfg(test)]
+mod usage_traffic;
 
 use std::collections::BTreeMap;
 

@@ -159,6 +159,6 @@ impl<'a> Processes<'a> {
     }
 }
 
-fn may_run(peer: &PersisterPeer) -> bool {
+pub(super) fn may_run(peer: &PersisterPeer) -> bool {
     !matches!(peer.presence, PeerPresence::Dead | PeerPresence::Left)
 }

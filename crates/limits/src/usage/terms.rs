@@ -34,6 +34,10 @@ const CUSTOMERS_MAX: usize = 2_000_000;
 const OUTDATED_MAX: usize = 8_192;
 /// A digest that matches no terms, so that the next review writes a note.
 const UNKNOWN: TermsDigest = [0; 5];
+/// Marks of a latest note: the running review has found its terms in the configuration; a review has left the next note
+/// to another node.
+const LISTED: u8 = 1;
+const MISSED: u8 = 2;
 
 /// The plans of one configuration.
 pub trait PlanSource: Send + Sync {
@@ -109,8 +113,27 @@ struct LatestNote {
     /// The lower six bytes of the Unix time in ms, which last until the year 10889.
     as_of_ms: [u8; 6],
     digest: TermsDigest,
-    /// Whether the running review has found these terms in the configuration.
-    is_listed: bool,
+    /// The bits `LISTED` and `MISSED`.
+    marks: u8,
+}
+
+/// Which of the missing notes a review writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum NoteWriting {
+    All,
+    /// Those that the last review of this kind has missed too.
+    Overdue,
+    Nothing,
+}
+
+/// The result of comparing a customer's terms with the latest note.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Comparison {
+    Recorded,
+    /// The terms need a note that this review does not write.
+    Missing,
+    /// The note is newer than this node's configuration, or the review leaves its period out.
+    Postponed,
 }
 
 /// The state that one review records. Times are cluster time.
@@ -120,6 +143,9 @@ pub(super) struct TermsReview<'a> {
     pub erased: &'a ErasedCustomers,
     /// The periods that contain this Unix time in seconds are reviewed.
     pub at_s: u64,
+    /// Periods that end after this Unix time in seconds are left out.
+    pub until_s: u64,
+    pub writing: NoteWriting,
     /// Unix time in ms at which the node received these plans and credits. New notes are dated with it.
     pub as_of_ms: u64,
     pub now_ms: u64,
@@ -189,19 +215,23 @@ impl NotedTerms {
     }
 
     /// Compares the outdated customers' current terms with their latest notes, and calls `write` with a new note for
-    /// each difference.
-    pub(super) fn review(&mut self, review: &TermsReview<'_>, mut write: impl FnMut(UsageLine)) {
+    /// each difference, as far as `review.writing` allows. Returns whether a note is still missing.
+    pub(super) fn review(&mut self, review: &TermsReview<'_>, mut write: impl FnMut(UsageLine)) -> bool {
         let outdated = self.outdated.take().filter(|_| self.reviewed_s.contains(&review.at_s));
-        let mut overruled = BTreeSet::new();
+        let mut still_outdated = BTreeSet::new();
+        let mut is_missing = false;
         let mut compare = |latest: &mut LatestNote, credits: &mut NotedCredits, customer: PlanCustomer<'_>, terms| {
-            if !review.compare(latest, credits, customer, terms, &mut write) && overruled.len() <= OUTDATED_MAX {
-                overruled.insert(customer.id);
+            let comparison = review.compare(latest, credits, customer, terms, &mut write);
+            is_missing |= comparison == Comparison::Missing;
+            if comparison != Comparison::Recorded && still_outdated.len() <= OUTDATED_MAX {
+                still_outdated.insert(customer.id);
             }
         };
 
         let mut visit_listed = |customer: PlanCustomer<'_>, terms: LimitTerms| {
-            if let Some((latest, credits)) = self.latest(customer.id, &terms.period).filter(|(it, _)| !it.is_listed) {
-                latest.is_listed = true;
+            let Some((latest, credits)) = self.latest(customer.id, &terms.period) else { return };
+            let was_listed = latest.set_mark(LISTED, true);
+            if !was_listed {
                 compare(latest, credits, customer, terms);
             }
         };
@@ -212,7 +242,8 @@ impl NotedTerms {
 
         for (period, PeriodNotes { latest: customers, credits }) in &mut self.periods {
             visit_notes(customers, outdated.as_ref(), |id, latest| {
-                if !std::mem::take(&mut latest.is_listed) && period.contains(review.at_s) {
+                let is_listed = latest.set_mark(LISTED, false);
+                if !is_listed && period.contains(review.at_s) {
                     let customer = PlanCustomer { id, ..PlanCustomer::default() };
                     compare(latest, credits, customer, LimitTerms::new(period.clone(), None, 0).unlisted());
                 }
@@ -220,8 +251,9 @@ impl NotedTerms {
         }
 
         self.outdated = Some(BTreeSet::new());
-        self.outdate(overruled);
+        self.outdate(still_outdated);
         self.reviewed_s = review.at_s..self.next_boundary_s(review.at_s);
+        is_missing
     }
 
     /// Returns the first Unix time in seconds after `at_s` at which a period may begin or end.
@@ -258,6 +290,13 @@ impl LatestNote {
         let [_, _, lower @ ..] = time_ms.min(u64::MAX >> 16).to_be_bytes();
         self.as_of_ms = lower;
     }
+
+    /// Sets or clears a mark, and returns whether it was set.
+    fn set_mark(&mut self, mark: u8, is_set: bool) -> bool {
+        let was_set = self.marks & mark != 0;
+        self.marks = if is_set { self.marks | mark } else { self.marks & !mark };
+        was_set
+    }
 }
 
 impl NotedCredits {
@@ -275,8 +314,7 @@ impl NotedCredits {
 }
 
 impl TermsReview<'_> {
-    /// Writes a note if `terms` differ from the customer's latest note. Returns false if they differ, but nothing is
-    /// written because that note is newer than this node's configuration.
+    /// Writes a note if `terms` differ from the customer's latest note, and `writing` allows it.
     fn compare(
         &self,
         latest: &mut LatestNote,
@@ -284,8 +322,11 @@ impl TermsReview<'_> {
         mut customer: PlanCustomer<'_>,
         mut terms: LimitTerms,
         write: &mut impl FnMut(UsageLine),
-    ) -> bool {
-        let Some(window) = terms.period.window_at(self.at_s) else { return true };
+    ) -> Comparison {
+        if terms.period.end_s > self.until_s {
+            return Comparison::Postponed;
+        }
+        let Some(window) = terms.period.window_at(self.at_s) else { return Comparison::Recorded };
         if self.counters.credits().exist() {
             let key = Counters::key(self.source.subject(self.counters, customer.id, &terms.period.name), window.period);
             terms.credited = self.counters.credits().in_window(key, window).on_node(None).min(TOTAL_MAX);
@@ -303,24 +344,36 @@ impl TermsReview<'_> {
         // changes until that time.
         let is_overruled = (self.as_of_ms..=self.now_ms).contains(&latest.as_of_ms()) && latest.digest != UNKNOWN;
         let digest = digest(customer, &terms);
-        if digest == latest.digest || is_overruled {
-            return digest == latest.digest;
+        let was_missed = latest.set_mark(MISSED, false);
+        if digest == latest.digest {
+            return Comparison::Recorded;
+        }
+        if is_overruled {
+            return Comparison::Postponed;
         }
 
         // Skip the first note of a daily limit without credits. One note for each idle customer on each day would
         // outgrow the usage, and the lines of requests record their terms anyway.
-        let is_first = std::mem::replace(&mut latest.digest, digest) == UNKNOWN && latest.as_of_ms() == 0;
+        let is_first = latest.digest == UNKNOWN && latest.as_of_ms() == 0;
         if is_first && window.period.length_s() == DAY_S && terms.credited == 0 && !terms.is_unlisted {
-            return true;
+            latest.digest = digest;
+            return Comparison::Recorded;
         }
 
+        let is_overdue = self.writing == NoteWriting::Overdue && was_missed;
+        if self.writing != NoteWriting::All && !is_overdue {
+            latest.set_mark(MISSED, self.writing == NoteWriting::Overdue);
+            return Comparison::Missing;
+        }
+
+        latest.digest = digest;
         credits.set(customer.id, terms.credited);
         latest.set_as_of_ms(self.as_of_ms.max(latest.as_of_ms() + 1));
         let key = UsageKey { consumer: customer.id, ..UsageKey::default() };
         let [username, custom_id] = [customer.username, customer.custom_id].map(|name| name.map(str::to_owned));
         let context = Arc::new(UsageContext::new(None, None, vec![terms]));
         write(UsageLine::new(key, Some(context), UsageNames { username, custom_id, service: None }, latest.as_of_ms()));
-        true
+        Comparison::Recorded
     }
 }
 

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use tidegate_proto::call::CallError;
 use uuid::Uuid;
 
-use crate::checkpoint::persister::{PeerPresence, PersisterPeer};
+use crate::checkpoint::persister::PersisterPeer;
 use crate::counter::Counters;
 use crate::database_poll::DatabasePoll;
 use crate::node_name;
@@ -41,7 +41,7 @@ use crate::usage::persister::stock::{PERIOD_DAYS_MAX, Stock};
 use crate::usage::reading::{ListedPart, UsagePeriod};
 use crate::usage::segments::SegmentStore;
 use crate::usage::statements::StatementSheet;
-use crate::usage::terms::PlanSource;
+use crate::usage::terms::{NoteWriting, PlanSource};
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
 use tidegate_counters::usage::{PATIENCE_S, day_of, hour_of};
 
@@ -143,6 +143,7 @@ impl UsagePersister {
     /// Replaces the list of the other members of the cluster.
     pub fn set_peers(&mut self, peers: Vec<PersisterPeer>) {
         if peers != self.calls.members {
+            self.reviews.set_peers(&peers, &self.stock.own.next);
             self.calls.set_peers(peers);
         }
     }
@@ -171,7 +172,7 @@ impl UsagePersister {
         }
         self.reviews.observe(&mut self.stock, &self.counters, now);
         if self.review_ms(now) <= now.mono_ms {
-            self.review(now);
+            self.review(if self.turns(now) == 0 { NoteWriting::All } else { NoteWriting::Overdue }, now);
         }
         if self.tick_ms <= now.mono_ms {
             self.tick_ms = next_save_ms(now);
@@ -270,7 +271,7 @@ impl UsagePersister {
     /// Returns the data for the statements of all quota periods that contain any of `times` (Unix seconds). `refresh`
     /// comes from `refresh_statements`. Call `poll` afterwards.
     pub fn statements(&mut self, refresh: &UsageRefresh, times: RangeInclusive<u64>, now: Now) -> StatementSheet {
-        self.review(now);
+        self.review(NoteWriting::All, now);
 
         let (first_s, last_s) = times.into_inner();
         let mut all = hour_of(first_s)..hour_of(last_s).saturating_add(HOUR_S);
@@ -336,7 +337,8 @@ impl UsagePersister {
     /// Saves the usage, and records which customers have changed their plan. A later `retire` saves only what is newer.
     pub fn save_with_notes(&mut self, now: Now) {
         self.collect(now);
-        self.review(now);
+        self.reviews.continue_closing(&mut self.stock, &self.counters, false, now);
+        self.review(NoteWriting::All, now);
     }
 
     /// Appends the last usage to the files, for a successor on the same disk. Unlike `stop`, it does not compact them,
@@ -387,23 +389,19 @@ impl UsagePersister {
         self.is_metered || self.stock.has_parts() || self.calls.is_asked || self.stock.segments.list_failure.is_some()
     }
 
-    /// Returns the monotonic time in ms of the next review of the customers' plans. Older nodes review first, and a
-    /// node that is still fetching earlier days waits longest.
+    /// Returns the monotonic time in ms of the next review of the customers' plans.
     fn review_ms(&self, now: Now) -> u64 {
-        let me = &self.stock.own.next;
-        let is_older = |peer: &&PersisterPeer| {
-            peer.presence == PeerPresence::Connected
-                && (peer.incarnation, &peer.node_id) < (me.incarnation, &me.node_id)
-        };
-        self.reviews.due_ms(|| match self.calls.is_catching_up(&self.stock, now) {
-            true => TURNS_MAX,
-            false => self.calls.members.iter().filter(is_older).count(),
-        })
+        self.reviews.due_ms(|| self.turns(now))
     }
 
-    fn review(&mut self, now: Now) {
+    /// Returns the number of nodes that review before this one. A node that is still fetching earlier days waits longest.
+    fn turns(&self, now: Now) -> usize {
+        if self.calls.is_catching_up(&self.stock, now) { TURNS_MAX } else { self.reviews.older_nodes() }
+    }
+
+    fn review(&mut self, writing: NoteWriting, now: Now) {
         self.reviews.observe(&mut self.stock, &self.counters, now);
-        self.reviews.review(&mut self.stock, &self.counters, now.cluster_ms / 1_000, now);
+        self.reviews.review(&mut self.stock, &self.counters, writing, now);
         if self.stock.own.has_notes() {
             self.collect(now);
         }
@@ -412,7 +410,8 @@ impl UsagePersister {
     fn collect(&mut self, now: Now) {
         self.reviews.observe(&mut self.stock, &self.counters, now);
         let now_s = now.cluster_ms / 1_000;
-        let open_s = if self.has_draining { now_s.saturating_sub(PATIENCE_S) } else { now_s };
+        let draining_s = if self.has_draining { now_s.saturating_sub(PATIENCE_S) } else { now_s };
+        let open_s = self.reviews.open_s().map_or(draining_s, |open_s| open_s.min(draining_s));
 
         let Stock { segments, own, .. } = &mut self.stock;
         let pieces = own.collect(self.counters.meter(), &mut segments.index, self.is_metered, open_s, now_s);
