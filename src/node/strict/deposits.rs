@@ -41,6 +41,8 @@ pub(super) struct FirstSearch {
     /// Cancelled when the counts have arrived, and with them the key of the subject hash.
     pub may_begin: CancellationToken,
     pub has_ended: CancellationToken,
+    /// Cancelled when the proxy no longer waits for the search.
+    pub is_waited_out: CancellationToken,
 }
 
 /// Returns the table if it takes a deposit now.

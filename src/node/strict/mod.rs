@@ -89,10 +89,12 @@ impl StrictLimits {
         let state = (context.clone(), escrow.config);
         supervisor.spawn("strict config", state, |(context, sender)| Box::pin(config::follow(context, sender)));
         supervisor.spawn("strict weights", context.clone(), |context| Box::pin(weights::maintain(context)));
-        let state = (context.clone(), settings.node.prefix.clone());
-        supervisor.spawn("strict problems", state, |(context, prefix)| Box::pin(problems::report(context, prefix)));
-        supervisor.spawn("strict rebalance", context.clone(), |context| Box::pin(rebalance::give(context)));
         let first_search = FirstSearch::default();
+        let state = (context.clone(), settings.node.prefix.clone(), first_search.clone());
+        supervisor.spawn("strict problems", state, |(context, prefix, first_search)| {
+            Box::pin(problems::report(context, prefix, first_search))
+        });
+        supervisor.spawn("strict rebalance", context.clone(), |context| Box::pin(rebalance::give(context)));
         let claimant = Claimant::new(context.clone(), first_search.clone());
         supervisor.spawn("strict deposits", claimant, |claimant| Box::pin(claimant.run()));
         Self { context, first_search, reclaimer: None, has_moved: false }
@@ -121,6 +123,7 @@ impl StrictLimits {
             self.first_search.has_ended.run_until_cancelled(whole).await;
             self.reclaim_after_move().await;
         }
+        self.first_search.is_waited_out.cancel();
 
         // Strict limits refuse all requests until the node has these weights.
         if has_answered || !context.peers().is_empty() {
@@ -133,6 +136,7 @@ impl StrictLimits {
         self.context.apply_weights();
         self.context.escrow.change(Escrow::expect_peers);
         self.first_search.may_begin.cancel();
+        self.first_search.is_waited_out.cancel();
     }
 
     /// The only node of a cluster has left its permits in its previous database. Its own disk has all counts.

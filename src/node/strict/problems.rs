@@ -13,6 +13,7 @@ use tidegate_limits::escrow::Surroundings;
 use tokio::time::Instant;
 
 use crate::node::strict::context::StrictContext;
+use crate::node::strict::deposits::FirstSearch;
 use crate::node::strict::peers;
 
 /// Requests only increase totals and wake no task, so their refusals are sampled at this interval.
@@ -33,7 +34,7 @@ const TIMED_OUT: &str = "strict limits refused requests within the last minute w
 struct Refusals(u64, Option<Instant>);
 
 /// Reports while the configuration has strict limits or automatic weights.
-pub(super) async fn report(context: &StrictContext, prefix: &Path) {
+pub(super) async fn report(context: &StrictContext, prefix: &Path, first_search: &FirstSearch) {
     let mut is_needed = context.is_needed.subscribe();
     let mut since: BTreeMap<&'static str, Instant> = BTreeMap::new();
     let mut full = Refusals::default();
@@ -62,6 +63,10 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path) {
             .into_iter()
             .filter(|(code, _)| *code != problem_codes::STRICT_DISK)
         {
+            // Permits that wait in the database for a starting node are not missing.
+            let is_too_early =
+                code == problem_codes::STRICT_RIGHTS_MISSING && !first_search.is_waited_out.is_cancelled();
+            let sentence = sentence.filter(|_| !is_too_early);
             if sentence.is_none() {
                 since.remove(code);
             }
