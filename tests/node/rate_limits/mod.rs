@@ -20,6 +20,7 @@ mod periods;
 mod prices;
 mod quotas;
 mod repairs;
+mod restarts;
 mod returning;
 mod served;
 mod starting;

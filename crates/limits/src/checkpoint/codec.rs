@@ -8,9 +8,9 @@ use prost::encoding::{decode_varint, encode_varint};
 use tidegate_base::record::{self, RecordDefect};
 use tidegate_proto::frame::COUNT_MAX;
 
-use crate::checkpoint::processes::{CountingProcess, FOLDED, ProcessId, ProcessTable};
+use crate::checkpoint::processes::{CountingProcess, FOLDED, ProcessId, ProcessTable, is_sum};
 use crate::checkpoint::run::RunBuilder;
-use crate::checkpoint::total::TotalGroup;
+use crate::checkpoint::total::{Total, TotalGroup};
 use crate::checkpoint::{Checkpoint, HashKey};
 use crate::counter::{AnyPeriod, Window};
 use crate::node_name;
@@ -25,6 +25,10 @@ struct CheckpointMessage {
     processes: Vec<ProcessMessage>,
     #[prost(message, repeated, tag = "4")]
     groups: Vec<GroupMessage>,
+    /// The shared totals of each sum; empty if the archive is the only one. Releases before 0.6 skip this field, and
+    /// read the total of all sums from `groups`.
+    #[prost(message, repeated, tag = "5")]
+    sums: Vec<GroupMessage>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -39,12 +43,14 @@ struct ProcessMessage {
     ended_ms: u64,
     #[prost(uint64, tag = "5")]
     folded_ms: u64,
+    #[prost(fixed64, tag = "6")]
+    sum: u64,
 }
 
 /// The totals of one process in one window, with one limit.
 #[derive(Clone, PartialEq, Message)]
 struct GroupMessage {
-    /// Position in `CheckpointMessage::processes`, from 1; 0 for the folded totals.
+    /// Position in `CheckpointMessage::processes`, from 1; 0 for a sum.
     #[prost(uint32, tag = "1")]
     process: u32,
     #[prost(uint32, tag = "2")]
@@ -60,10 +66,21 @@ struct GroupMessage {
     keys: Bytes,
     #[prost(bytes = "bytes", tag = "7")]
     counts: Bytes,
+    /// The id of the sum, in `CheckpointMessage::sums`.
+    #[prost(fixed64, tag = "8")]
+    sum: u64,
 }
 
 /// The keys and the counts of each group, as in `GroupMessage`.
-type Columns = BTreeMap<TotalGroup, [Vec<u8>; 2]>;
+#[derive(Default)]
+struct Columns(BTreeMap<TotalGroup, [Vec<u8>; 2]>);
+
+/// The contents of `CheckpointMessage::groups` and `CheckpointMessage::sums`.
+#[derive(Default)]
+struct MessageColumns {
+    groups: Columns,
+    sums: Columns,
+}
 
 impl Checkpoint {
     /// Returns the checkpoint as a record: the length and the checksum of its message, and the message.
@@ -78,8 +95,8 @@ impl Checkpoint {
         is_selected: impl Fn(&TotalGroup) -> bool,
         sender: &CountingProcess,
     ) -> Vec<u8> {
-        let columns = self.columns(is_selected);
-        let mut processes = self.processes.needed_for(columns.keys().map(TotalGroup::part));
+        let columns = self.columns(&is_selected);
+        let mut processes = self.processes.needed_for(self.groups().filter(|it| is_selected(it)).map(TotalGroup::part));
         processes.insert(sender.clone());
         encode(self.key, &processes, columns)
     }
@@ -101,18 +118,26 @@ impl Checkpoint {
         let len = message.remaining();
         let known = CheckpointMessage::decode(message).map_err(|_| "the message is malformed")?;
         let mut is_whole = known.encoded_len() >= len;
-        let CheckpointMessage { key, key_created_ms, processes, groups } = known;
+        let CheckpointMessage { key, key_created_ms, processes, mut groups, sums } = known;
         let mut table = ProcessTable::default();
-        let mut ids = vec![FOLDED];
-        for ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms } in processes {
+        let mut ids = Vec::new();
+        for ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms, sum } in processes {
             if !node_name::is_valid(&node_id) {
                 return Err("a node id is invalid");
             }
-            ids.push(table.insert(CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms }));
+            let process = CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms };
+            ids.push(table.insert_into(process, valid_sum(sum)?));
+        }
+        if !sums.is_empty() {
+            groups.retain(|group| group.process != 0 || group.is_local);
+            groups.extend(sums);
         }
         let mut builder = RunBuilder::with_capacity(groups.iter().map(|group| group.keys.len() / 8).sum());
-        for GroupMessage { process, period, window, limit, is_local, keys, counts } in groups {
-            let process = *ids.get(process as usize).ok_or("a group names no process")?;
+        for GroupMessage { process, period, window, limit, is_local, keys, counts, sum } in groups {
+            let process = match process.checked_sub(1) {
+                Some(at) => *ids.get(at as usize).ok_or("a group names no process")?,
+                None => valid_sum(sum)?,
+            };
             let window = AnyPeriod::from_code(period).map(|period| Window { period, number: window });
             is_whole &= window.is_some();
 
@@ -125,38 +150,72 @@ impl Checkpoint {
         Ok((Self::of_run(key, table, builder.sort()), is_whole))
     }
 
-    fn columns(&self, is_selected: impl Fn(&TotalGroup) -> bool) -> Columns {
-        let mut columns = Columns::new();
+    fn columns(&self, is_selected: impl Fn(&TotalGroup) -> bool) -> MessageColumns {
+        let mut columns = MessageColumns::default();
         if !self.groups().any(&is_selected) {
             return columns;
         }
-        for total in self.iter().filter(|total| is_selected(&total.group())) {
-            let [keys, counts] = columns.entry(total.group()).or_default();
-            keys.extend(total.counter.key.to_le_bytes());
-            encode_varint(total.count, counts);
+        let has_node_sums = self.groups().any(|it| is_sum(it.process) && it.process != FOLDED && is_selected(it));
+        let is_listed_apart = |total: &Total| has_node_sums && is_sum(total.process) && !total.counter.is_local;
+
+        for totals in self.keys() {
+            let totals = totals.select(|total| is_selected(&total.group()));
+            for of_counter in totals.chunk_by(|a, b| a.counter == b.counter) {
+                let mut all_sums: Option<Total> = None;
+                for total in of_counter {
+                    if is_listed_apart(total) {
+                        columns.sums.push(total);
+                        let count = all_sums.map_or(0, |it| it.count).saturating_add(total.count).min(COUNT_MAX);
+                        all_sums = Some(Total { process: FOLDED, count, ..*total });
+                    } else {
+                        columns.groups.push(total);
+                    }
+                }
+                if let Some(total) = &all_sums {
+                    columns.groups.push(total);
+                }
+            }
         }
         columns
     }
 }
 
-fn encode(key: Option<HashKey>, processes: &ProcessTable, columns: Columns) -> Vec<u8> {
-    let ids = std::iter::once(FOLDED).chain(processes.iter().map(|(id, _)| id));
-    let positions: BTreeMap<ProcessId, u32> = ids.zip(0..).collect();
-    let groups = columns.into_iter().filter_map(|(TotalGroup { process, window, limit, is_local }, [keys, counts])| {
-        let process = *positions.get(&process)?;
-        let period = window.period.code();
-        let (keys, counts) = (keys.into(), counts.into());
-        Some(GroupMessage { process, period, window: window.number, limit, is_local, keys, counts })
-    });
-    let processes = processes.iter().map(|(_, process)| {
+impl Columns {
+    fn push(&mut self, total: &Total) {
+        let [keys, counts] = self.0.entry(total.group()).or_default();
+        keys.extend(total.counter.key.to_le_bytes());
+        encode_varint(total.count, counts);
+    }
+
+    /// `positions` has the position of each process in the message. Totals of other processes are left out.
+    fn into_messages(self, positions: &BTreeMap<ProcessId, u32>) -> Vec<GroupMessage> {
+        let messages = self.0.into_iter().filter_map(|(group, [keys, counts])| {
+            let TotalGroup { process: id, window, limit, is_local } = group;
+            let (process, sum) = if is_sum(id) { (0, id) } else { (*positions.get(&id)?, 0) };
+            let period = window.period.code();
+            let (keys, counts) = (keys.into(), counts.into());
+            Some(GroupMessage { process, period, window: window.number, limit, is_local, keys, counts, sum })
+        });
+        messages.collect()
+    }
+}
+
+fn valid_sum(id: u64) -> Result<ProcessId, &'static str> {
+    if is_sum(id) { Ok(id) } else { Err("the id of a sum is invalid") }
+}
+
+fn encode(key: Option<HashKey>, table: &ProcessTable, columns: MessageColumns) -> Vec<u8> {
+    let positions: BTreeMap<ProcessId, u32> = table.iter().map(|(id, _)| id).zip(1..).collect();
+    let processes = table.iter().map(|(id, process)| {
         let CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms } = process.clone();
-        ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms }
+        ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms, sum: table.sum_of(id).unwrap_or(FOLDED) }
     });
     let message = CheckpointMessage {
         key: key.map(|key| key.bytes.to_vec()).unwrap_or_default(),
         key_created_ms: key.map_or(0, |key| key.created_ms),
         processes: processes.collect(),
-        groups: groups.collect(),
+        groups: columns.groups.into_messages(&positions),
+        sums: columns.sums.into_messages(&positions),
     };
     // Encoding fails only for lack of room, and a `Vec` grows.
     record::frame_with(message.encoded_len(), |record| _ = message.encode(record))

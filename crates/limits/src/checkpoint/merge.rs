@@ -1,10 +1,8 @@
 //! Merges runs into one, and removes the least valuable totals of a run that is too long.
 
-use crdts::VClock;
-
-use crate::checkpoint::processes::{FOLDED, ProcessId, ProcessTable};
+use crate::checkpoint::processes::{ProcessTable, TableUnion};
 use crate::checkpoint::run::{MergedRows, Run, RunBuilder};
-use crate::checkpoint::total::{self, Total, TotalGroup};
+use crate::checkpoint::total::{MergedTotal, Total, TotalGroup, count_of_entry};
 use crate::counter::Row;
 
 /// Number of low bits that `rank` drops from its `f32` value. Three bits of the mantissa remain, so values that differ
@@ -27,7 +25,7 @@ enum GroupFate {
 }
 
 /// Merges runs into one. `tables` has the process table of each input checkpoint, and `union` is that of the result.
-pub(super) fn merge(inputs: &[MergeInput<'_>], tables: &[&ProcessTable], union: &ProcessTable, now_ms: u64) -> Run {
+pub(super) fn merge(inputs: &[MergeInput<'_>], tables: &[&ProcessTable], union: &TableUnion, now_ms: u64) -> Run {
     let fate = |group: &TotalGroup| match group.window.expires_s() <= now_ms / 1_000 {
         true => GroupFate::Expired,
         false => GroupFate::Kept(None),
@@ -37,7 +35,6 @@ pub(super) fn merge(inputs: &[MergeInput<'_>], tables: &[&ProcessTable], union: 
     let mut rows = MergedRows::new(inputs.iter().map(|input| input.run));
     let mut of_key: Vec<(usize, Row)> = Vec::new();
     let mut totals = Vec::new();
-    let mut counter = VClock::new();
 
     while let Some(first) = rows.next() {
         of_key.clear();
@@ -57,11 +54,14 @@ pub(super) fn merge(inputs: &[MergeInput<'_>], tables: &[&ProcessTable], union: 
         }
 
         totals.clear();
-        totals.extend(of_key.iter().map(|(position, row)| inputs[*position].total(*row)));
-        totals.sort_by_key(|total| total.counter);
-        for of_counter in totals.chunk_by(|a, b| a.counter == b.counter) {
-            for total in total::merge(of_counter, &mut counter, tables, union) {
-                builder.push(&total);
+        totals.extend(of_key.iter().map(|(position, row)| inputs[*position].total(*row, union)));
+        totals.sort_by_key(|it| it.total.counter);
+        for of_counter in totals.chunk_by_mut(|a, b| a.total.counter == b.total.counter) {
+            let limit = of_counter.iter().rev().map(|it| it.total.limit).find(|limit| *limit > 0).unwrap_or(0);
+            of_counter.sort_unstable_by_key(|it| it.entry);
+            for parts in of_counter.chunk_by(|a, b| a.entry == b.entry) {
+                let MergedTotal { total, entry, .. } = parts[0];
+                builder.push(&Total { process: entry, count: count_of_entry(parts, tables), limit, ..total });
             }
         }
     }
@@ -100,16 +100,14 @@ pub(super) fn trim(run: &mut Run, len_max: usize) {
 }
 
 impl MergeInput<'_> {
-    /// Unpacks a row. A folded total gets the position of its checkpoint as its process id, so that the folded totals
-    /// of different checkpoints stay distinct during the merge.
-    fn total(&self, row: Row) -> Total {
+    fn total(&self, row: Row, union: &TableUnion) -> MergedTotal {
         let total = self.run.total(row);
-        Total { process: if total.process == FOLDED { self.checkpoint as ProcessId } else { total.process }, ..total }
+        MergedTotal { total, checkpoint: self.checkpoint, entry: folded(total.group(), union).process }
     }
 }
 
-fn folded(group: TotalGroup, union: &ProcessTable) -> TotalGroup {
-    TotalGroup { process: if union.is_folded(group.process, group.window) { FOLDED } else { group.process }, ..group }
+fn folded(group: TotalGroup, union: &TableUnion) -> TotalGroup {
+    TotalGroup { process: union.entry_of(group.process, group.window, group.is_local), ..group }
 }
 
 /// Returns the priority with which `trim` keeps the rows of one key: count times window length, boosted if half the

@@ -2,9 +2,9 @@
 //!
 //! A counter is a grow-only counter (G-counter) whose actors are processes: it has one *total* for each process. A
 //! checkpoint keeps the totals of many counters in a few sorted arrays, the *runs*, because a tree for each of a
-//! million counters needs fifteen times the memory. A merge keeps the greatest total of each process, by
-//! `crdts::VClock`. So checkpoints merge in any order and any number of times without counting a hit twice, and the
-//! disk, the database and peers can all hold overlapping subsets of the counts.
+//! million counters needs fifteen times the memory. A merge keeps the greatest total of each process. So
+//! checkpoints merge in any order and any number of times without counting a hit twice, and the disk, the database and
+//! peers can all hold overlapping subsets of the counts.
 //!
 //! A total is *shared* if its limit holds for the whole cluster, and *local* if each node counts alone (policy
 //! `local`).
@@ -13,14 +13,14 @@
 //! similar length. So the work of a change grows with the logarithm of the checkpoint's length, and a copy of the
 //! checkpoint shares its runs.
 //!
-//! The totals of processes that have ended are *folded*: summed into one total, so that a counter does not grow with
-//! each deployment. A checkpoint lists the processes that it has folded, and ignores their separate totals from then
-//! on. Nodes fold without coordination. When two checkpoints have folded different processes, a merge adds to each
-//! folded total the separate totals that it lacks, and keeps the greater sum. That sum is never too high, and exact if
-//! one of the checkpoints had all totals.
+//! The totals of processes that have ended are *folded* into a *sum*, so that a counter does not grow with each
+//! deployment. A sum is one more entry of the counter, and has one writer, like the total of a process: `folding` says
+//! which. A merge never decides to fold. A checkpoint lists the processes of each sum, and no longer keeps their
+//! separate totals.
 
 mod codec;
 mod digest;
+mod folding;
 mod merge;
 pub mod persister;
 mod processes;
@@ -32,6 +32,7 @@ mod total;
 mod tests;
 
 pub(crate) use crate::checkpoint::digest::PartDigests;
+pub(crate) use crate::checkpoint::processes::is_sum;
 pub use crate::checkpoint::processes::{CountingProcess, FOLDED, ProcessId, ProcessTable, SIGN_OF_LIFE_MS};
 pub use crate::checkpoint::total::{CounterId, Total};
 pub(crate) use crate::checkpoint::total::{KeyTotals, TotalGroup};
@@ -39,6 +40,7 @@ pub(crate) use crate::checkpoint::total::{KeyTotals, TotalGroup};
 use std::sync::{Arc, OnceLock};
 
 use crate::checkpoint::merge::MergeInput;
+use crate::checkpoint::processes::TableUnion;
 use crate::checkpoint::run::{Run, RunBuilder, RunReader};
 
 #[doc(hidden)]
@@ -76,7 +78,7 @@ pub struct Checkpoint {
     pub(crate) unpacked: OnceLock<Vec<Total>>,
 }
 
-/// The rules by which a merge removes and folds totals.
+/// The rules by which totals are removed and folded.
 #[derive(Clone, Copy, Debug)]
 pub struct MergeRules {
     /// Counters that have expired at this time are removed.
@@ -84,8 +86,8 @@ pub struct MergeRules {
     /// Number of counters for which the checkpoint has room, with four totals each. Beyond it, those with the smallest
     /// counts in the shortest windows are removed.
     pub capacity: usize,
-    /// Whether this node has run long enough to have received the last totals of ended processes. If not, processes are
-    /// not folded for their age.
+    /// Whether this node has run long enough to have received the last totals of ended processes. If not, it folds no
+    /// process for its age. `Checkpoint::merge` itself folds only what one of its inputs has folded.
     pub is_informed: bool,
 }
 
@@ -103,20 +105,20 @@ impl Checkpoint {
     /// Merges checkpoints into one. If they record different limits for a counter, the later checkpoint's limit wins.
     pub fn merge<'a>(checkpoints: impl IntoIterator<Item = &'a Checkpoint>, rules: MergeRules) -> Self {
         let checkpoints: Vec<&Checkpoint> = checkpoints.into_iter().collect();
-        Self::merge_after(&checkpoints, 0, union(&checkpoints, rules), rules)
+        Self::merge_after(&checkpoints, 0, &union(&checkpoints), rules)
     }
 
     /// Returns this checkpoint merged with `changes`. Unlike `merge`, it reuses the long runs, unless totals have to be
     /// folded or removed.
     pub(crate) fn extended(&self, changes: &[Checkpoint], rules: MergeRules) -> Self {
         let checkpoints: Vec<&Checkpoint> = std::iter::once(self).chain(changes).collect();
-        let processes = union(&checkpoints, rules);
+        let union = union(&checkpoints);
         let mut len: usize = changes.iter().map(Self::len).sum();
 
         let has_expired = self.runs.iter().any(|run| run.expires_s <= rules.now_ms / 1_000);
         let is_full = self.len() + len > rules.totals_max().saturating_add(rules.totals_max() / SLACK_DIVISOR);
-        if has_expired || is_full || processes.folds_more_than(&self.processes) {
-            return Self::merge_after(&checkpoints, 0, processes, rules);
+        if has_expired || is_full || union.table.folds_more_than(&self.processes) {
+            return Self::merge_after(&checkpoints, 0, &union, rules);
         }
 
         let mut kept = &self.runs[..];
@@ -124,7 +126,7 @@ impl Checkpoint {
             len += last.rows.len();
             kept = earlier;
         }
-        Self::merge_after(&checkpoints, kept.len(), processes, rules)
+        Self::merge_after(&checkpoints, kept.len(), &union, rules)
     }
 
     /// Returns the number of totals. In the checkpoint of a node, that includes superseded totals that no merge has
@@ -190,17 +192,25 @@ impl Checkpoint {
         self.dropped
     }
 
-    /// Returns the selected totals that `other` does not include.
+    /// Returns the selected totals that `other` does not include. With one sum of a counter it returns all, because
+    /// releases before 0.6 read them as one total.
     pub(crate) fn beyond(&self, other: &Self, is_selected: impl Fn(&Total) -> bool) -> Self {
         let mut reader = RunReader::new(&other.runs);
-        self.select(|total| is_selected(total) && !other.is_among(&reader.totals_of(total.counter.key), total))
+        let lacking = self.keys().flat_map(|totals| {
+            let known = reader.totals_of(totals[0].counter.key);
+            let is_lacking = |total: &Total| is_selected(total) && !other.is_among(&known, total);
+            let lacks_sum = totals.iter().any(|total| is_sum(total.process) && is_lacking(total));
+            totals
+                .select(|total| if is_sum(total.process) { lacks_sum && is_selected(total) } else { is_lacking(total) })
+        });
+        self.with_totals(lacking, self.len())
     }
 
     /// Returns the subset of this checkpoint's shared totals that `other` needs. Merging the subset into `other` has
     /// the same effect as merging all shared totals.
     ///
     /// Unlike `shared_beyond`, the result keeps the whole process table, and all totals of each key that has a greater
-    /// total. A merge needs both to compute folded totals correctly.
+    /// total. A merge needs both to compute sums correctly.
     pub(crate) fn news_for(&self, other: &Self) -> Self {
         let mut reader = RunReader::new(&other.runs);
         let mut builder = RunBuilder::with_capacity(self.len());
@@ -215,7 +225,7 @@ impl Checkpoint {
     }
 
     /// Merges all runs of `checkpoints`, except the first `kept` runs of the first checkpoint.
-    fn merge_after(checkpoints: &[&Checkpoint], kept: usize, processes: ProcessTable, rules: MergeRules) -> Self {
+    fn merge_after(checkpoints: &[&Checkpoint], kept: usize, union: &TableUnion, rules: MergeRules) -> Self {
         let runs = checkpoints
             .iter()
             .enumerate()
@@ -223,7 +233,7 @@ impl Checkpoint {
         let inputs: Vec<MergeInput<'_>> =
             runs.clone().skip(kept).map(|(checkpoint, run)| MergeInput { run, checkpoint }).collect();
         let tables: Vec<&ProcessTable> = checkpoints.iter().map(|checkpoint| &checkpoint.processes).collect();
-        let mut merged = merge::merge(&inputs, &tables, &processes, rules.now_ms);
+        let mut merged = merge::merge(&inputs, &tables, union, rules.now_ms);
 
         let len = merged.rows.len();
         if len > rules.totals_max() {
@@ -232,9 +242,9 @@ impl Checkpoint {
         let dropped = len - merged.rows.len();
 
         let key = checkpoints.iter().filter_map(|checkpoint| checkpoint.key).min();
-        let mut checkpoint = Self { dropped, ..Self::of_run(key, processes, merged) };
+        let mut checkpoint = Self { dropped, ..Self::of_run(key, ProcessTable::default(), merged) };
         checkpoint.runs.splice(..0, runs.take(kept).map(|(_, run)| run.clone()));
-        checkpoint.processes = checkpoint.processes.needed_for(checkpoint.groups().map(TotalGroup::part));
+        checkpoint.processes = union.table.needed_for(checkpoint.groups().map(TotalGroup::part));
         checkpoint
     }
 
@@ -282,12 +292,6 @@ impl std::fmt::Debug for HashKey {
     }
 }
 
-/// Returns the union of the checkpoints' process tables, and marks the processes that are due for folding.
-fn union(checkpoints: &[&Checkpoint], rules: MergeRules) -> ProcessTable {
-    let mut processes = ProcessTable::default();
-    for (_, process) in checkpoints.iter().flat_map(|checkpoint| checkpoint.processes.iter()) {
-        processes.insert(process.clone());
-    }
-    processes.mark_folded(rules.now_ms, rules.is_informed);
-    processes
+fn union(checkpoints: &[&Checkpoint]) -> TableUnion {
+    TableUnion::of(&Vec::from_iter(checkpoints.iter().map(|checkpoint| &checkpoint.processes)))
 }

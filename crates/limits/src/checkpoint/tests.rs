@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use tidegate_proto::frame::{Counts, Slot, SlotGroup};
 
 use super::*;
+use crate::checkpoint::folding::{Contact, DatabaseContact};
 use crate::counter::{AnyPeriod, AnyWindow, Consistency, CounterOptions, Counters, Period, Window};
 use crate::sync::{CounterSync, PartitionPolicy, SyncIdentity, SyncInput, SyncOptions, SyncOutput};
 
@@ -50,6 +51,55 @@ fn checkpoint_in(
     Checkpoint::new(None, processes, totals)
 }
 
+/// Returns the contact of a node that has no peer.
+fn alone(database: DatabaseContact) -> Contact<'static> {
+    Contact { reached: BTreeMap::new(), are_peers_heard: true, database }
+}
+
+fn folded_by(checkpoint: Checkpoint, me: &CountingProcess, contact: &Contact<'_>, rules: MergeRules) -> Checkpoint {
+    checkpoint.folded_by(me, contact, rules).unwrap_or(checkpoint)
+}
+
+/// Returns the checkpoint after the nodes that have ended were added to the archive.
+fn archived(checkpoint: Checkpoint) -> Checkpoint {
+    folded_by(checkpoint, &running(99), &alone(DatabaseContact::Read), RULES)
+}
+
+/// Returns the checkpoint after a process of `node` has started at this second, folded, and counted one hit.
+fn restarted(checkpoint: &Checkpoint, node: &str, second: u64, contact: &Contact<'_>) -> Checkpoint {
+    let now_ms = NOW_MS + second * 1_000;
+    let rules = MergeRules { now_ms, is_informed: false, ..RULES };
+    let me = CountingProcess::new(node, now_ms, now_ms);
+    folded_by(Checkpoint::merge([checkpoint, &checkpoint_of([(me.clone(), 1, 1)])], rules), &me, contact, rules)
+}
+
+/// Returns what a release before 0.6 reads, which skips the fields of sums.
+fn as_read_before_0_6(checkpoint: &Checkpoint) -> Checkpoint {
+    #[derive(Clone, PartialEq, prost::Message)]
+    struct Book {
+        #[prost(message, repeated, tag = "3")]
+        processes: Vec<Process>,
+        #[prost(bytes = "vec", repeated, tag = "4")]
+        groups: Vec<Vec<u8>>,
+    }
+    #[derive(Clone, PartialEq, prost::Message)]
+    struct Process {
+        #[prost(string, tag = "1")]
+        node_id: String,
+        #[prost(uint64, tag = "2")]
+        incarnation: u64,
+        #[prost(uint64, tag = "3")]
+        seen_ms: u64,
+        #[prost(uint64, tag = "4")]
+        ended_ms: u64,
+        #[prost(uint64, tag = "5")]
+        folded_ms: u64,
+    }
+    let message = prost::Message::encode_to_vec(&<Book as prost::Message>::decode(&checkpoint.encode()[8..]).unwrap());
+    let record = [&(message.len() as u32).to_le_bytes()[..], &crc32fast::hash(&message).to_le_bytes(), &message];
+    Checkpoint::decode(&mut &record.concat()[..]).unwrap()
+}
+
 fn sum(checkpoint: &Checkpoint, key: u64) -> u64 {
     checkpoint.totals_of(key).iter().map(|total| total.count).sum()
 }
@@ -89,7 +139,8 @@ fn relay(sync: &mut CounterSync, process: CountingProcess, key: u64, count: u64)
 /// Merges `new` into `checkpoint` and passes the result to the request path, as a node does.
 fn learn(checkpoint: &mut Arc<Checkpoint>, new: &Checkpoint, sync: &mut CounterSync, counters: &Counters) {
     let (processes, received) = sync.take_received();
-    *checkpoint = Arc::new(Checkpoint::merge([&**checkpoint, &Checkpoint::new(None, processes, received), new], RULES));
+    let merged = Checkpoint::merge([&**checkpoint, &Checkpoint::new(None, processes, received), new], RULES);
+    *checkpoint = Arc::new(archived(merged));
     checkpoint.by_key().for_each(|totals| Checkpoint::restore_shared(totals, None, counters, NOW_MS));
     sync.use_book(checkpoint.clone(), checkpoint, NOW_MS);
 }
@@ -126,7 +177,7 @@ proptest! {
         let process = |node: usize| if node == 0 { ended(node) } else { running(node) };
         let changes = steps.into_iter().map(|rows| checkpoint_of(rows.into_iter().map(|(n, key, count)| (process(n), key, count))));
         let (mut extended, mut merged) = (Checkpoint::default(), Checkpoint::default());
-        for changes in changes {
+        for changes in changes.map(archived) {
             merged = Checkpoint::merge([&merged, &changes], RULES);
             extended = extended.extended(&[changes], RULES);
             prop_assert_eq!(extended.digests(), merged.digests());
@@ -143,12 +194,47 @@ proptest! {
         let [own, other] = [0, 1].map(|checkpoint| {
             let process = |node: usize| if have_ended[checkpoint] >> node & 1 == 1 { ended(node) } else { running(node) };
             let rows = rows.iter().filter(|(of, ..)| *of == checkpoint).map(|(_, node, key, count)| (process(*node), *key, *count));
-            Checkpoint::merge([&checkpoint_of(rows)], RULES)
+            archived(checkpoint_of(rows))
         });
         prop_assert_eq!(Checkpoint::merge([&other.news_for(&own), &own], RULES), Checkpoint::merge([&other, &own], RULES));
     }
 
-    /// Each checkpoint has a part of the hits of some processes, and has folded some of them.
+    /// Nodes restart, and some pairs of them exchange their checkpoints, whole or as what the other lacks.
+    #[test]
+    fn nodes_that_fold_apart_lose_nothing_and_count_nothing_twice(
+        steps in prop::collection::vec((0..3_usize, prop::option::weighted(0.2, (0..3_usize, any::<bool>()))), 1..80),
+    ) {
+        let contact = alone(DatabaseContact::Read);
+        let mut checkpoints = [(); 3].map(|()| Checkpoint::default());
+        let mut hits = 0;
+        for (second, (node, exchange)) in (1..).zip(steps) {
+            let own = &checkpoints[node];
+            checkpoints[node] = match exchange {
+                Some((peer, is_whole)) => {
+                    let sent = if is_whole { checkpoints[peer].clone() } else { checkpoints[peer].shared_beyond(own) };
+                    Checkpoint::merge([own, &Checkpoint::decode(&mut &sent.encode()[..]).unwrap()], RULES)
+                }
+                None => {
+                    hits += 1;
+                    restarted(own, &format!("node-{node}"), second, &contact)
+                }
+            };
+            prop_assert!(sum(&checkpoints[node], 1) <= hits);
+        }
+        let merged = Checkpoint::merge(&checkpoints, RULES);
+        prop_assert_eq!(sum(&merged, 1), hits);
+        prop_assert!(merged.len() <= 3 * 4);
+        prop_assert_eq!(&Checkpoint::merge(checkpoints.iter().rev(), RULES), &merged);
+
+        let older = as_read_before_0_6(&merged);
+        prop_assert_eq!(sum(&older, 1), hits);
+        for checkpoint in checkpoints.iter().chain([&merged]) {
+            prop_assert_eq!(sum(&Checkpoint::merge([checkpoint, &older], RULES), 1), hits);
+        }
+    }
+
+    /// Releases before 0.6 fold without a rule: each checkpoint has a part of the hits of some processes, and has some
+    /// of them in its archive.
     #[test]
     fn folds_never_count_twice_and_lose_nothing_of_a_complete_book(
         truth in prop::collection::vec(1..100_u64, 6),
@@ -161,7 +247,7 @@ proptest! {
                 let process = if *folds { ended(node) } else { running(node) };
                 (process, 1, truth[node].min(*count))
             };
-            Checkpoint::merge([&checkpoint_of(of_nodes.iter().enumerate().map(row))], RULES)
+            archived(checkpoint_of(of_nodes.iter().enumerate().map(row)))
         };
         let mut checkpoints: Vec<Checkpoint> = views.iter().map(|of_nodes| view(of_nodes)).collect();
         let merged = Checkpoint::merge(checkpoints.iter().chain(&checkpoints), RULES);
@@ -180,7 +266,7 @@ proptest! {
         let process = |node| if node < 2 { ended(node) } else { running(node) };
         let rows = rows.into_iter().map(|(node, key, count)| (process(node), key, count));
         let window = Window::at(AnyPeriod::sliding(400 * 86_400).unwrap(), NOW_MS / 1_000);
-        let mut checkpoint = Checkpoint::merge([&checkpoint_in(window, is_local, rows)], RULES);
+        let mut checkpoint = archived(Checkpoint::merge([&checkpoint_in(window, is_local, rows)], RULES));
         checkpoint.key = Some(HashKey { created_ms: 5, bytes: [9; 16] });
         prop_assert_eq!(Checkpoint::decode(&mut &checkpoint.encode()[..]), Ok(checkpoint));
     }
@@ -188,7 +274,7 @@ proptest! {
     /// The checksum is right, so the bytes reach the decoder of the message.
     #[test]
     fn whatever_decodes_can_be_merged_and_restored(changes in prop::collection::vec((any::<usize>(), any::<u8>()), 1..6)) {
-        let mut message = Checkpoint::merge([&checkpoint_of([(ended(0), 1, 5), (running(1), 1, 6)])], RULES).encode().split_off(8);
+        let mut message = with_all_kinds_of_entries().encode().split_off(8);
         let len = message.len();
         changes.into_iter().for_each(|(at, byte)| message[at % len] = byte);
         let record = [&(len as u32).to_le_bytes()[..], &crc32fast::hash(&message).to_le_bytes(), &message].concat();
@@ -200,49 +286,110 @@ proptest! {
     }
 }
 
+/// Returns a counter with 5 hits in the archive, and 4 and 5 hits of two nodes, of which 1 and 2 are in their sums.
+fn with_all_kinds_of_entries() -> Checkpoint {
+    let starts = ["a", "b"].repeat(4).into_iter().chain(["b"]).zip(1..);
+    starts.fold(archived(checkpoint_of([(ended(0), 1, 5)])), |checkpoint, (node, second)| {
+        restarted(&checkpoint, node, second, &alone(DatabaseContact::Read))
+    })
+}
+
+#[test]
+fn the_sample_with_the_sums_of_nodes_opens_also_in_earlier_releases() {
+    let file = include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/counts-2.bin"));
+    let checkpoint = Checkpoint::decode(&mut file.strip_prefix(b"tidegate counts 1\n").unwrap()).unwrap();
+    let sums = |it: &Checkpoint| Vec::from_iter(it.iter().filter(|it| is_sum(it.process)).map(|it| it.count));
+
+    assert_eq!((sums(&checkpoint), sum(&checkpoint, 1)), (vec![5, 30, 200], 4_235));
+    assert_eq!(Checkpoint::decode(&mut &checkpoint.encode()[..]).as_ref(), Ok(&checkpoint));
+    let older = as_read_before_0_6(&checkpoint);
+    assert_eq!((sums(&older), sum(&older, 1)), (vec![235], 4_235));
+
+    let folded = CountingProcess::new("a", NOW_MS - 3_000, 0);
+    assert_eq!(sum(&Checkpoint::merge([&checkpoint, &checkpoint_of([(folded, 1, 30)])], RULES), 1), 4_235);
+}
+
 #[test]
 fn a_yearly_counter_does_not_grow_with_deployments() {
-    let (mut checkpoint, start_ms) = (Checkpoint::default(), year().start_s() * 1_000);
-    for deployment in 1..=300 {
-        // Each day, a deployment replaces the three nodes by ones with new ids.
-        let now_ms = start_ms + deployment * 24 * HOUR_MS;
-        let process = |node| {
-            let process = CountingProcess::new(&format!("{deployment}-{node}"), now_ms - HOUR_MS, now_ms);
-            (CountingProcess { ended_ms: now_ms, ..process }, 1, 2)
-        };
-        checkpoint =
-            Checkpoint::merge([&checkpoint, &checkpoint_of((0..3).map(process))], MergeRules { now_ms, ..RULES });
-        assert!(checkpoint.len() <= 4, "{checkpoint:?}");
-        assert_eq!(sum(&checkpoint, 1), deployment * 6);
+    // Without a database, eight nodes stay out of the archive.
+    for (database, len_max) in [(DatabaseContact::Read, 4), (DatabaseContact::None, 4 + 8)] {
+        let (mut checkpoint, start_ms) = (Checkpoint::default(), year().start_s() * 1_000);
+        for deployment in 1..=300 {
+            // Each day, a deployment replaces the three nodes by ones with new ids.
+            let now_ms = start_ms + deployment * 24 * HOUR_MS;
+            let rules = MergeRules { now_ms, ..RULES };
+            let process = |node| {
+                let process = CountingProcess::new(&format!("{deployment}-{node}"), now_ms - HOUR_MS, now_ms);
+                (CountingProcess { ended_ms: now_ms, ..process }, 1, 2)
+            };
+            checkpoint = Checkpoint::merge([&checkpoint, &checkpoint_of((0..3).map(process))], rules);
+            checkpoint = folded_by(checkpoint, &process(0).0, &alone(database), rules);
+            assert!(checkpoint.len() <= len_max, "{checkpoint:?}");
+            assert_eq!(sum(&checkpoint, 1), deployment * 6);
+        }
+        let next_year = MergeRules { now_ms: year().end_s() * 1_000 + HOUR_MS, ..RULES };
+        assert_eq!(Checkpoint::merge([&checkpoint], next_year), Checkpoint::default());
     }
-    let next_year = MergeRules { now_ms: year().end_s() * 1_000 + HOUR_MS, ..RULES };
-    assert_eq!(Checkpoint::merge([&checkpoint], next_year), Checkpoint::default());
 }
 
 #[test]
-fn a_crash_loop_is_folded_at_once() {
-    let mut checkpoint = Checkpoint::default();
-    for start in 1..=50 {
-        let now_ms = NOW_MS + start * 1_000;
-        let rules = MergeRules { now_ms, is_informed: false, ..RULES };
-        checkpoint = Checkpoint::merge(
-            [&checkpoint, &checkpoint_of([(CountingProcess::new("a", now_ms, now_ms), 1, 1)])],
-            rules,
-        );
+fn a_crash_loop_is_folded_at_once_and_later_while_counts_are_missing() {
+    let cut_off = Contact { are_peers_heard: false, ..alone(DatabaseContact::None) };
+    for (contact, len) in [(alone(DatabaseContact::None), 4), (alone(DatabaseContact::Lost), 18), (cut_off, 18)] {
+        let checkpoint =
+            (1..=50).fold(Checkpoint::default(), |earlier, start| restarted(&earlier, "a", start, &contact));
+        assert_eq!((checkpoint.len(), sum(&checkpoint, 1)), (len, 50));
     }
-    assert_eq!((checkpoint.len(), sum(&checkpoint, 1)), (4, 50));
 }
 
 #[test]
-fn a_silent_process_is_folded_after_a_week_and_counts_again_in_later_windows() {
-    let checkpoint = checkpoint_of([(running(0), 1, 5)]);
+fn only_the_oldest_process_adds_to_the_archive_and_only_with_its_database() {
+    let checkpoint = checkpoint_of([(ended(0), 1, 5)]);
+    let me = running(1);
+    let with_peer = |started_ms| Contact { reached: [("peer", started_ms)].into(), ..alone(DatabaseContact::Read) };
+    for (contact, is_informed, folds) in [
+        (with_peer(me.incarnation + 1), true, true),
+        (with_peer(me.incarnation + 1), false, false),
+        (with_peer(me.incarnation - 1), true, false),
+        (Contact { are_peers_heard: false, ..alone(DatabaseContact::Read) }, true, false),
+        (alone(DatabaseContact::Lost), true, false),
+        (alone(DatabaseContact::None), true, false),
+    ] {
+        assert_eq!(checkpoint.folded_by(&me, &contact, MergeRules { is_informed, ..RULES }).is_some(), folds);
+    }
+}
+
+#[test]
+fn of_many_silent_nodes_the_first_is_folded_after_a_week_and_counts_again_in_later_windows() {
+    let silent = |node| (CountingProcess { seen_ms: NOW_MS - 9 + node as u64, ..running(node) }, 1, 5);
     let after_days = |days: u64| MergeRules { now_ms: NOW_MS + days * 24 * HOUR_MS, ..RULES };
-    assert_eq!(Checkpoint::merge([&checkpoint], after_days(6)), checkpoint);
-    let folded = Checkpoint::merge([&checkpoint], after_days(7));
-    assert_eq!(folded.totals()[0].process, FOLDED);
+    let fold = |nodes, days| {
+        checkpoint_of((0..nodes).map(silent)).folded_by(&running(99), &alone(DatabaseContact::Read), after_days(days))
+    };
+    assert_eq!((fold(9, 6), fold(8, 30)), (None, None));
+
+    let folded = fold(9, 7).unwrap();
+    assert_eq!((folded.totals()[0].process, folded.totals()[0].count), (FOLDED, 5));
     let later = Window::at(Period::Day.into(), after_days(9).now_ms / 1_000);
     let merged = Checkpoint::merge([&folded, &checkpoint_in(later, false, [(running(0), 2, 3)])], after_days(9));
-    assert_eq!((sum(&merged, 1), merged.totals_of(2)[0].process), (5, running(0).id()));
+    assert_eq!((sum(&merged, 1), merged.totals_of(2)[0].process), (45, running(0).id()));
+}
+
+#[test]
+fn a_node_whose_sum_was_archived_begins_a_new_one() {
+    let contact = alone(DatabaseContact::Read);
+    let asleep = (1..=5).fold(Checkpoint::default(), |earlier, start| restarted(&earlier, "a", start, &contact));
+    let mut ended = ProcessTable::default();
+    ended.insert(CountingProcess { ended_ms: NOW_MS + 6_000, ..CountingProcess::new("a", NOW_MS + 5_000, 0) });
+    let asleep = Checkpoint::merge([&asleep, &Checkpoint::new(None, ended, Vec::new())], RULES);
+    let rules = MergeRules { now_ms: NOW_MS + 2 * HOUR_MS, ..RULES };
+    let archive = asleep.folded_by(&running(1), &contact, rules).unwrap();
+    assert_eq!((archive.len(), sum(&archive, 1)), (1, 5));
+
+    let woken = Checkpoint::merge([&asleep, &archive], rules);
+    let woken = (8_001..=8_005).fold(woken, |earlier, start| restarted(&earlier, "a", start, &contact));
+    let merged = Checkpoint::merge([&asleep, &archive, &woken], rules);
+    assert_eq!((merged.len(), sum(&merged, 1)), (5, 10));
 }
 
 #[test]
@@ -270,8 +417,10 @@ fn slots_of_folded_processes_count_once_and_the_fold_is_not_relayed() {
 
 #[test]
 fn local_totals_fold_into_the_greatest() {
-    let checkpoint = Checkpoint::merge([&checkpoint_in(year(), true, [(ended(0), 1, 30), (ended(1), 1, 12)])], RULES);
-    assert_eq!((checkpoint.len(), sum(&checkpoint, 1)), (1, 30));
+    let local = checkpoint_in(year(), true, [(ended(0), 1, 30), (ended(1), 1, 12)]);
+    for checkpoint in [archived(local.clone()), local.with_local_totals_folded(RULES)] {
+        assert_eq!((checkpoint.len(), sum(&checkpoint, 1)), (1, 30));
+    }
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! The rows of a checkpoint, and how the rows of one counter merge.
 
-use std::ops::{Deref, Range};
+use std::ops::Deref;
 
-use crdts::{CmRDT, Dot, VClock};
+use crdts::{CmRDT, Dot, GCounter};
 use smallvec::SmallVec;
 use tidegate_proto::frame::COUNT_MAX;
 
-use crate::checkpoint::processes::{FOLDED, ProcessId, ProcessTable};
+use crate::checkpoint::processes::{ProcessId, ProcessTable, is_sum};
 use crate::counter::AnyWindow;
 
 /// One counter in one window.
@@ -23,8 +23,7 @@ pub struct CounterId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Total {
     pub counter: CounterId,
-    /// The process that admitted the hits, or `FOLDED` for the sum of all ended processes that the checkpoint has
-    /// folded.
+    /// The process that admitted the hits, or a sum of ended processes, such as `FOLDED`.
     pub process: ProcessId,
     pub count: u64,
     /// Hits that the limit admits per window; 0 if unknown.
@@ -44,9 +43,15 @@ pub(crate) struct TotalGroup {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyTotals(SmallVec<[Total; 2]>);
 
-/// Pseudo process ids used during a merge: a folded total gets the position of its checkpoint as its id, to keep it
-/// distinct from the folded totals of other checkpoints. Real ids have the highest bit set.
-const CHECKPOINT_POSITIONS: Range<ProcessId> = 0..1 << 63;
+/// A total of one of the checkpoints that are merged.
+#[derive(Clone, Copy)]
+pub(super) struct MergedTotal {
+    pub total: Total,
+    /// The position of its checkpoint.
+    pub checkpoint: usize,
+    /// The process or sum under which the result keeps it.
+    pub entry: ProcessId,
+}
 
 impl CounterId {
     /// Whether the counter has expired, so that no decision depends on it.
@@ -78,7 +83,11 @@ impl KeyTotals {
     /// Adds a total. If there is one for the same counter and process, keeps the greater count and the newer limit.
     pub(super) fn insert(&mut self, total: Total) {
         match self.position(total.counter, total.process) {
-            Ok(at) => self.0[at] = greatest(&[self.0[at], total]).unwrap_or(total),
+            Ok(at) => {
+                let known = self.0[at];
+                let limit = if total.limit > 0 { total.limit } else { known.limit };
+                self.0[at] = Total { count: known.count.max(total.count), limit, ..known };
+            }
             Err(at) => self.0.insert(at, total),
         }
     }
@@ -86,6 +95,10 @@ impl KeyTotals {
     /// Returns the count of a process; 0 if it has no total.
     pub(super) fn count_of(&self, counter: CounterId, process: ProcessId) -> u64 {
         self.position(counter, process).map_or(0, |at| self.0[at].count)
+    }
+
+    pub(super) fn select(&self, is_selected: impl Fn(&Total) -> bool) -> Self {
+        Self(self.0.iter().copied().filter(is_selected).collect())
     }
 
     fn position(&self, counter: CounterId, process: ProcessId) -> Result<usize, usize> {
@@ -110,57 +123,28 @@ impl IntoIterator for KeyTotals {
     }
 }
 
-/// Merges the totals of one counter from several checkpoints, and returns them sorted by process. `tables` has the
-/// process table of each checkpoint, and `union` is that of the result. `counter` is scratch space, and is empty before
-/// and after the call.
-pub(super) fn merge(
-    totals: &[Total],
-    counter: &mut VClock<ProcessId>,
-    tables: &[&ProcessTable],
-    union: &ProcessTable,
-) -> SmallVec<[Total; 4]> {
-    let Some(last) = totals.last() else { return SmallVec::new() };
-    let CounterId { window, is_local, .. } = last.counter;
-    let is_fold = |total: &&Total| CHECKPOINT_POSITIONS.contains(&total.process);
-
-    // Fast path: if all totals belong to one process, the result is the greatest of them.
-    if totals.iter().all(|total| total.process == last.process) {
-        let process = if is_fold(&last) || union.is_folded(last.process, window) { FOLDED } else { last.process };
-        return greatest(totals).map(|total| Total { process, ..total }).into_iter().collect();
+/// Returns the count of one entry of a counter, from all `parts` that the merged checkpoints have of it. `tables` has
+/// the process table of each checkpoint.
+pub(super) fn count_of_entry(parts: &[MergedTotal], tables: &[&ProcessTable]) -> u64 {
+    let are_copies = parts.iter().all(|it| it.total.process == parts[0].total.process);
+    if are_copies || parts[0].total.counter.is_local {
+        return parts.iter().map(|it| it.total.count).max().unwrap_or(0);
     }
 
-    for it in totals.iter().filter(|total| !is_fold(total)) {
-        counter.apply(Dot::new(it.process, it.count));
-    }
-    let ended = || counter.iter().filter(|dot| union.is_folded(*dot.actor, window));
-    let earlier_folds = totals.iter().filter(is_fold);
-    let folded = if is_local {
-        earlier_folds.map(|fold| fold.count).chain(ended().map(|dot| dot.counter)).max().unwrap_or(0)
-    } else {
-        // Each checkpoint's folded total, plus the totals of newly folded processes that it does not include, is a
-        // lower bound of the true sum. Take the greatest bound.
-        let completed = |fold: &Total| {
-            let table = tables.get(fold.process as usize).copied().unwrap_or(union);
-            fold.count.saturating_add(sum(ended().filter(|dot| !table.is_folded(*dot.actor, window))))
-        };
-        earlier_folds.map(completed).fold(sum(ended()), u64::max)
+    // A sum has grown by further processes. Each checkpoint that has a version of it adds those that its version lacks.
+    // The writer's version is complete, unless a peer has later totals of a process that crashed.
+    let read = |checkpoint: Option<usize>| {
+        let mut counter = GCounter::new();
+        for MergedTotal { total, checkpoint: of, .. } in parts {
+            let is_included = |at: usize| tables[at].is_folded(total.process, total.counter.window);
+            let counts =
+                if is_sum(total.process) { checkpoint == Some(*of) } else { !checkpoint.is_some_and(is_included) };
+            if counts {
+                counter.apply(Dot::new(total.process, total.count));
+            }
+        }
+        u64::try_from(counter.read()).map_or(COUNT_MAX, |count| count.min(COUNT_MAX))
     };
-    let running = std::iter::from_fn(|| counter.dots.pop_first()).filter(|(it, _)| !union.is_folded(*it, window));
-    let dots = std::iter::once((FOLDED, folded.min(COUNT_MAX))).chain(running).filter(|(_, count)| *count > 0);
-    let limit = latest_limit(totals);
-    dots.map(|(process, count)| Total { counter: last.counter, process, count, limit }).collect()
-}
-
-/// Returns the greatest of several totals of one process, with the last known limit.
-fn greatest(totals: &[Total]) -> Option<Total> {
-    totals.iter().max_by_key(|total| total.count).map(|total| Total { limit: latest_limit(totals), ..*total })
-}
-
-/// Returns the last known limit among the totals of one counter; 0 if there is none.
-fn latest_limit(totals: &[Total]) -> u64 {
-    totals.iter().rev().map(|total| total.limit).find(|limit| *limit > 0).unwrap_or(0)
-}
-
-fn sum<'a>(dots: impl Iterator<Item = Dot<&'a ProcessId>>) -> u64 {
-    dots.map(|dot| dot.counter).fold(0, u64::saturating_add)
+    let versions = parts.iter().filter(|it| is_sum(it.total.process)).map(|it| Some(it.checkpoint));
+    versions.chain([None]).map(read).max().unwrap_or(0)
 }

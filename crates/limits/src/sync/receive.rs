@@ -104,10 +104,10 @@ impl CounterSync {
             }
         };
         let Some(source) = self.sources.source(index) else { return };
-        // The checkpoint has folded this process, that is, treats it as ended, and ignores its totals. If it is
-        // connected, it was only cut off, and its hits must still count. Only a hot counter can hold them.
+        // The checkpoint has folded this process, that is, treats it as ended, and ignores its totals. If it
+        // still runs, its hits must count. Only a hot counter can hold them.
         let is_folded = self.is_folded(source.id, window);
-        if is_folded && !source.connected {
+        if is_folded && !self.has_outlived_fold(source) {
             return;
         }
         let sender = Sender { id: source.id, node_id: source.node_id.clone(), incarnation: source.incarnation };

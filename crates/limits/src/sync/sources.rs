@@ -18,8 +18,8 @@ const SOURCES_MAX: usize = 4_096;
 /// batches are further apart.
 const STALE_MS: u64 = 1_000;
 
-/// Node id of the pseudo process that holds the checkpoint's folded totals: the sums of ended processes. Its slots are
-/// never sent, because the receiver may still have these processes' separate totals, and would count them twice.
+/// Node id of the pseudo process that holds the checkpoint's sums of ended processes. Its slots are never sent, because
+/// the receiver may still have these processes' separate totals, and would count them twice.
 pub const FOLDED_NODE_ID: &str = "";
 
 /// Index of a process in `CountSources`.

@@ -6,11 +6,13 @@
 
 use std::sync::Arc;
 
-use crate::checkpoint::{Checkpoint, CounterId, CountingProcess, FOLDED, ProcessId, ProcessTable, Total};
+use tidegate_proto::frame::COUNT_MAX;
+
+use crate::checkpoint::{Checkpoint, CounterId, CountingProcess, ProcessId, ProcessTable, Total, is_sum};
 use crate::counter::{AnyWindow, ScanCursor, StoredCount};
 use crate::sync::CounterSync;
 use crate::sync::peer_slot::{SlotChange, SlotReport};
-use crate::sync::sources::{FOLDED_NODE_ID, SourceIndex};
+use crate::sync::sources::{CountSource, FOLDED_NODE_ID, SourceIndex};
 
 impl CounterSync {
     /// Replaces the checkpoint. `book` must contain all totals that `take_received` has returned so far. Hot counters
@@ -41,14 +43,18 @@ impl CounterSync {
         (std::mem::take(&mut self.received_from), totals)
     }
 
-    /// Whether the checkpoint has folded a process in this window: its totals are included in the sum of ended
-    /// processes.
+    /// Whether the checkpoint has folded a process in this window: its totals are included in a sum.
     pub(super) fn is_folded(&self, process: ProcessId, window: AnyWindow) -> bool {
         window.period.is_lasting() && self.book.as_ref().is_some_and(|book| book.processes.is_folded(process, window))
     }
 
+    /// Whether the hits of a folded process must still count.
+    pub(super) fn has_outlived_fold(&self, source: &CountSource) -> bool {
+        self.book.as_ref().is_some_and(|book| has_outlived_fold(book, source))
+    }
+
     /// Merges the stored totals into the slots of a hot counter. Clears the slots of folded processes first, because
-    /// the folded total includes them.
+    /// the sums include them.
     pub(super) fn restore_slots(&mut self, key: u64, now_ms: u64) {
         let Some(counter) = self.shared.get_mut(&key) else { return };
         let current = AnyWindow::at(counter.window.period, now_ms / 1_000);
@@ -85,7 +91,9 @@ impl CounterSync {
         let (Some(counter), Some(book)) = (self.shared.get_mut(&key), &self.book) else { return };
         let period = counter.window.period;
         for slot in counter.slots.iter_mut().filter(|_| period.is_lasting()) {
-            let Some(source) = self.sources.source(slot.source).filter(|source| !source.connected) else { continue };
+            let Some(source) = self.sources.source(slot.source).filter(|it| !has_outlived_fold(book, it)) else {
+                continue;
+            };
             let is_folded = |number| book.processes.is_folded(source.id, AnyWindow { period, number });
             slot.count = if is_folded(slot.window) { 0 } else { slot.count };
             slot.previous = slot.previous.filter(|(number, _)| !is_folded(*number));
@@ -93,7 +101,7 @@ impl CounterSync {
     }
 
     /// Returns the stored totals of other processes that affect decisions in the window `current`, each as its process,
-    /// window and count.
+    /// window and count. All sums of a window share one slot.
     fn stored_totals(&mut self, key: u64, current: AnyWindow, now_ms: u64) -> Vec<(SourceIndex, AnyWindow, u64)> {
         let mut totals = Vec::new();
         let book = self.book.as_ref().filter(|_| current.period.is_lasting());
@@ -102,16 +110,23 @@ impl CounterSync {
             totals.extend(index.map(|index| (index, window, count)));
         };
 
+        let mut sums = [0_u64; 2];
         for total in book.iter().flat_map(|book| book.totals_at(key)) {
             let window = total.counter.window;
-            if total.counter.is_local || total.process == self.id || StoredCount::position(window, current).is_none() {
+            let Some(at) = StoredCount::position(window, current) else { continue };
+            if total.counter.is_local || total.process == self.id {
                 continue;
             }
-            match book.and_then(|book| book.processes.find(total.process)) {
-                Some(CountingProcess { node_id, incarnation, .. }) => add(node_id, *incarnation, window, total.count),
-                None if total.process == FOLDED => add(FOLDED_NODE_ID, 0, window, total.count),
-                None => {}
+            if is_sum(total.process) {
+                sums[at] = sums[at].saturating_add(total.count).min(COUNT_MAX);
+            } else if let Some(CountingProcess { node_id, incarnation, .. }) =
+                book.and_then(|book| book.processes.find(total.process))
+            {
+                add(node_id, *incarnation, window, total.count);
             }
+        }
+        for (window, count) in [current.previous(), current].into_iter().zip(sums).filter(|(_, count)| *count > 0) {
+            add(FOLDED_NODE_ID, 0, window, count);
         }
         self.counters.received().visit_counter(key, current, |sender, total| {
             if book.is_none_or(|book| !book.processes.is_folded(sender.id, total.window)) {
@@ -120,4 +135,9 @@ impl CounterSync {
         });
         totals
     }
+}
+
+/// A connection alone does not show that a process runs: behind a cut, the process may have ended seconds ago.
+fn has_outlived_fold(book: &Checkpoint, source: &CountSource) -> bool {
+    source.connected && book.processes.has_outlived_fold(source.id, source.last_frame_ms)
 }

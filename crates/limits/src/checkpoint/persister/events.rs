@@ -152,6 +152,8 @@ impl StoredCounts {
             checkpoints.extend(decoded.inspect_err(skipped).map(|(checkpoint, _)| checkpoint));
             len += bytes.len() as u64;
         }
-        Self { book: Checkpoint::merge(&checkpoints, rules), has_later_rows: ids.len() < count, ids, last_id, len }
+        let book = Checkpoint::merge(&checkpoints, rules);
+        drop(checkpoints);
+        Self { book: book.with_local_totals_folded(rules), has_later_rows: ids.len() < count, ids, last_id, len }
     }
 }

@@ -28,15 +28,17 @@ pub use tidegate_counters::policies::PolicyPeriods;
 #[doc(hidden)]
 pub use crate::checkpoint::persister::CountPersister as Keeper;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use tidegate_proto::call::CallError;
 
+use crate::checkpoint::folding::{Contact, DatabaseContact};
 use crate::checkpoint::persister::database::DatabaseExchange;
 use crate::checkpoint::persister::increments::LateCounts;
 use crate::checkpoint::persister::peers::PeerExchange;
 use crate::checkpoint::persister::replica::{CheckpointReplica, processes_of};
-use crate::checkpoint::{Checkpoint, CountingProcess};
+use crate::checkpoint::processes::TableUnion;
+use crate::checkpoint::{Checkpoint, CountingProcess, FOLDED, ProcessTable};
 use crate::database_poll::DatabasePoll;
 use crate::pacing::next_save_ms;
 use crate::process::Now;
@@ -63,8 +65,11 @@ pub struct CountPersister {
     phase: Phase,
     /// Whether no earlier process has stored counts on this disk.
     is_new_disk: bool,
-    /// Whether the stored counts mention a process of another node that may still run. The start then waits for peers.
-    expects_peers: bool,
+    /// The processes of other nodes that may still run, according to the disk and the first read of the database. The
+    /// start waits for peers if there are any.
+    expected: ProcessTable,
+    /// Whether this process has tried to fold while it had the counts of all peers and of the database.
+    has_folded_in_contact: bool,
     /// The local counts read from the database by a node with a new disk. They are kept until the proxy opens, when the
     /// node takes over those of its predecessor.
     inheritance: Option<Checkpoint>,
@@ -114,7 +119,7 @@ impl CountPersister {
         now: Now,
     ) -> Self {
         let is_new_disk = loaded.checkpoint.key.is_none();
-        let expects_peers = has_running_peer(&loaded.checkpoint, &me.node_id, now);
+        let expected = running_peers(&[&loaded.checkpoint.processes], &me.node_id, now);
         let mut replica = CheckpointReplica::new(
             loaded,
             CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms),
@@ -128,7 +133,8 @@ impl CountPersister {
             database: has_database.then(DatabaseExchange::default),
             phase: Phase::Starting,
             is_new_disk,
-            expects_peers,
+            expected,
+            has_folded_in_contact: false,
             inheritance: None,
             policies: PolicyPeriods::default(),
             are_policies_applied: false,
@@ -145,7 +151,7 @@ impl CountPersister {
     pub fn await_counts(&mut self, wait: Option<StartWait>, now: Now) {
         let Some(wait) = wait else { return self.open(now) };
         self.phase = Phase::Waiting(now.mono_ms, wait);
-        if wait.has_mesh && (wait.has_seeds || self.expects_peers) {
+        if wait.has_mesh && (wait.has_seeds || self.expects_peers()) {
             tracing::info!("the proxy opens when the counts of the peers have arrived");
         }
     }
@@ -181,7 +187,8 @@ impl CountPersister {
             }
             (PersisterInput::Read(stored), Some(database)) => {
                 if !database.has_read {
-                    self.expects_peers |= has_running_peer(&stored.book, &self.replica.me.node_id, now);
+                    self.expected =
+                        running_peers(&[&self.expected, &stored.book.processes], &self.replica.me.node_id, now);
                     self.inheritance = self.is_new_disk.then(|| stored.book.select(|total| total.counter.is_local));
                 }
                 if database.on_read(stored, &mut self.replica, now) {
@@ -223,8 +230,12 @@ impl CountPersister {
             self.are_policies_applied = true;
             self.replica.share_local(&self.policies, now);
         }
-        if self.save_due_ms <= now.mono_ms {
+        let is_save_due = self.save_due_ms <= now.mono_ms;
+        if is_save_due {
             self.save(now);
+        }
+        if matches!(self.phase, Phase::Open) {
+            self.fold(reach, is_save_due, now);
         }
 
         let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.replica, now)));
@@ -293,7 +304,10 @@ impl CountPersister {
         }
         self.replica.complete(now);
         let own = processes_of(&self.replica.checkpoint, |node_id| node_id == self.replica.me.node_id);
-        self.replica.excerpt(|group| matches!(question, BookQuestion::Whole) || own.contains(&group.process))
+        let table = &self.replica.checkpoint.processes;
+        let own_sums = BTreeSet::from_iter(own.iter().filter_map(|id| table.sum_of(*id)).filter(|sum| *sum != FOLDED));
+        let is_own = |id| own.contains(&id) || own_sums.contains(&id);
+        self.replica.excerpt(|group| matches!(question, BookQuestion::Whole) || is_own(group.process))
     }
 
     /// Returns all counts of long windows that this node has.
@@ -358,6 +372,38 @@ impl CountPersister {
         }
     }
 
+    /// Folds after each save, and once as soon as the counts of all have arrived, because a process in a crash loop may
+    /// not live until its next save.
+    fn fold(&mut self, reach: DatabaseReach, has_saved: bool, now: Now) {
+        if !has_saved && self.has_folded_in_contact {
+            return;
+        }
+        let database = match &self.database {
+            None => DatabaseContact::None,
+            Some(it) if it.has_read && !it.lane.has_failed() && !reach.is_unreachable => DatabaseContact::Read,
+            Some(_) => DatabaseContact::Lost,
+        };
+        let contact = Contact { reached: self.peers.reached(), are_peers_heard: self.peers.are_all_heard(), database };
+        let has_all = contact.are_peers_heard && database != DatabaseContact::Lost;
+        self.has_folded_in_contact |= has_all;
+
+        if (has_saved || has_all) && self.replica.fold(&contact, now) {
+            self.peers.compare_soon(false);
+            if let Some(database) = &mut self.database {
+                database.compare_soon();
+            }
+        }
+    }
+
+    /// Whether the stored counts mention a process of another node that may still run, and has not left.
+    fn expects_peers(&self) -> bool {
+        let has_left = |process: &CountingProcess| {
+            let mut left = self.peers.list.iter().filter(|peer| peer.presence == PeerPresence::Left);
+            left.any(|peer| peer.node_id == process.node_id && peer.incarnation >= process.incarnation)
+        };
+        !self.expected.iter().all(|(_, process)| has_left(process))
+    }
+
     /// Ends the startup wait, and takes over the local counts of earlier processes. That must not happen sooner: the
     /// peers' totals may show that these counts were converted to shared ones, which must not count twice.
     fn open(&mut self, now: Now) {
@@ -376,7 +422,7 @@ impl CountPersister {
         };
         let has_peers = match self.peers.have_answered() {
             Some(have_answered) => have_answered && self.replica.host.has_peer_slots(),
-            None => !(wait.has_mesh && (wait.has_seeds || self.expects_peers)),
+            None => !(wait.has_mesh && (wait.has_seeds || self.expects_peers())),
         };
         if !(has_peers && (has_database || may_do_without)) && waited_ms < wait.timeout_ms {
             return false;
@@ -391,7 +437,13 @@ impl CountPersister {
     }
 }
 
-/// Whether a checkpoint has counts of a process of another node that may still run.
-fn has_running_peer(checkpoint: &Checkpoint, node_id: &str, now: Now) -> bool {
-    checkpoint.processes.iter().any(|(_, process)| process.node_id != node_id && process.may_run(now.cluster_ms))
+/// Returns the processes of nodes other than `me` that may still run, according to all `tables` together.
+fn running_peers(tables: &[&ProcessTable], me: &str, now: Now) -> ProcessTable {
+    let mut running = ProcessTable::default();
+    for (_, process) in TableUnion::of(tables).table.iter() {
+        if process.node_id != me && process.may_run(now.cluster_ms) {
+            running.insert(process.clone());
+        }
+    }
+    running
 }

@@ -149,6 +149,18 @@ impl PeerExchange {
         self.list.iter().filter(is_awaited).map(has_answered).reduce(|all, one| all && one)
     }
 
+    /// Whether each peer has either left, or is reached and has sent its checkpoint.
+    pub(super) fn are_all_heard(&self) -> bool {
+        let has_answered =
+            |peer: &PersisterPeer| self.queries.get(&peer.node_id).is_some_and(|it| !it.is_checkpoint_due);
+        self.list.iter().all(|peer| peer.presence == PeerPresence::Left || is_reached(&peer) && has_answered(peer))
+    }
+
+    /// Returns the incarnations of the peers that can be called, by node id.
+    pub(super) fn reached(&self) -> BTreeMap<&str, u64> {
+        self.list.iter().filter(is_reached).map(|peer| (peer.node_id.as_str(), peer.incarnation)).collect()
+    }
+
     pub(super) fn wake_ms(&self) -> u64 {
         let due_ms = |peer: &PersisterPeer| self.queries.get(&peer.node_id)?.checkpoint_due_ms();
         self.list.iter().filter(is_reached).filter_map(due_ms).fold(self.compare_due_ms(), u64::min)

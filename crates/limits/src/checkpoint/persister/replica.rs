@@ -2,17 +2,18 @@
 //! the database.
 //!
 //! A *sign of life* is a periodic record in the checkpoint that a process still runs. Without signs of life, a process
-//! is eventually *folded*: its totals are summed with those of other ended processes. *Local* totals belong to limits
-//! with the policy `local`, and *shared* totals to cluster-wide limits.
+//! is eventually taken for ended. *Local* totals belong to limits with the policy `local`, and *shared* totals to
+//! cluster-wide limits.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use crate::checkpoint::folding::Contact;
 use crate::checkpoint::persister::digests::Digests;
 use crate::checkpoint::persister::events::{PeerPresence, PersisterHost, PersisterPeer};
 use crate::checkpoint::{
     Checkpoint, CounterId, CountingProcess, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
-    TotalGroup,
+    TotalGroup, is_sum,
 };
 use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
 use crate::process::Now;
@@ -144,6 +145,14 @@ impl CheckpointReplica {
         self.write(is_sign_due && is_worth_rewriting, now);
     }
 
+    /// Folds the ended processes that this node has to fold now. Returns whether there were any.
+    pub(super) fn fold(&mut self, contact: &Contact<'_>, now: Now) -> bool {
+        let Some(folded) = self.checkpoint.folded_by(&self.me, contact, self.rules(now)) else { return false };
+        self.publish(folded, &Checkpoint::default(), now);
+        self.write(true, now);
+        true
+    }
+
     /// Saves after the last request, and records the end of this process.
     pub(super) fn save_last(&mut self, now: Now) {
         self.me.ended_ms = now.cluster_ms;
@@ -181,7 +190,7 @@ impl CheckpointReplica {
         };
         if !checkpoints.iter().any(has_news) {
             // Take over only the end times of processes. A process may be marked as folded only together with the
-            // folded totals that include its counts.
+            // sums that include its counts.
             let processes =
                 checkpoints.iter().flat_map(|checkpoint| checkpoint.processes.iter()).filter(|(id, process)| {
                     self.checkpoint.processes.find(*id).is_some_and(|known| known.ended_ms < process.ended_ms)
@@ -215,7 +224,7 @@ impl CheckpointReplica {
             self.restore_local(
                 &self.checkpoint.clone(),
                 is_earlier,
-                |local, shared| local.process == shared.process,
+                |local, shared| local.process == shared.process || is_sum(local.process) && is_sum(shared.process),
                 now,
             );
             // This process now has these counts in its own totals, so drop the totals of the earlier processes.
@@ -269,8 +278,7 @@ impl CheckpointReplica {
 
     /// Merges the checkpoints that wait for the database into one, if there are at least `len_min`.
     fn merge_unsent(&mut self, len_min: usize, now: Now) {
-        // These checkpoints have only some of the totals, so the merge must not fold processes for their age.
-        let rules = MergeRules { is_informed: false, ..self.rules(now) };
+        let rules = self.rules(now);
         if let Some(unsent) = self.unsent.as_mut().filter(|unsent| unsent.len() >= len_min) {
             *unsent = [Arc::new(Checkpoint::merge(unsent.iter().map(|checkpoint| &**checkpoint), rules))].into();
         }
