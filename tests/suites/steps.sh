@@ -209,6 +209,8 @@ run_invariants() {
     step "searching with FIRST_SEED=$first_seed"
     check search 10 cargo nextest run --locked --profile computing --run-ignored all \
         --filterset 'test(random) | test(laws::) - binary(sim)'
+    # So many seeds combine every pair of the simulator's moves: `NIGHT_SEEDS` in tests/sim/invariants/generator.rs.
+    SEEDS=400 check search 10 cargo nextest run --locked --profile computing --filterset 'test(random_moves_break_no_law)'
     NODE_PROGRAM=$release check search 120 node_tests "test(random) & (${tests_of[node]})" --test-threads 12
     check tests/fuzz/run.sh "${SEARCH_SECONDS:-30}"
 }

@@ -36,6 +36,10 @@ impl LimitCluster {
         let steady: Vec<Holder> =
             self.processes.iter().flatten().filter(|it| it.is_serving()).map(|it| Holder::Process(it.id)).collect();
         holders.retain(|holder| !matches!(holder, Holder::Process(_)) || steady.contains(holder));
+        // In a zero-downtime restart, the successor passes the last counts on.
+        if self.process(node).stopping.is_none() {
+            holders.retain(|holder| *holder == Holder::Disk(node));
+        }
         self.oracle.copy(|it| it.decision.process == id, &holders);
     }
 
@@ -160,9 +164,12 @@ impl LimitCluster {
         };
         let mut holders: Vec<Holder> =
             self.running().iter().filter(|it| is_reached(it)).map(|it| Holder::Process(self.process(*it).id)).collect();
-        if self.is_storage_sound(CALM_MS) && was_awake(node) {
+        let is_sound = self.is_storage_sound(CALM_MS);
+        if was_awake(node) && (is_sound || !self.oracle.has_disk_failed) {
             holders.push(Holder::Disk(node));
-            holders.extend(self.is_database_up().then_some(Holder::Database));
+        }
+        if was_awake(node) && is_sound && self.is_database_up() {
+            holders.push(Holder::Database);
         }
         holders
     }
@@ -202,7 +209,7 @@ impl LimitCluster {
             it.decision.plan.consistency != Consistency::Cluster || it.decision.at_ms + REPORT_MS > self.true_ms()
         };
         let is_ending = window.end_s() * 1_000 < self.true_ms() + REPORT_MS;
-        if self.oracle.admitted(customer, window, is_mixed) > 0 || is_ending || self.oracle.has_outcasts {
+        if self.oracle.admitted(customer, window, is_mixed) > 0 || is_ending {
             return;
         }
         let shown: BTreeSet<(u64, u64)> = nodes

@@ -8,12 +8,12 @@ mod checks;
 pub mod cluster;
 mod credits;
 mod customers;
-#[cfg(test)]
 mod draining;
 mod escrow;
 pub mod exchange;
 #[cfg(test)]
 mod first_weights;
+mod generator;
 mod in_flight;
 mod invoices;
 mod metering;
@@ -31,6 +31,7 @@ mod quotas;
 mod restarts;
 #[cfg(test)]
 mod sequences;
+mod series;
 #[cfg(test)]
 mod slow_services;
 mod statements;
@@ -43,7 +44,8 @@ mod usage_traffic;
 use std::collections::BTreeMap;
 
 use crate::invariants::cluster::LimitCluster;
-use crate::invariants::moves::{Move, random_moves};
+use crate::invariants::generator::random_moves;
+use crate::invariants::moves::Move;
 use crate::invariants::oracle::Violation;
 use crate::random::Seeds;
 

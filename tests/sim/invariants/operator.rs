@@ -4,12 +4,13 @@ use tidegate_limits::counter::Consistency;
 
 use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::Customer;
+use crate::invariants::draining::LateFolder;
 use crate::invariants::moves::{Action, DatabaseFault, DiskFault, Ending, Move, REGIONS};
 use crate::invariants::oracle::{Holder, Invariant, Violation};
 use crate::invariants::storage::{CountRows, Volume};
 
 /// Time limit in ms for a stop or a start.
-const STEP_MS: u64 = 25_000;
+pub const STEP_MS: u64 = 25_000;
 
 impl LimitCluster {
     pub fn make(&mut self, Move { action, pause_ms }: &Move) -> Result<(), Violation> {
@@ -37,9 +38,15 @@ impl LimitCluster {
             Action::Revoke { customer, region } => self.revoke(customer, region),
             Action::Calm => self.calm(),
             Action::Reclaim { region } => self.calm_and_reclaim(region),
-            Action::Idle => {
-                self.oracle.has_outcasts |= self.now_ms() >= 7 * 86_400_000 && self.is_partitioned();
-                self.run_ms(620_000);
+            Action::Idle => self.run_ms(620_000),
+            Action::Restarts { customer, regions, rounds, restart, is_cut } => {
+                self.restart_repeatedly(customer, regions, rounds, restart, is_cut)?;
+            }
+            Action::Turns { customer, regions, rounds, hours } => {
+                self.wake_in_turns(customer, regions, rounds, hours)?
+            }
+            Action::LongCut { customer, regions, restarts, hours } => {
+                self.cut_for(customer, regions, restarts, hours)?
             }
             _ => self.disturb(action),
         }
@@ -99,6 +106,7 @@ impl LimitCluster {
                     self.start(region);
                 }
             }
+            Action::Reload { region } => self.reload(region),
             Action::Remove { region } => self.remove(region),
             Action::Replace { region, ending } => self.replace(&[region], ending),
             Action::ReplaceAll { ending } => self.replace(&all, ending),
@@ -154,11 +162,6 @@ impl LimitCluster {
         self.oracle.may_lack_permits |= self.reclaim(node).is_err();
     }
 
-    fn is_partitioned(&self) -> bool {
-        let nodes = self.running();
-        nodes.iter().any(|node| self.world.network.is_separated(*node, nodes[0]))
-    }
-
     /// A process notices a jump of its clock whenever it reads the time.
     pub fn follow_clocks(&mut self) {
         self.running().into_iter().for_each(|node| self.follow_clock(node));
@@ -199,6 +202,25 @@ impl LimitCluster {
         !nodes.is_empty()
     }
 
+    /// Restarts a node without downtime. Its requests end first, so the old process does not drain.
+    fn reload(&mut self, region: usize) {
+        let node = self.regions[region];
+        if !self.is_awake(node) || !self.process(node).is_serving() || self.volumes[node].lock().unwrap().is_full {
+            return;
+        }
+        let mut folder = LateFolder::default();
+        folder.begin_release(self, node, true);
+        let is_saved = self.run_until(STEP_MS, |cluster| cluster.process(node).rights.is_saved());
+        self.oracle.require(is_saved, Invariant::NodesStartAndStop, || "a reload does not end".to_owned());
+
+        self.respond(node, u64::MAX);
+        let (process, _) = self.enter(node);
+        process.waiting.clear();
+        process.slots.clear();
+        folder.hand_over(self, node);
+        folder.read(self, node, true);
+    }
+
     /// A disk that lacks the change from `local` to `cluster` has a local count that the peers have as a shared one.
     fn note_unsaved_change(&mut self, node: usize) {
         let is_recent = |at_ms: u64| at_ms + 2_500 > self.true_ms() || self.failing_until_ms > 0;
@@ -237,6 +259,7 @@ impl LimitCluster {
         let backup = match fault {
             DiskFault::Full => {
                 (self.failing_until_ms, self.oracle.may_lack_permits) = (u64::MAX, true);
+                self.oracle.has_disk_failed = true;
                 return self.volumes[node].lock().unwrap().is_full = true;
             }
             DiskFault::Backup => {

@@ -100,9 +100,8 @@ pub struct Oracle {
     pub copied_local: u64,
     /// By node: the latest cluster time at which it has served. It does not reopen the windows that ended before.
     pub reached_ms: BTreeMap<usize, u64>,
-    /// Whether nodes were cut off for a week, so that they count as ended.
-    pub has_outcasts: bool,
     pub has_slots: bool,
+    pub has_disk_failed: bool,
     pub has_database_failed: bool,
     /// The customers whose plan was changed, with the greatest limit.
     pub changed: BTreeMap<Customer, u64>,
@@ -170,10 +169,10 @@ impl Oracle {
     }
 
     /// Returns what a counter may show beyond the admitted requests: a local count that several nodes continue is in
-    /// the total of each, once the policy is `cluster`. And the requests of a node that counts as ended count twice.
+    /// the total of each, once the policy is `cluster`.
     pub fn copies(&self, customer: Customer, window: AnyWindow) -> u64 {
         let local = self.admitted(customer, window, |it| it.decision.plan.consistency == Consistency::Local);
-        self.copied_local * local + self.admitted(customer, window, |_| self.has_outcasts)
+        self.copied_local * local
     }
 
     pub fn decided(&mut self, decision: Decision, verdict: &Verdict, is_connected: bool) {

@@ -16,7 +16,8 @@ use tidegate_limits::counter::{AnyPeriod, Period, Window};
 use uuid::Uuid;
 
 use crate::invariants::cluster::LimitCluster;
-use crate::invariants::moves::{Action, Ending, Move, REGIONS, random_moves};
+use crate::invariants::generator::random_moves;
+use crate::invariants::moves::{Action, Ending, Move, REGIONS};
 use crate::node::EPOCH_MS;
 use crate::random::Seeds;
 
@@ -272,8 +273,7 @@ impl QuotaRun {
                 // A counter that a faster clock has moved on shows the next window.
                 let holds =
                     if is_exact { used == admitted } else { used <= (admitted + moved_in).max(later + moved_on) };
-                let is_void = self.cluster.oracle.has_outcasts;
-                assert!(holds || is_void, "SEED={}: node {node} shows {used} of {admitted} in {id:?}", self.seed);
+                assert!(holds, "SEED={}: node {node} shows {used} of {admitted} in {id:?}", self.seed);
             }
         }
     }
@@ -320,6 +320,8 @@ fn run(seed: u64) {
                 run.is_receiver_up = !run.is_receiver_up;
                 run.run_ms(pause_ms);
             }
+            // These moves send the requests of customers, and do not drain those of payers.
+            Action::Reload { .. } | Action::Restarts { .. } | Action::Turns { .. } | Action::LongCut { .. } => {}
             // A reclaim admits again what was never reported, and this run does not record that.
             Action::Reclaim { .. } if !is_lossless || run.cluster.oracle.crashes > 0 => {
                 run.make(Action::Calm, pause_ms)

@@ -4,7 +4,7 @@ use tidegate_limits::counter::Consistency;
 
 use crate::invariants::cluster::LimitCluster;
 use crate::invariants::customers::{Customer, Plan};
-use crate::invariants::moves::{Action, DatabaseFault, DiskFault, Ending, Move};
+use crate::invariants::moves::{Action, DatabaseFault, DiskFault, Ending, Move, Restart};
 
 /// `seed` selects the store, the nodes and the time. Each action is followed by a pause in ms.
 #[track_caller]
@@ -216,5 +216,69 @@ fn peers_that_were_suspended_for_a_week_do_not_count_as_ended() {
             (Action::Idle, 0),
             (requests(Customer::Loyal, 2, 10, 0), 0),
         ],
+    );
+}
+
+/// Seeds of three nodes in the middle of a month, with the embedded store and with a database.
+const EMBEDDED: u64 = 1;
+const WITH_DATABASE: u64 = 6;
+
+fn restarts_in_a_cut(rounds: u64, restart: Restart) -> Action {
+    Action::Restarts { customer: Customer::Large, regions: [2, 0], rounds, restart, is_cut: true }
+}
+
+#[test]
+fn restarts_on_both_sides_of_a_cut_lose_no_count() {
+    for restart in [Restart::After(Ending::Stop), Restart::Reload] {
+        breaks_no_invariant(EMBEDDED, [(restarts_in_a_cut(4, restart), 0)]);
+    }
+}
+
+#[test]
+fn restarts_on_both_sides_of_a_cut_lose_no_count_while_the_database_is_down() {
+    let down = Action::Database(DatabaseFault::Down);
+    breaks_no_invariant(WITH_DATABASE, [(down, 0), (restarts_in_a_cut(4, Restart::Reload), 0)]);
+}
+
+#[test]
+fn so_many_reloads_that_both_sides_of_a_cut_fold_lose_no_count() {
+    breaks_no_invariant(EMBEDDED, [(restarts_in_a_cut(24, Restart::Reload), 0)]);
+}
+
+#[test]
+fn reloads_behind_a_cut_make_no_other_node_count_twice() {
+    let everywhere = Action::Requests { customer: Customer::Large, region: None, count: 150, over_ms: 1_000 };
+    breaks_no_invariant(WITH_DATABASE, [(everywhere, 0), (restarts_in_a_cut(5, Restart::Reload), 6_000)]);
+}
+
+#[test]
+fn nodes_that_wake_in_turns_lose_no_count() {
+    for seed in [EMBEDDED, WITH_DATABASE] {
+        breaks_no_invariant(
+            seed,
+            [(Action::Turns { customer: Customer::Small, regions: [0, 1], rounds: 5, hours: 2 }, 0)],
+        );
+    }
+}
+
+#[test]
+fn a_long_cut_loses_no_count_and_doubles_none() {
+    for (restarts, hours) in [(true, 2), (false, 8 * 24)] {
+        let cut = Action::LongCut { customer: Customer::Small, regions: [2, 0], restarts, hours };
+        breaks_no_invariant(EMBEDDED, [(cut, 0)]);
+    }
+}
+
+#[test]
+fn a_node_that_restarts_in_a_cut_with_an_old_disk_loses_no_count() {
+    let disk = |fault| (Action::Disk { region: 2, fault }, 12_000);
+    let reloads = |is_cut| {
+        let restart = Restart::Reload;
+        (Action::Restarts { customer: Customer::Small, regions: [2, 0], rounds: 5, restart, is_cut }, 20_000)
+    };
+    let cut = (Action::Partition { side: 1 << 2 }, 0);
+    breaks_no_invariant(
+        EMBEDDED,
+        [reloads(false), disk(DiskFault::Backup), reloads(false), cut, disk(DiskFault::Old), reloads(true)],
     );
 }
