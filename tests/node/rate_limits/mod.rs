@@ -31,5 +31,6 @@ mod strict_first_weights;
 mod strict_moves;
 mod strict_operations;
 mod strict_survival;
+mod upgrade;
 pub mod usage;
 mod users;

@@ -2,13 +2,16 @@
 
 use serde_json::{Value, json};
 
-use crate::commands::import_kong::shop::{prints, shop};
+use crate::commands::import_kong::shop::{await_problem, prints, shop};
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, START_LIMIT, settings_of};
+use crate::harness::process::{Node, settings_of};
+use crate::rollouts::fill;
+use crate::storage::going_back::write;
 
 const CONDITION: &str = "http.path != '/health'";
 const PLUGIN: &str = "/plugins/keys";
+const PROBLEM: &str = "conditions_ignored";
 
 fn key_auth() -> Value {
     json!({"name": "key-auth", "instance_name": "keys", "condition": CONDITION})
@@ -134,73 +137,70 @@ fn of_two_concurrent_edits_one_wins_and_the_history_keeps_the_condition() {
     });
 }
 
+#[test]
+fn conditions_wait_for_a_member_that_would_ignore_them() {
+    let database = Server::shared().create_database();
+    let mut fleet = Fleet::new(2, |_| settings_of(&database));
+    import(&fleet.nodes[0], key_auth(), 0, "import successful");
+    fleet = fleet.started();
+    fleet.nodes[0].admin_ok("PUT", "/plugins/other", &json!({"name": "cors", "condition": CONDITION}));
+
+    // The record says that the second node has started again with 0.4.0, and is out of reach.
+    fleet.until("a record is missing", |_| database.sql("SELECT count(*) FROM cluster_members") == "2");
+    fleet.nodes[1].kill();
+    database
+        .sql("UPDATE cluster_members SET version = '0.4.0', incarnation = incarnation + 1 WHERE node_id = 'node-1'");
+    await_problem(&mut fleet.nodes[0], PROBLEM, true);
+    let reason = "the earlier version on node-1 would ignore";
+    refuses_new_conditions(&fleet.nodes[0], reason);
+    fleet.nodes[0].wait_for_log("the condition of a plugin was removed");
+    import(&fleet.nodes[0], json!({"name": "jwt", "condition": CONDITION}), 1, reason);
+
+    fleet.nodes[1].start_ready();
+    await_problem(&mut fleet.nodes[0], PROBLEM, false);
+    fleet.nodes[0].admin_ok("PATCH", PLUGIN, &json!({"condition": "http.path != '/other'"}));
+}
+
+fn refuses_new_conditions(node: &Node, reason: &str) {
+    let changed = json!({"condition": "http.path != '/other'"});
+    assert_refused(node, "PATCH", PLUGIN, changed.clone(), reason);
+    assert_refused(node, "POST", "/plugins", json!({"name": "jwt", "condition": CONDITION}), reason);
+    assert_refused(node, "POST", "/batch", json!([{"method": "PATCH", "path": PLUGIN, "body": changed}]), reason);
+    fill(node, "trial", &[("PATCH /plugins/other", changed)]);
+    let stages = json!({"stages": [{"regions": ["region-0"], "seconds": 0}]});
+    assert_refused(node, "POST", "/rollouts/trial/start", stages, reason);
+    assert_refused(node, "POST", "/rollouts/trial/commit", Value::Null, reason);
+
+    node.admin_ok("PATCH", "/plugins/other", &json!({"enabled": false}));
+    assert_refused(node, "PATCH", "/plugins/other", json!({"enabled": true}), reason);
+    let removal = write(node, "PATCH", "/plugins/other", json!({"condition": null}));
+    let revert = format!("/history/{}/revert", removal["id"].as_str().unwrap());
+    assert_refused(node, "POST", &revert, Value::Null, reason);
+}
+
 mod upgrade {
     use super::*;
-    use crate::commands::import_kong::shop::await_problem;
-    use crate::harness::fleet::node_name;
     use crate::harness::process::released_program;
-    use crate::rollouts::fill;
-    use crate::storage::going_back::write;
 
-    const PROBLEM: &str = "conditions_ignored";
-
-    fn with_an_older_member(settings: &[(String, String)]) {
+    fn shares_conditions(settings: &[(String, String)]) {
         let mut fleet = Fleet::new(2, |_| settings.to_vec());
-        let [new, old] = &mut fleet.nodes[..] else { unreachable!() };
-        import(new, key_auth(), 0, "import successful");
-        new.start_ready();
-        new.admin_ok("PUT", "/plugins/other", &json!({"name": "cors", "condition": CONDITION}));
-        old.program = Some(released_program());
-        old.start_ready();
-        await_problem(new, PROBLEM, true);
-        old.wait_for("the older node does not run the plugin", START_LIMIT, |old| statuses(old) == [401, 401]);
-        assert!(old.run("config db_export -").contains("/health"));
-
-        let reason = format!("the earlier version on {} would ignore", node_name(1));
-        refuses_new_conditions(new, &reason);
-
-        assert_refused(old, "PUT", PLUGIN, key_auth(), "does not support conditions");
-        old.admin_ok("PATCH", PLUGIN, &json!({"tags": ["old"]}));
-        new.wait_for("the loss is not logged", START_LIMIT, |new| {
-            new.log().matches("the condition of a plugin was removed").count() == 2
-        });
-        await_problem(new, PROBLEM, false);
-
-        new.stop(START_LIMIT);
-        import(new, key_auth(), 1, &reason);
-
-        old.stop(START_LIMIT);
-        old.program = None;
+        fleet.nodes[1].program = Some(released_program());
+        import(&fleet.nodes[0], key_auth(), 0, "import successful");
         let fleet = fleet.started();
-        fleet.nodes[0].write_everywhere("PUT", PLUGIN, key_auth());
-        assert_eq!(statuses(&fleet.nodes[1]), [200, 401]);
-    }
 
-    fn refuses_new_conditions(node: &Node, reason: &str) {
-        let changed = json!({"condition": "http.path != '/other'"});
-        assert_refused(node, "PATCH", PLUGIN, changed.clone(), reason);
-        assert_refused(node, "POST", "/plugins", json!({"name": "jwt", "condition": CONDITION}), reason);
-        assert_refused(node, "POST", "/batch", json!([{"method": "PATCH", "path": PLUGIN, "body": changed}]), reason);
-        fill(node, "trial", &[("PATCH /plugins/other", changed)]);
-        assert_refused(node, "POST", "/rollouts/trial/start", json!({"stages": [{"seconds": 0}]}), reason);
-        assert_refused(node, "POST", "/rollouts/trial/commit", Value::Null, reason);
-
-        node.admin_ok("PATCH", "/plugins/other", &json!({"enabled": false}));
-        assert_refused(node, "PATCH", "/plugins/other", json!({"enabled": true}), reason);
-        let removal = write(node, "PATCH", "/plugins/other", json!({"condition": null}));
-        let revert = format!("/history/{}/revert", removal["id"].as_str().unwrap());
-        assert_refused(node, "POST", &revert, Value::Null, reason);
+        for (writer, (open, expected)) in fleet.nodes.iter().zip([("/orders", [401, 200]), ("/health", [200, 401])]) {
+            writer.write_everywhere("PATCH", PLUGIN, json!({"condition": format!("http.path != '{open}'")}));
+            for node in &fleet.nodes {
+                assert_eq!(statuses(node), expected);
+            }
+        }
+        assert_eq!(fleet.nodes[0].read("/cluster/check")["problems"], json!([]));
     }
 
     #[test]
     #[ignore = "suite upgrade: needs the program of the last release"]
-    fn conditions_wait_for_an_older_peer() {
-        with_an_older_member(&[]);
-    }
-
-    #[test]
-    #[ignore = "suite upgrade: needs the program of the last release"]
-    fn conditions_wait_for_an_older_node_of_the_database() {
-        with_an_older_member(&settings_of(&Server::shared().create_database()));
+    fn both_releases_apply_the_conditions_that_either_has_written() {
+        shares_conditions(&[]);
+        shares_conditions(&settings_of(&Server::shared().create_database()));
     }
 }

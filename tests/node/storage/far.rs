@@ -307,7 +307,7 @@ mod upgrade {
 
     #[test]
     #[ignore = "suite upgrade: needs the program of the last release"]
-    fn a_condition_is_not_written_through_an_older_near_node() {
+    fn a_condition_is_written_through_a_near_node_of_the_last_release() {
         let database = Server::shared().create_database();
         let mut fleet = near_and_far(&database, Duration::ZERO, SYDNEY);
         fleet.nodes[NEAR].stop(START_LIMIT);
@@ -315,7 +315,10 @@ mod upgrade {
         fleet.nodes[NEAR].start_ready();
         wait_until_forwarding(&fleet);
 
-        let response = fleet.admin(FAR, "POST", "/plugins", json!({"name": "cors", "condition": "http.path != '/'"}));
-        assert!(response.text().contains("would ignore the condition"), "{}", response.text());
+        let forwarded = fleet.metric(FAR, FORWARDED);
+        let plugin = json!({"name": "cors", "condition": "http.path != '/'"});
+        fleet.nodes[FAR].write_everywhere("PUT", "/plugins/cors", plugin.clone());
+        assert!(fleet.metric(FAR, FORWARDED) > forwarded);
+        assert_eq!(fleet.nodes[NEAR].read("/plugins/cors")["condition"], plugin["condition"]);
     }
 }
