@@ -186,7 +186,7 @@ run_endurance() {
     check release_tests
     check clock_tests
     check node_tests "$(in_module privileged)" --run-ignored all
-    check cargo nextest run --locked --profile computing --run-ignored only --filterset 'not binary(sim)'
+    check cargo nextest run --locked --profile computing --run-ignored only --filterset 'not binary(sim) & not binary(signatures)'
 }
 
 run_install() {
@@ -223,6 +223,7 @@ run_isolation() {
 
 run_upgrade() {
     check_beside on_machines across_regions --before "$released_program" upgrade
+    check cargo test --locked --package tidegate-signatures -- --include-ignored
     RELEASED_PROGRAM=$released_program check node_tests "$(in_module upgrade)" --run-ignored all
 }
 
