@@ -21,6 +21,7 @@ mod poolers;
 mod prepared;
 mod releases;
 mod restore;
+mod sequences;
 mod several_hosts;
 mod snapshots;
 pub mod store;

@@ -238,6 +238,36 @@ async fn a_reader_older_than_the_log_receives_all_entities() {
 }
 
 #[tokio::test]
+async fn a_reader_receives_all_entities_if_the_log_lacks_any_new_revision() {
+    for lost in 2..=4 {
+        let database = Server::shared().create_database();
+        let store = postgres_in(&database);
+        for number in 0..4 {
+            commit(&store, Revision::new(1, number), vec![upsert(number.into(), "a")]).await;
+        }
+        database.sql(&format!("DELETE FROM changes WHERE number = {lost}"));
+
+        let seen = Revision::new(1, 1);
+        for updates in [store.since(seen).await.unwrap(), store.begin(seen).await.unwrap().updates()] {
+            assert!(matches!(updates, StoreUpdates::Full(contents) if contents.entities.len() == 4), "{lost}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn logged_changes_are_read_in_the_order_of_their_revisions() {
+    let database = Server::shared().create_database();
+    let store = postgres_in(&database);
+    for (number, host) in (0..).zip(["first", "second", "third"]) {
+        commit(&store, Revision::new(1, number), vec![upsert(1, host)]).await;
+    }
+    database.sql("UPDATE changes SET ordinal = DEFAULT WHERE number = 2");
+
+    let StoreUpdates::Changes { changes, .. } = store.since(Revision::new(1, 1)).await.unwrap() else { panic!() };
+    assert_eq!(changes.last().unwrap().entity, Some(service(1, "third")));
+}
+
+#[tokio::test]
 async fn an_embedded_store_is_persistent_and_opened_once() {
     let directory = tempfile::tempdir().unwrap();
     let store = open_embedded(directory.path());

@@ -29,7 +29,8 @@ pub const READING: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY";
 pub const SERVER_AND_DATABASE: &str = "(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, \
      (SELECT oid FROM pg_database WHERE datname = current_database())";
 
-const LOGGED_CHANGES: &str = "SELECT kind, id, doc::text FROM changes WHERE number > $1 ORDER BY ordinal LIMIT $2";
+const LOGGED_CHANGES: &str =
+    "SELECT kind, id, doc::text, number FROM changes WHERE number > $1 ORDER BY number, ordinal LIMIT $2";
 
 /// Returns the fingerprints of the revision `$1` and of the current one.
 const FINGERPRINTS: &str = "SELECT number, mark FROM marks WHERE number = $1 OR number = (SELECT number FROM revision)";
@@ -51,7 +52,7 @@ pub enum SinceOutcome {
 pub struct RevisionRead {
     pub revision: Revision,
     pub changes: Vec<Change>,
-    /// Whether the log reaches back to `seen`, in the same epoch. If not, `changes` is empty.
+    /// Whether the log has each revision after `seen`, in the same epoch. If not, `changes` is empty.
     is_complete: bool,
     /// Whether the database lacks the revision `seen`, or has another history.
     pub forked: bool,
@@ -149,7 +150,8 @@ pub async fn read_revision(
     let first = database.try_get::<_, Option<i64>>(0)?.map(i64::unsigned_abs);
     let is_complete = seen.epoch == revision.epoch
         && logged.len() <= CHANGES_MAX
-        && (seen.number == revision.number || first.is_some_and(|first| seen.number >= first));
+        && (seen.number == revision.number || first.is_some_and(|first| seen.number >= first))
+        && logged_revisions(&logged)?.into_iter().eq(seen.number.saturating_add(1)..=revision.number);
     let mut changes = Vec::new();
     for row in logged.iter().filter(|_| is_complete) {
         changes.extend(change(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
@@ -166,6 +168,13 @@ pub async fn read_revision(
         leased.connector.fingerprints.find(seen).zip(fingerprint_of_seen).is_some_and(|(known, value)| known != value);
     let forked = revision < seen || seen.epoch == revision.epoch && other_history;
     Ok(RevisionRead { revision, changes, is_complete, forked, fingerprint, obstacle: None })
+}
+
+/// Returns the numbers of the revisions in the rows of `LOGGED_CHANGES`, each once.
+fn logged_revisions(logged: &[Row]) -> Result<Vec<u64>, tokio_postgres::Error> {
+    let mut numbers = logged.iter().map(|row| unsigned(row, 3)).collect::<Result<Vec<_>, _>>()?;
+    numbers.dedup();
+    Ok(numbers)
 }
 
 /// Reads all entities, and decodes them on a background thread. The time limit applies to each row, not to the whole

@@ -32,6 +32,7 @@ pub static MIGRATIONS: &[Migration] = &[
     Migration { number: 13, name: "statements", sql: include_str!("../../migrations/0013_statements.sql") },
     Migration { number: 14, name: "kong_imports", sql: include_str!("../../migrations/0014_kong_imports.sql") },
     Migration { number: 15, name: "blocks_view", sql: include_str!("../../migrations/0015_blocks_view.sql") },
+    Migration { number: 16, name: "sequences", sql: include_str!("../../migrations/0016_sequences.sql") },
 ];
 
 /// Tables of applied migrations. A program refuses a database with a migration in `REQUIRED` that it does not know, and
