@@ -32,9 +32,6 @@ const ID_CHARS_MIN: usize = 14;
 const LIMIT_COLUMNS: [&str; 7] = ["IDENTIFIER", "BY", "PERIOD", "LIMIT", "OWN", "REMOTE", "REMAINING"];
 /// Pause between two lists of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Time that `--check` gives a change to reach all nodes, and the pause between its requests meanwhile.
-const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
-const CONVERGENCE_PAUSE: Duration = Duration::from_millis(100);
 /// Moves the cursor to the first line and clears the screen.
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[J";
 
@@ -42,7 +39,7 @@ pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u6
     match command {
         ClusterCommand::Status(options) => {
             let last = block_on(show_members(&SelectedNode::new(global, &options.remote)?, &options))?;
-            if options.check && !is_complete(&last) {
+            if options.check && !last.passes_check() {
                 return Err(CommandFailure { message: String::new(), status: 2 });
             }
         }
@@ -64,11 +61,15 @@ async fn show_members(node: &SelectedNode, options: &MemberListOptions) -> Resul
     loop {
         let width = terminal::width().filter(|_| options.watch);
         let (cluster, text) = match fetch_members(node, options.json, width).await {
-            Ok((cluster, _)) if options.check && is_converging(&cluster) && start.elapsed() < CONVERGENCE_WAIT => {
-                tokio::time::sleep(CONVERGENCE_PAUSE).await;
-                continue;
+            Ok((cluster, text)) => {
+                if options.check
+                    && let Some(pause) = cluster.pause_of_check(start.elapsed())
+                {
+                    tokio::time::sleep(pause).await;
+                    continue;
+                }
+                (cluster, text)
             }
-            Ok(fetched) => fetched,
             // The node may be restarting.
             Err(failure) if options.watch && has_responded => {
                 let text = match options.json {
@@ -128,32 +129,9 @@ async fn remove(node: &SelectedNode, node_id: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the number of alive nodes, and of all nodes that have not left.
-fn alive_and_expected(cluster: &ClusterReport) -> (usize, usize) {
-    (cluster.count(MemberState::Alive), cluster.nodes.len() - cluster.count(MemberState::Left))
-}
-
-/// Whether the cluster is incomplete without a known reason, as it is just after a write or a start.
-fn is_converging(cluster: &ClusterReport) -> bool {
-    !is_complete(cluster) && cluster.problems.is_empty()
-}
-
-/// Whether all nodes that have not left are alive and have the same configuration, and there is no problem.
-fn is_complete(cluster: &ClusterReport) -> bool {
-    let (alive, expected) = alive_and_expected(cluster);
-    alive == expected && cluster.converged && cluster.problems.is_empty()
-}
-
 /// Formats the members as a table. `*` marks the node that has answered.
 fn format_members(cluster: &ClusterReport, width: Option<usize>) -> String {
-    let count = match alive_and_expected(cluster) {
-        (1, 1) => "1 node".to_owned(),
-        (alive, expected) if alive == expected => format!("{alive} nodes"),
-        (alive, expected) => format!("{alive} of {expected} alive"),
-    };
-    let agreed = if cluster.converged { "converged" } else { "not converged" };
-
-    let mut summary = format!("{count}, {agreed}, revision {}\n", cluster.revision);
+    let mut summary = cluster.summary() + "\n";
     summary += &degraded(&cluster.limits);
     summary += &other_databases(cluster);
     summary += &differing_configurations(cluster);
@@ -331,9 +309,8 @@ n0 *            fra     alive  1.42      -        -        0.1.0
 
     #[test]
     fn nodes_that_have_left_are_not_missed() {
-        assert!(
-            is_complete(&read(&cluster(&["alive", "left"]))) && !is_complete(&read(&cluster(&["alive", "suspect"])))
-        );
+        assert!(read(&cluster(&["alive", "left"])).passes_check());
+        assert!(!read(&cluster(&["alive", "suspect"])).passes_check());
         assert!(
             format_members(&read(&cluster(&["alive", "alive", "left"])), None)
                 .ends_with("\n2 nodes, converged, revision 1.42\n")
@@ -344,13 +321,15 @@ n0 *            fra     alive  1.42      -        -        0.1.0
     fn a_problem_fails_the_check() {
         let mut document = cluster(&["alive"]);
         document["problems"] = json!([{"code": "seeds_unreachable", "message": "no seed responded"}]);
-        assert!(!is_complete(&read(&document)));
+        assert!(!read(&document).passes_check());
     }
 
     #[test]
     fn unexpected_responses_are_shown() {
         for document in [json!({}), json!({"nodes": [{}]}), json!({"members": {}})] {
-            assert!(format_members(&read(&document), None).contains("not converged") && !is_complete(&read(&document)));
+            assert!(
+                format_members(&read(&document), None).contains("not converged") && !read(&document).passes_check()
+            );
         }
     }
 }

@@ -49,6 +49,7 @@ pub(super) static TABLE: &[StatusRow] = &[
         metrics::reply(&api.node_info, &api.handles, headers).boxed()
     }),
     read("/cluster", contract::cluster::SHOW, |api, _, _| cluster::show(&api.handles)),
+    awaited("/cluster/check", contract::cluster::CHECK, |api, _, _| cluster::check(&api.handles).boxed()),
     awaited("/cluster/limits", contract::cluster::LIMITS, |api, query, headers| api.limits(query, headers).boxed()),
 ];
 

@@ -145,8 +145,9 @@ declare! {
         way_out: "Give all nodes the same database",
     }
     PLUGIN_MISSING = "plugin_missing" {
-        meaning: "Nodes lack a custom plugin that has enabled instances. Its requests fail there",
-        way_out: "Install the plugin on those nodes, or disable its instances",
+        meaning: "Nodes lack a plugin that has enabled instances: a custom one, or one that only a newer release bundles. \
+                  Its requests fail there",
+        way_out: "Upgrade those nodes or install the plugin there, or disable its instances",
     }
     PREFIX_DISK = "prefix_disk" {
         meaning: "The node cannot write a file that has no code of its own. The sentence names the file and the cause",

@@ -11,6 +11,7 @@ use crate::commands::command::check;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
+use crate::scenario::client::Client;
 
 /// Pause between two looks at the nodes, because most waits take seconds.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
@@ -41,6 +42,49 @@ fn expect(fleet: &Fleet, node: usize, expected: &str) {
         let codes = view["problems"].as_array().into_iter().flatten().map(|problem| &problem["code"]);
         states.chain(codes).filter_map(Value::as_str).eq(expected.split(' '))
     });
+}
+
+/// Checks that the command and the URL of both listeners have the same result, and that they print `text`.
+fn assert_check(node: &Node, passes: bool, text: &str) {
+    check(node, "cluster status --check", if passes { 0 } else { 2 }, text, "");
+    for listener in [node.status, node.admin] {
+        let status = if passes { 200 } else { 503 };
+        let response = node.get(listener, "/cluster/check").unwrap();
+        assert!(response.status == status && response.text().contains(text), "{}", response.text());
+        assert_eq!(Client::new(listener, false).call("HEAD", "/cluster/check", &[], "").status, status);
+    }
+}
+
+#[test]
+fn the_url_of_the_check_fails_on_each_node_while_a_member_is_down() {
+    let mut fleet = Fleet::start(3, impatient);
+    assert_check(&fleet.nodes[0], true, "3 nodes, converged");
+
+    fleet.nodes[2].kill();
+    for node in 0..2 {
+        expect(&fleet, node, "alive alive dead nodes_dead");
+        assert_check(&fleet.nodes[node], false, "the node node-2 is dead");
+    }
+
+    start(&mut fleet, 2);
+    expect(&fleet, 1, "alive alive alive");
+    assert_check(&fleet.nodes[1], true, "3 nodes, converged");
+}
+
+#[test]
+fn each_node_names_all_members_that_lack_the_plugin_of_a_newer_release() {
+    let database = Server::shared().create_database();
+    let fleet = Fleet::start(2, |_| settings_of(&database));
+    fleet.create("/routes", json!({"paths": ["/"]}));
+    fleet.create("/plugins", json!({"name": "cors"}));
+    database.sql(r#"UPDATE entities SET doc = doc || '{"name": "of-the-future"}' WHERE kind = 'plugins'"#);
+
+    for (node, names) in fleet.nodes.iter().zip(["node-0, node-1", "node-1, node-0"]) {
+        let text = format!("'of-the-future' is missing on {names}, where its requests fail with status 500: upgrade");
+        fleet.until("the node does not name both", |_| node.read("/cluster").to_string().contains(&text));
+        assert_check(node, false, &text);
+        assert_eq!(node.status_of("/"), 500);
+    }
 }
 
 #[test]

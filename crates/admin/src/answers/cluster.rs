@@ -1,5 +1,7 @@
 //! The answers about the members of the cluster.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::core::databases::DatabaseRelation;
@@ -11,6 +13,10 @@ use crate::answers::counters::LimitMode;
 use crate::answers::proto_schemas::RevisionSchema;
 use crate::answers::rollout_notice::RolloutNotice;
 use crate::answers::word::{Vocabulary, Word};
+
+/// Time that a check gives a change to reach all nodes, and the pause between its reports meanwhile.
+const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
+const CONVERGENCE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The answer to `GET /cluster`.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -117,6 +123,15 @@ pub struct NodeProblem {
     pub nodes: Vec<String>,
 }
 
+/// The answer to `GET /cluster/check`.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct ClusterCheck {
+    /// How many nodes are alive, and whether they have the same configuration.
+    pub message: String,
+    /// What is wrong on this node and on its alive peers, with one element for each code.
+    pub problems: Vec<NodeProblem>,
+}
+
 /// The error of `DELETE /cluster/nodes/{node_id}`.
 #[derive(Serialize, Deserialize)]
 #[non_exhaustive]
@@ -138,6 +153,36 @@ impl ClusterReport {
     /// Returns the number of members in a state.
     pub fn count(&self, state: MemberState) -> usize {
         self.nodes.iter().filter(|node| node.state == state).count()
+    }
+
+    /// Whether all nodes that have not left are alive and have the same configuration, and there is no problem. This
+    /// decides `tidegate cluster status --check` and `GET /cluster/check`.
+    pub fn passes_check(&self) -> bool {
+        let (alive, expected) = self.alive_and_expected();
+        alive == expected && self.converged && self.problems.is_empty()
+    }
+
+    /// Returns the pause before a check that has taken `elapsed` reads another report; `None` if this report decides.
+    /// A check waits while it would fail without a known reason, as it would just after a write or a start.
+    pub fn pause_of_check(&self, elapsed: Duration) -> Option<Duration> {
+        let is_converging = !self.passes_check() && self.problems.is_empty();
+        (is_converging && elapsed < CONVERGENCE_WAIT).then_some(CONVERGENCE_PAUSE)
+    }
+
+    /// Returns a line such as `2 of 3 alive, converged, revision 1.42`.
+    pub fn summary(&self) -> String {
+        let count = match self.alive_and_expected() {
+            (1, 1) => "1 node".to_owned(),
+            (alive, expected) if alive == expected => format!("{alive} nodes"),
+            (alive, expected) => format!("{alive} of {expected} alive"),
+        };
+        let agreed = if self.converged { "converged" } else { "not converged" };
+        format!("{count}, {agreed}, revision {}", self.revision)
+    }
+
+    /// Returns the number of alive nodes, and of all nodes that have not left.
+    fn alive_and_expected(&self) -> (usize, usize) {
+        (self.count(MemberState::Alive), self.nodes.len() - self.count(MemberState::Left))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The operations that show the cluster, its limits and its traffic.
 
-use crate::answers::cluster::ClusterReport;
+use crate::answers::cluster::{ClusterCheck, ClusterReport};
 use crate::answers::conflicts::ConflictReport;
 use crate::answers::counters::{CounterList, ReclaimReport, ShadowedClient};
 use crate::answers::models::ModelReport;
@@ -15,6 +15,24 @@ pub(crate) const SHOW: ApiOperation<'static> = ApiOperation::own(
     "get_cluster",
     "Shows the members of the cluster as this node sees them.",
     &[json(200, "The cluster.", shape_of::<ClusterReport>())],
+);
+
+pub(crate) const CHECK: ApiOperation<'static> = ApiOperation::own(
+    "GET",
+    "check_cluster",
+    "Fails exactly when `tidegate cluster status --check` fails, for an uptime monitor.",
+    &[
+        json(
+            200,
+            "All nodes are alive and have the same configuration, without a problem.",
+            shape_of::<ClusterCheck>(),
+        ),
+        json(
+            503,
+            "A node is not alive or reports a problem, or the configurations still differ after 5 s.",
+            shape_of::<ClusterCheck>(),
+        ),
+    ],
 );
 
 pub(crate) const CONFLICTS: PathOperations = &[ApiOperation::own(

@@ -17,30 +17,26 @@ use tidegate_base::problem_codes;
 use tidegate_base::version::split_build;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::peer_problems;
-use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
+use tidegate_cluster::core::plugin_lists;
 use tidegate_cluster::core::view::{Attendance, ClusterView, Member, MemberState, Reachability, SeedState};
 use tidegate_entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use tidegate_entity::{Doc, Kind};
-use tidegate_lua::custom::registry;
-use tidegate_plugins::bundled;
 use tidegate_store::ledger::Ledger;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::access::identity::Identity;
-use crate::answers::cluster::{ClusterReport, NodeProblem, PerNodeLimits, RemovalRefusal, ShownMember};
+use crate::answers::cluster::{ClusterCheck, ClusterReport, NodeProblem, PerNodeLimits, RemovalRefusal, ShownMember};
 use crate::answers::conflicts::{ConflictReport, DeletedEntity, ShownConflict, ShownReference};
 use crate::answers::counters::LimitMode;
 use crate::answers::word::Word;
 use crate::background::VIEWS;
 use crate::endpoints::info::uuid_of_node;
-use crate::endpoints::per_node_limits;
+use crate::endpoints::{missing_plugins, per_node_limits};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::node_status;
 use crate::rollouts::notice;
-
-/// Maximum number of missing plugins that a problem names.
-const MISSING_PLUGINS_MAX: usize = 5;
 
 /// Number of entities whose references are checked under one lock of the catalog.
 const SEARCHED_PER_LOCK: usize = 500;
@@ -50,35 +46,59 @@ const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 /// `GET /cluster`: the members of the cluster as this node sees them, and the problems of all of them.
 pub(crate) fn show(handles: &AdminHandles) -> Reply {
     let attendance = node_status::attendance(handles);
+    let has_mesh = attendance.view.has_mesh();
+    typed::ok(ClusterReport {
+        // Whoever may read the members also sees all rollouts.
+        rollout: notice::running(handles, &Identity::Anonymous),
+        per_node_limits: if has_mesh { per_node_limits::list(handles) } else { PerNodeLimits::default() },
+        ..report_without_notes(handles, &attendance)
+    })
+}
+
+/// `GET /cluster/check`: the result of `tidegate cluster status --check`, as a status that an uptime monitor understands.
+pub(crate) async fn check(handles: &AdminHandles) -> Reply {
+    let began = Instant::now();
+    loop {
+        let report = report_without_notes(handles, &node_status::attendance(handles));
+        let Some(pause) = report.pause_of_check(began.elapsed()) else {
+            let status = if report.passes_check() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            return reply::json(status, &ClusterCheck { message: report.summary(), problems: report.problems });
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Returns the report without the rollout and the limits per node, which are no problems.
+fn report_without_notes(handles: &AdminHandles, attendance: &Attendance) -> ClusterReport {
     let view = &attendance.view;
     let published = handles.cluster.published(peer_problems::KEY);
-    let problems = peer_problems::merge(view, problems(handles, &attendance), &published);
+    let problems = peer_problems::merge(view, problems(handles, attendance), &published);
     let databases = handles.cluster.database_relations();
     let groups = node_status::configuration_groups(&handles.ledger, &*handles.cluster, view);
     let shown = |member: &Member| ShownMember {
         configuration_hash: groups.as_ref().and_then(|groups| groups.digest_of(&member.node_id)).map(str::to_owned),
-        ..node(member, &attendance, databases.get(&member.node_id).copied())
+        ..node(member, attendance, databases.get(&member.node_id).copied())
     };
-    typed::ok(ClusterReport {
+    ClusterReport {
         converged: view.converged,
         revision: view.vector.revision(),
         nodes: view.nodes.iter().map(shown).collect(),
-        limits: LimitMode::new(&attendance, &handles.cluster.stats().limits),
+        limits: LimitMode::new(attendance, &handles.cluster.stats().limits),
         problems: problems
             .into_iter()
             .map(|problem| NodeProblem { code: problem.code, message: problem.sentence, nodes: problem.nodes })
             .collect(),
-        // Whoever may read the members also sees all rollouts.
-        rollout: notice::running(handles, &Identity::Anonymous),
-        per_node_limits: if view.has_mesh() { per_node_limits::list(handles) } else { PerNodeLimits::default() },
+        rollout: None,
+        per_node_limits: PerNodeLimits::default(),
         cluster_id: view.cluster_id.clone(),
         me: view.me.clone(),
-    })
+    }
 }
 
 /// Returns the problems that this node finds by itself, as (code, sentence).
 pub(crate) fn problems(handles: &AdminHandles, attendance: &Attendance) -> Vec<(&'static str, String)> {
-    let missing = missing_plugins(handles, &attendance.view).map(|sentence| (problem_codes::PLUGIN_MISSING, sentence));
+    let missing = missing_plugins::sentence(handles, &attendance.view);
+    let missing = missing.map(|sentence| (problem_codes::PLUGIN_MISSING, sentence));
     let ignored = ignored_blocks(handles).map(|sentence| (problem_codes::BLOCKS_IGNORED, sentence));
     node_status::problems(&handles.ledger, attendance).into_iter().chain(missing).chain(ignored).collect()
 }
@@ -90,32 +110,6 @@ fn ignored_blocks(handles: &AdminHandles) -> Option<String> {
     }
     let nodes = plugin_lists::lacking_blocks(&*handles.cluster)?;
     Some(format!("the earlier version on {nodes} admits blocked clients: upgrade these nodes"))
-}
-
-/// Returns a sentence about the custom plugins that have enabled instances, and that some nodes lack.
-fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String> {
-    let snapshot = handles.live.load()?;
-    let published = handles.cluster.published(plugin_lists::KEY);
-    // Without a database, each node has a configuration of its own.
-    let peers = handles.ledger.store().writable().then(|| PeerPluginLists::new(view, &published));
-    let peers_with =
-        |name: &str, has_it| peers.as_ref().map(|peers| peers.with_custom(name, has_it)).unwrap_or_default();
-    let clauses = snapshot.plugin_names.iter().filter_map(|name| {
-        let is_here = registry::named(name).is_some();
-        let is_bundled = bundled::definition(name).is_some();
-        let is_custom = is_here || !peers_with(name, true).is_empty();
-        let mut lacking = if is_custom { peers_with(name, false) } else { Vec::new() };
-        // A name that is neither custom nor bundled can be that of a newer version's plugin, which peers have.
-        if !is_here && (is_custom || !is_bundled) {
-            lacking.insert(0, &view.me);
-        }
-        let nodes = plugin_lists::some_nodes(&lacking)?;
-        let effect = if is_bundled { "the bundled one runs instead" } else { "its requests fail with status 500" };
-        Some(format!("the plugin '{}' is missing on {nodes}, where {effect}", name.escape_debug()))
-    });
-    let clauses: Vec<String> = clauses.take(MISSING_PLUGINS_MAX).collect();
-    let way_out = "install the plugin there and add it to the setting 'plugins', or disable or delete its instances";
-    (!clauses.is_empty()).then(|| format!("{}: {way_out}", clauses.join("; ")))
 }
 
 /// `DELETE /cluster/nodes/{node_id}`: removes a node that has ended from the list of members, on all nodes. The id may

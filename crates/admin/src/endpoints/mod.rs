@@ -17,6 +17,7 @@ pub(super) mod kind_endpoints;
 pub(super) mod limits;
 mod log_level;
 pub(super) mod metrics;
+mod missing_plugins;
 pub(super) mod models;
 pub mod of_custom_plugins;
 pub(super) mod of_plugins;

@@ -75,6 +75,7 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/cache", Right::CLUSTER, node::CACHE, cache),
     direct("/cache/{key}", Right::CLUSTER, node::CACHE_ENTRY, cache),
     direct("/cluster", Right::CLUSTER, &[of_cluster::SHOW], |call| cluster::show(call.handles)),
+    awaited("/cluster/check", Right::CLUSTER, &[of_cluster::CHECK], |call| cluster::check(call.handles).boxed()),
     awaited("/cluster/conflicts", Right::CLUSTER, of_cluster::CONFLICTS, |call| {
         cluster::conflicts(call.handles).boxed()
     }),

@@ -1,5 +1,6 @@
 //! Tests of the endpoints for the cluster and its limits, with a fake cluster layer.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use serde_json::{Value, json};
+use tidegate_cluster::core::plugin_lists;
 use tidegate_cluster::core::view::{Cluster, ClusterStats, ClusterView, LimitStats, Member, MemberState, Reachability};
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_core::listen::bind::ListenAddress;
@@ -38,6 +40,8 @@ pub(crate) struct FakeCluster {
     pub health_changes: Mutex<Vec<(Uuid, ManualHealth)>>,
     /// The peer that answers each call without a report, as it does if it lacks the topic.
     pub older_peer: Mutex<&'static str>,
+    /// The published plugins of the peers, by node id.
+    pub plugin_lists: Mutex<BTreeMap<String, String>>,
 }
 
 pub(super) fn member(node_id: &str, state: MemberState) -> Member {
@@ -88,6 +92,10 @@ impl Cluster for FakeCluster {
 
     fn query_peer(&self, peer: &str, _: &str, _: Vec<u8>) -> Option<BoxStream<'static, Vec<u8>>> {
         (peer == *self.older_peer.lock().unwrap()).then(|| stream::empty().boxed())
+    }
+
+    fn published(&self, key: &str) -> BTreeMap<String, String> {
+        if key == plugin_lists::KEY { self.plugin_lists.lock().unwrap().clone() } else { BTreeMap::new() }
     }
 
     fn leave(&self) -> BoxFuture<'_, ()> {

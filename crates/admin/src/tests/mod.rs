@@ -4,6 +4,7 @@
 
 mod calls;
 mod cluster;
+mod cluster_check;
 mod console;
 mod console_forms;
 mod cross_site;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_base::version::split_build;
+use tidegate_base::version::{VERSION, split_build};
 
 use crate::core::view::{Cluster, ClusterView, Member, MemberState};
 
@@ -34,14 +34,14 @@ pub fn published_form(names: &[&str], custom: &[&str]) -> String {
     added.chain(removed).chain(custom).collect::<Vec<_>>().join(",")
 }
 
-/// The published plugins of the peers, with their node ids. The list of a peer that has just started may be missing.
-pub struct PeerPluginLists<'a>(Vec<(&'a str, &'a str)>);
+/// The peers with their published plugins. The list of a peer that has just started may be missing.
+pub struct PeerPluginLists<'a>(Vec<(&'a Member, &'a str)>);
 
 impl<'a> PeerPluginLists<'a> {
     pub fn new(view: &'a ClusterView, published: &'a BTreeMap<String, String>) -> Self {
         let list = |peer: &'a Member| {
             let of_base = (split_build(&peer.version).0 == BASE_VERSION).then_some("");
-            Some((peer.node_id.as_str(), of_base.or(published.get(&peer.node_id).map(String::as_str))?))
+            Some((peer, of_base.or(published.get(&peer.node_id).map(String::as_str))?))
         };
         let peers = view.nodes.iter().filter(|node| node.node_id != view.me && node.state != MemberState::Left);
         Self(peers.filter_map(list).collect())
@@ -52,6 +52,16 @@ impl<'a> PeerPluginLists<'a> {
         if is_in_base(plugin) { self.with_entry('-', plugin, true) } else { self.with_entry('+', plugin, false) }
     }
 
+    /// Returns the peers that are too old for a plugin which this release bundles. Not all that are `lacking` it: a
+    /// node also runs the stored instances of a bundled plugin that its setting `plugins` leaves out.
+    pub fn too_old_for(&self, bundled: &str) -> Vec<&'a str> {
+        if is_in_base(bundled) {
+            return Vec::new();
+        }
+        let older = self.0.iter().filter(|(peer, _)| release_numbers(&peer.version) < release_numbers(VERSION));
+        Self(older.copied().collect()).lacking(bundled)
+    }
+
     /// Returns the peers that have a custom plugin of this name, or those that have none.
     pub fn with_custom(&self, plugin: &str, has_it: bool) -> Vec<&'a str> {
         self.with_entry('*', plugin, has_it)
@@ -59,7 +69,7 @@ impl<'a> PeerPluginLists<'a> {
 
     fn with_entry(&self, sign: char, plugin: &str, has_it: bool) -> Vec<&'a str> {
         let has = |list: &str| list.split(',').any(|entry| entry.strip_prefix(sign) == Some(plugin));
-        self.0.iter().filter(|(_, list)| has(list) == has_it).map(|(node_id, _)| *node_id).collect()
+        self.0.iter().filter(|(_, list)| has(list) == has_it).map(|(peer, _)| peer.node_id.as_str()).collect()
     }
 }
 
@@ -80,6 +90,11 @@ pub fn some_nodes(nodes: &[&str]) -> Option<String> {
     (!named.is_empty()).then(|| format!("{}{more}", named.join(", ")))
 }
 
+/// Returns the numbers of a version such as `0.5.0+8cfb4549`, which sort as the releases do.
+fn release_numbers(version: &str) -> Vec<u64> {
+    version.split(['.', '-', '+']).take(3).map(|number| number.parse().unwrap_or_default()).collect()
+}
+
 fn is_in_base(plugin: &str) -> bool {
     BASE_PLUGINS.split(' ').any(|name| name == plugin)
 }
@@ -89,8 +104,10 @@ mod tests {
     use super::*;
     use crate::core::view::Reachability;
 
-    /// Returns which of the plugins `acl`, `cors` and `new` a peer lacks, and which it has as custom ones.
-    fn of_peer(version: &str, published: Option<&str>) -> [Vec<&'static str>; 2] {
+    const PLUGINS: [&str; 3] = ["acl", "cors", "new"];
+
+    /// Returns a view with the peer `b`, and what that peer has published.
+    fn with_peer(version: &str, published: Option<&str>) -> (ClusterView, BTreeMap<String, String>) {
         let peer = Member {
             node_id: "b".to_owned(),
             region: String::new(),
@@ -113,8 +130,14 @@ mod tests {
             converged: true,
             nodes: vec![peer],
         };
-        let published = published.map(|value| ("b".to_owned(), value.to_owned())).into_iter().collect();
-        let (lists, plugins) = (PeerPluginLists::new(&view, &published), ["acl", "cors", "new"].into_iter());
+        (view, published.map(|value| ("b".to_owned(), value.to_owned())).into_iter().collect())
+    }
+
+    /// Returns which of `PLUGINS` a peer lacks, and which it has as custom ones.
+    fn of_peer(version: &str, published: Option<&str>) -> [Vec<&'static str>; 2] {
+        let (view, published) = with_peer(version, published);
+        let lists = PeerPluginLists::new(&view, &published);
+        let plugins = PLUGINS.into_iter();
         [
             plugins.clone().filter(|plugin| lists.lacking(plugin) == ["b"]).collect(),
             plugins.filter(|plugin| lists.with_custom(plugin, true) == ["b"]).collect(),
@@ -127,6 +150,23 @@ mod tests {
         assert_eq!(of_peer("0.2.0", Some("")), [vec!["new"], vec![]]);
         assert_eq!(of_peer("0.1.0", None), [vec!["new"], vec![]]);
         assert!(of_peer("0.2.0+0b5d4c58", None).concat().is_empty());
+    }
+
+    #[test]
+    fn only_an_earlier_release_is_too_old_for_a_bundled_plugin() {
+        for (version, list, expected) in [
+            ("0.1.0", None, &["new"][..]),
+            ("0.4.0+0b5d4c58", Some("-cors,+other"), &["new"]),
+            ("0.4.0", Some("+new"), &[]),
+            ("0.4.0", None, &[]),
+            (VERSION, Some("-cors"), &[]),
+            ("0.100.0", Some(""), &[]),
+        ] {
+            let (view, published) = with_peer(version, list);
+            let lists = PeerPluginLists::new(&view, &published);
+            let found = Vec::from_iter(PLUGINS.into_iter().filter(|plugin| lists.too_old_for(plugin) == ["b"]));
+            assert_eq!(found, expected, "{version} {list:?}");
+        }
     }
 
     #[test]

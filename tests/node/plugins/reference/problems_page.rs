@@ -18,6 +18,7 @@ begins with the nodes that report it. You can see problems in these places:
 
 - `tidegate cluster status` prints the messages. With `--check`, the command exits with status 2 if there is a problem.
 - `GET /cluster` of the Admin API lists them in the field `problems`, each with its `code`, `message` and `nodes`.
+- `GET /cluster/check` then responds with 503, [for an uptime monitor](../recipes/uptime-monitor.md).
 - The metric `tidegate_cluster_problem` has only the problems that the node itself reports.
 - The log of that node shows when a problem begins, changes and ends. For a dead node, the log shows the lost connection instead.
 - Before you start a node, `tidegate check` warns about `seeds_without_secret`, `no_seeds` and `cluster_listen_off`. If the

@@ -33,7 +33,8 @@ const ADMIN_READS: &[&str] = &[
 /// Beginnings of the paths whose members are also recorded from the OpenAPI description.
 const DESCRIBED_PATHS: &[&str] = &["/api-keys", "/cluster", "/debug/routes", "/history", "/rollouts", "/usage"];
 /// Paths of the status listener.
-const STATUS_PATHS: &[&str] = &["/status", "/status/ready", "/status/dns", "/metrics", "/cluster", "/cluster/limits"];
+const STATUS_PATHS: &[&str] =
+    &["/status", "/status/ready", "/status/dns", "/metrics", "/cluster", "/cluster/check", "/cluster/limits"];
 
 /// Lines of the file.
 #[derive(Default)]
