@@ -21,6 +21,7 @@ use crate::usage::message::{
 };
 use crate::usage::part::PartId;
 use crate::usage::persister::database::StoredParts;
+use crate::usage::persister::errand::{Purpose, UsageCall, UsageErrand};
 use crate::usage::persister::stock::{Stock, today};
 
 /// Maximum number of bytes of the pieces in an offer to a peer. A `Query` frame has at most 256 KiB.
@@ -37,42 +38,6 @@ const EAGER_INTERVAL_MS: u64 = 0;
 const HANDOVER_PAUSE_MS: u64 = 100;
 /// Time in ms for which new usage waits for that of the other nodes, so that one write to the database takes it all.
 const WRITE_DELAY_MS: u64 = 400;
-
-/// A request to a peer or to the database. Pass its result, together with `errand`, to `UsagePersister::on_answer`.
-#[derive(Debug)]
-pub struct UsageCall {
-    pub errand: UsageErrand,
-    pub question: UsageQuestion,
-}
-
-/// The recipient and the purpose of a call, by which its answer is processed.
-#[derive(Debug)]
-pub struct UsageErrand {
-    /// The id of the node; `None` for the database.
-    pub peer: Option<String>,
-    /// The id of this node.
-    pub sender: String,
-    incarnation: u64,
-    purpose: Purpose,
-}
-
-#[derive(Debug)]
-enum Purpose {
-    Offer {
-        collection: u64,
-        invites: bool,
-    },
-    /// An offer to the database.
-    Write,
-    Survey {
-        refresh: u64,
-        from_day: u32,
-    },
-    Fetch {
-        ids: Vec<PartId>,
-        are_stubs: bool,
-    },
-}
 
 /// Plans the offers, surveys and fetches to all peers and to the database. Times are monotonic.
 #[derive(Default)]

@@ -9,6 +9,7 @@
 
 mod calls;
 mod database;
+mod errand;
 mod gaps;
 mod reviews;
 mod stock;
@@ -35,7 +36,7 @@ use crate::usage::message::{PartVersion, UsageAnswer, UsageQuestion};
 use crate::usage::own::OwnParts;
 use crate::usage::part::PartHead;
 use crate::usage::persister::calls::CallPlanner;
-pub use crate::usage::persister::calls::{UsageCall, UsageErrand};
+pub use crate::usage::persister::errand::{UsageCall, UsageErrand};
 use crate::usage::persister::reviews::{Reviews, TURNS_MAX};
 use crate::usage::persister::stock::{PERIOD_DAYS_MAX, Stock};
 use crate::usage::reading::{ListedPart, UsagePeriod};
