@@ -12,7 +12,7 @@ use tidegate_limits::checkpoint::persister::DatabaseReach;
 use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::escrow::Now;
 use tidegate_limits::usage::message::{UsageAnswer, UsageQuestion};
-use tidegate_limits::usage::persister::{UsageCall, UsageErrand, UsagePersister};
+use tidegate_limits::usage::persister::{UsageCall, UsageErrand, UsagePersister, UsageRefresh};
 use tidegate_limits::usage::report::{Awaited, UsageArchive, UsagePeriod};
 use tidegate_limits::usage::statements::StatementSheet;
 use tidegate_proto::call::CallError;
@@ -28,6 +28,8 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of round trips to the database that are added to `REFRESH_TIMEOUT`. A node far from the database connects for
 /// each query, which takes about ten round trips, and may have to finish another query first.
 const REFRESH_ROUND_TRIPS: u32 = 20;
+/// Further time for which a report waits while the latest usage is arriving, which takes a busy node longer.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum time for which a report waits for the persister, which reads all its files after a start.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -105,7 +107,7 @@ impl UsageArchive for UsageDriver {
     fn period(self: Arc<Self>, period: Range<u64>) -> Awaited<Option<UsagePeriod>> {
         let refreshed = async move {
             let refresh = self.change(move |persister, now| persister.refresh_exactly(period, now)).await?;
-            let _ = timeout(refresh_timeout(&self), self.wait_for(|persister| persister.is_refreshed(&refresh))).await;
+            wait_for_copies(&self, &refresh).await;
             self.change(move |persister, now| persister.period(&refresh, now)).await
         };
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
@@ -115,7 +117,7 @@ impl UsageArchive for UsageDriver {
         let first_s = *times.start();
         let refreshed = async move {
             let refresh = self.change(move |persister, now| persister.refresh_statements(first_s, now)).await?;
-            let _ = timeout(refresh_timeout(&self), self.wait_for(|persister| persister.is_refreshed(&refresh))).await;
+            wait_for_copies(&self, &refresh).await;
             self.change(move |persister, now| persister.statements(&refresh, times, now)).await
         };
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
@@ -148,6 +150,13 @@ impl UsageArchive for UsageDriver {
             // The update before any change saves the removal.
             let _ = timeout(DISK_TIMEOUT, self.change(|_, _| ())).await;
         })
+    }
+}
+
+async fn wait_for_copies(driver: &UsageDriver, refresh: &UsageRefresh) {
+    let refreshed = driver.wait_for(|persister| persister.is_refreshed(refresh));
+    if timeout(refresh_timeout(driver), refreshed).await.is_err() {
+        let _ = timeout(FETCH_TIMEOUT, driver.wait_for(|persister| !persister.is_fetching(refresh))).await;
     }
 }
 

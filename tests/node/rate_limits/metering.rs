@@ -12,8 +12,8 @@ use tidegate_limits::usage::part::{PartHead, PartWriter};
 use crate::harness::backend::{Backend, response};
 use crate::harness::clock::{Clock, HOUR};
 use crate::harness::fleet::Fleet;
-use crate::harness::postgres::Server;
-use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of, start_all};
+use crate::harness::postgres::{Database, Server};
+use crate::harness::process::{Node, OnDrop, START_LIMIT, released_program, settings_of, start_all};
 use crate::harness::tcp_relay::TcpRelay;
 use crate::rate_limits::lasting::{fleet, replace, stop_all};
 use crate::scenario::client::Client;
@@ -273,4 +273,55 @@ fn a_new_node_that_reaches_no_seed_calls_no_period_final() {
     assert!(alone["final"] == false && alone["pending"].to_string().contains("cluster_seeds"), "{alone}");
     start_all(&mut fleet.nodes[..1]);
     fleet.until("the month is not final", |fleet| report(&fleet.nodes[1], &last_month)["final"] == true);
+}
+
+/// Serves requests at five nodes, of which only some are deputies. Each report must have all earlier requests, and the
+/// view of the database must get them without a report.
+fn serve_beyond_the_deputies(mut fleet: Fleet, database: Option<&Database>) {
+    let (backend, _) = service();
+    approach_month_end(&fleet.clock, 1_800);
+    start_all(&mut fleet.nodes);
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(5));
+    configure(&fleet.nodes[0], &backend, &json!({}), &["ann"]);
+
+    let mut served = 0;
+    for reporting in fleet.nodes.iter().chain(fleet.nodes.iter().rev()) {
+        for node in &fleet.nodes {
+            assert_eq!(node.status_of("/?apikey=0"), 200);
+            served += 1;
+        }
+        if let Some(database) = database.filter(|_| served == 50) {
+            fleet.until("the view differs", |_| database.sql("SELECT sum(requests) FROM usage").trim() == "50");
+        }
+
+        // A busy peer may answer too late. The report then says so.
+        let mut answer = Value::Null;
+        fleet.until("a copy does not answer", |_| {
+            answer = report(reporting, "");
+            answer["pending"] == json!([])
+        });
+        assert_eq!(sum(&answer, "requests"), served);
+    }
+}
+
+#[test]
+fn each_of_five_nodes_reports_all_requests_at_once() {
+    let database = Server::shared().create_database();
+    serve_beyond_the_deputies(fleet(5, &[]), None);
+    serve_beyond_the_deputies(fleet(5, &settings_of(&database)), Some(&database));
+}
+
+mod upgrade {
+    use super::*;
+
+    #[test]
+    #[ignore = "suite upgrade: needs the program of the last release"]
+    fn nodes_of_both_releases_report_all_requests_at_once() {
+        let database = Server::shared().create_database();
+        for database in [None, Some(&database)] {
+            let mut fleet = fleet(5, &database.map(settings_of).unwrap_or_default());
+            fleet.nodes[0].program = Some(released_program());
+            serve_beyond_the_deputies(fleet, database);
+        }
+    }
 }

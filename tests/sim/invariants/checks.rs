@@ -27,6 +27,7 @@ impl LimitCluster {
             let is_known = |it: &Admission| all.iter().any(|holder| it.holders.contains(holder));
             self.oracle.copy(|it| it.is_shared && is_known(it) && is_old(it, CALM_MS), &all);
         }
+        self.excuse_unannounced_usage();
     }
 
     /// Records the copies that a process owes when it stops.

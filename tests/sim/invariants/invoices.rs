@@ -15,6 +15,8 @@ use crate::invariants::statements::StatementRecord;
 
 /// Number of rows on a page.
 const PAGE_ROWS: usize = 7;
+/// Time in ms for which a node that is no deputy may lack the usage of a peer, unless a report asks for it.
+const ANNOUNCEMENT_MS: u64 = 120_000;
 
 thread_local! {
     /// Number of rows in the final reports of a test's runs, which shows that their invariant had something to check.
@@ -41,6 +43,8 @@ pub struct Invoices {
     finals: BTreeMap<u64, Rows>,
     /// Whether the reports that end now have to be complete, and final.
     pub expects: (bool, bool),
+    /// Time in ms, beyond `REPORT_MS`, after which a complete report has a request.
+    delay_ms: u64,
     pub statements: StatementRecord,
     /// Bytes of the questions and answers about usage between nodes.
     pub peer_bytes: u64,
@@ -82,19 +86,43 @@ impl LimitCluster {
         }
     }
 
+    /// Whether each node is a deputy of all others, and so gets their usage at once.
+    fn are_all_deputies(&self) -> bool {
+        self.used_regions <= 3
+    }
+
+    /// Records that peers owe no copy of the usage that a running process has not announced yet. `usage_traffic` checks
+    /// that its deputies have one.
+    pub fn excuse_unannounced_usage(&mut self) {
+        if self.are_all_deputies() {
+            return;
+        }
+        let since_ms = self.true_ms().saturating_sub(ANNOUNCEMENT_MS + REPORT_MS);
+        for (Admission { decision, holders, .. }, _) in &mut self.oracle.metered {
+            let runs = self.processes[decision.node].as_ref().is_some_and(|process| process.id == decision.process);
+            if runs && decision.at_ms > since_ms {
+                let owing = [Holder::Process(decision.process), Holder::Disk(decision.node), Holder::Database];
+                holders.retain(|holder| owing.contains(holder));
+            }
+        }
+    }
+
     /// Checks that each node of a calm cluster has all usage on its disk, without asking for it.
     pub fn check_usage(&mut self) {
         self.invoices.expects = (true, false);
+        self.invoices.delay_ms = if self.are_all_deputies() { 0 } else { ANNOUNCEMENT_MS };
         for node in self.running().into_iter().filter(|_| self.invoices.is_metered).collect::<Vec<_>>() {
             let (now, from_s) = (self.now(node), self.invoices.first_s);
             let persister = &self.process(node).metering.persister;
             let period = persister.period(&persister.unrefreshed(from_s..now.cluster_ms / 1_000 + DAY_S, now), now);
             self.check_invoice(node, &period);
         }
+        self.invoices.delay_ms = 0;
         self.invoices.expects = (false, false);
     }
 
-    /// Removes the nodes that are gone, and checks that the earlier hours then become final at all nodes.
+    /// Removes the nodes that are gone. Checks that reports have all usage, and that the earlier hours become final at all
+    /// nodes.
     pub fn check_finality(&mut self) {
         let (first, to_s) = (self.running()[0], (self.true_ms() / 1_000 - 130) / HOUR_S * HOUR_S);
         for gone in (0..self.processes.len()).filter(|node| self.processes[*node].is_none()).collect::<Vec<_>>() {
@@ -103,6 +131,10 @@ impl LimitCluster {
                 let (process, now) = self.enter(first);
                 process.metering.persister.remove_node(&name, now);
             }
+        }
+        self.invoices.expects = (true, false);
+        for node in self.running() {
+            self.begin_report(node, to_s + DAY_S);
         }
         self.run_ms(REPORT_MS);
         self.invoices.expects = (true, true);
@@ -126,7 +158,7 @@ impl LimitCluster {
             let (name, incarnation) = &self.invoices.processes[&it.decision.process];
             standing.missing.iter().any(|lost| (&lost.node_id, lost.started_ms) == (name, *incarnation))
         };
-        let is_due = |it: &Admission| it.decision.at_ms + REPORT_MS <= self.true_ms();
+        let is_due = |it: &Admission| it.decision.at_ms + REPORT_MS + self.invoices.delay_ms <= self.true_ms();
         let is_owed = |it: &Admission| {
             let is_known = !self.invoices.strangers.contains(&it.decision.process);
             !it.holders.is_empty() && (is_calm && is_due(it) || standing.is_final && is_known && !is_lost(it))

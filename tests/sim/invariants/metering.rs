@@ -100,6 +100,12 @@ impl UsageRows {
         recent.fold(u64::from(last_day) << 48, |sum, (_, (head, ..))| sum + (1 << 32) + head.version)
     }
 
+    #[cfg(test)]
+    pub fn requests(&self) -> u64 {
+        let hours = self.0.values().flat_map(|(_, _, lines, _)| lines).flat_map(|line| &line.hours);
+        hours.map(|(_, totals)| totals.counts.requests).sum()
+    }
+
     fn answer(&mut self, question: UsageQuestion) -> UsageAnswer {
         let ids: Vec<PartId> = match question {
             UsageQuestion::Offer(offer) => offer.pieces.iter().map(|piece| self.store(piece)).collect(),

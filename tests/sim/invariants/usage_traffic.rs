@@ -1,4 +1,4 @@
-//! The bytes that nodes send to each other for usage after a change of a plan.
+//! The bytes that nodes send to each other for usage: after a change of a plan, and under steady requests.
 //!
 //! Each customer has a monthly quota and stays at one node. The bytes are those of all questions and answers of the usage
 //! persisters to their peers. The runs have a tenth of 20,000 customers and of 50 requests a second on each node, unless
@@ -14,6 +14,7 @@ use tidegate_counters::usage::cuts::QUARTER_S;
 use tidegate_counters::usage::entry::{DAY_S, UsageKey};
 use tidegate_limits::counter::{Counters, Period, Window};
 use tidegate_limits::usage::persister::UsageRefresh;
+use tidegate_limits::usage::report::ReportQuery;
 use tidegate_limits::usage::statements::Statement;
 use tidegate_limits::usage::terms::{PlanCustomer, PlanSource};
 use uuid::Uuid;
@@ -41,6 +42,9 @@ struct TrafficRun {
     plans: Plans,
     /// The nodes that receive no further configuration.
     stale: Vec<usize>,
+    /// Each node serves one of this many equal groups of customers.
+    groups: usize,
+    requests: u64,
 }
 
 fn id_of(number: u64) -> Uuid {
@@ -89,7 +93,7 @@ impl TrafficRun {
 
         let customers = std::env::var("CUSTOMERS").map_or(2_000, |text| text.parse().unwrap());
         let plans = Plans { customers, limit: 1_000 };
-        let mut run = Self { cluster, random: Random(1), plans, stale: Vec::new() };
+        let mut run = Self { cluster, random: Random(1), plans, stale: Vec::new(), groups: nodes, requests: 0 };
         run.configure(plans);
         run
     }
@@ -121,8 +125,7 @@ impl TrafficRun {
     }
 
     fn request(&mut self, node: usize) {
-        let nodes = self.cluster.processes.len();
-        let number = (self.random.below(self.plans.customers as usize / nodes) * nodes + node) as u64;
+        let number = (self.random.below(self.plans.customers as usize / self.groups) * self.groups + node) as u64;
         let key = UsageKey { consumer: id_of(number), credential: id_of(number + (1 << 32)), service: id_of(1 << 40) };
         let username = format!("customer-{number}");
         let now_ms = self.cluster.now(node).cluster_ms;
@@ -131,6 +134,7 @@ impl TrafficRun {
 
         let context = || UsageContext::new(Some(id_of(1 << 41)), None, vec![self.plans.terms(now_ms / 1_000)]);
         self.cluster.process(node).counters.meter().start(start, || (Some("shop".to_owned()), context())).admit(None);
+        self.requests += 1;
     }
 
     /// Adds a customer, and doubles the limit while the nodes pause after that review, shortly before a Unix time in
@@ -162,6 +166,27 @@ impl TrafficRun {
         let rows = self.statements(node, at_s);
         let with_limit = rows.iter().filter(|row| row.included == self.plans.limit).count();
         assert_eq!([rows.len() as u64, with_limit as u64], [self.plans.customers; 2]);
+    }
+
+    /// Returns the requests that a node has stored, without asking for more.
+    fn stored_requests(&self, node: usize) -> u64 {
+        let persister = &self.cluster.process(node).metering.persister;
+        let now = self.cluster.now(node);
+        let period = persister.period(&persister.unrefreshed(0..month_end_s() + DAY_S, now), now);
+        period.page(&ReportQuery::default(), None, 9).unwrap().values().map(|sum| sum.counts.requests).sum()
+    }
+
+    /// Checks that a report has every request that any node has served before it.
+    fn expect_all_requests(&mut self, node: usize) {
+        self.refresh(node, self.cluster.true_ms() / 1_000);
+        assert_eq!(self.stored_requests(node), self.requests, "at node {node}");
+    }
+
+    /// Lets one node serve a request, and returns the nodes that have it 5 s later.
+    fn holders_of_request(&mut self, node: usize) -> Vec<usize> {
+        self.request(node);
+        self.cluster.run_ms(5_000);
+        self.cluster.running().into_iter().filter(|node| self.stored_requests(*node) == self.requests).collect()
     }
 }
 
@@ -207,4 +232,67 @@ fn a_period_ends_with_the_last_plan_although_the_oldest_nodes_lack_it() {
     // Younger nodes also write the notes of a running period, if these stay missing.
     run.serve_ms(120_000);
     run.expect_present_plan(0, month_end_s());
+}
+
+#[test]
+fn two_deputies_have_a_request_after_5_s_and_all_nodes_after_two_minutes() {
+    let mut run = TrafficRun::new(7, false, month_end_s() - 10 * DAY_S - 1_800);
+    run.cluster.run_ms(10_000);
+    assert_eq!(run.holders_of_request(5), [0, 5, 6]);
+    run.cluster.run_ms(120_000);
+    assert!((0..7).all(|node| run.stored_requests(node) == 1));
+
+    run.cluster.end_process(6, false);
+    run.cluster.run_ms(10_000);
+    assert_eq!(run.holders_of_request(5), [0, 1, 5]);
+
+    // The last deputy passes on what the others lack, also without a report.
+    run.cluster.end_process(5, false);
+    run.cluster.end_process(0, false);
+    run.cluster.run_ms(20_000);
+    assert!((1..5).all(|node| run.stored_requests(node) == 2));
+}
+
+#[test]
+fn the_deputies_are_the_nodes_near_the_database_also_when_these_change() {
+    let mut run = TrafficRun::new(7, true, month_end_s() - 10 * DAY_S - 1_800);
+    run.cluster.run_ms(10_000);
+    assert_eq!(run.holders_of_request(5), [0, 1, 2, 5]);
+    assert_eq!(run.cluster.counts.usage.requests(), 1);
+
+    for node in 0..3 {
+        run.cluster.end_process(node, false);
+    }
+    run.cluster.run_ms(15_000);
+    assert_eq!(run.holders_of_request(4), [3, 4, 5]);
+    assert_eq!(run.cluster.counts.usage.requests(), 2);
+    run.expect_all_requests(6);
+}
+
+/// Compares the bytes with those of offering each increment to all peers, which follow from a cluster of two nodes. The
+/// variable `REPORT_S` sets the seconds between two reports.
+#[test]
+#[ignore = "suite sim: simulates 24 nodes for ten minutes"]
+fn usage_costs_24_nodes_at_most_a_third_of_a_broadcast_and_their_reports_are_complete() {
+    const NODES: usize = 24;
+    let report_s = std::env::var("REPORT_S").map_or(60, |text| text.parse().unwrap());
+    // The ten minutes contain the end of an hour.
+    let bytes_per_s = |nodes: usize, has_database: bool| {
+        let mut run = TrafficRun::new(nodes, has_database, month_end_s() - 10 * DAY_S - 3_600 - 330);
+        run.groups = NODES;
+        run.serve_ms(20_000);
+        run.cluster.invoices.peer_bytes = 0;
+        for number in 0..600 / report_s {
+            run.serve_ms(report_s * 1_000);
+            run.expect_all_requests(nodes - 1 - number as usize % nodes);
+        }
+        run.cluster.invoices.peer_bytes / 600
+    };
+
+    let broadcast = bytes_per_s(2, false) * (NODES * (NODES - 1) / 2) as u64;
+    for has_database in [true, false] {
+        let bytes = bytes_per_s(NODES, has_database);
+        println!("with a database: {has_database}: {bytes} bytes a second, and a broadcast {broadcast}");
+        assert!(3 * bytes <= broadcast);
+    }
 }

@@ -42,7 +42,7 @@ pub(super) struct UsageCopy {
     /// call failed.
     pub answered_refresh: u64,
     pub failed_refresh: u64,
-    /// Unix time in seconds before which the peer adds no more usage, as of the last survey.
+    /// Unix time in seconds before which the peer adds no more usage, as of the last refresh.
     pub closed_s: u64,
     /// Sequence number of the last batch of this process's increments that the peer was offered successfully.
     pub offered: u64,
@@ -53,11 +53,21 @@ pub(super) struct UsageCopy {
     pub is_behind: bool,
     /// Whether the peer runs an older release that does not support usage calls.
     pub is_older: bool,
+    /// Whether the peer has answered that it does not need each increment at once, and whether it gets them so.
+    pub can_wait: bool,
+    pub is_deputy: bool,
+    /// The latest part of the peer's own process, and the time of the last offer that named it.
+    pub growing: Option<PartId>,
+    pub announced_ms: u64,
 }
 
 impl UsageCopy {
     pub(super) fn request_survey(&mut self, from_day: u32) {
         self.survey_from = Some(self.survey_from.map_or(from_day, |earlier| earlier.min(from_day)));
+    }
+
+    pub(super) fn takes_offers(&self) -> bool {
+        !self.is_older && !self.offer.has_failed()
     }
 
     /// Whether a survey is due, running, or waiting for a retry.
@@ -67,8 +77,11 @@ impl UsageCopy {
 
     pub(super) fn on_surveyed(&mut self, refresh: u64, answer: &UsageAnswer) {
         self.is_surveyed = true;
-        self.answered_refresh = refresh;
-        self.closed_s = answer.closed_s;
+        // Only the survey of a refresh makes this node fetch everything that the peer has counted until then.
+        if self.answered_refresh < refresh {
+            self.answered_refresh = refresh;
+            self.closed_s = answer.closed_s;
+        }
 
         let damaged = answer.versions.iter().filter(|theirs| theirs.version == DAMAGED_VERSION);
         self.damaged = damaged.map(PartVersion::id).take(WANTED_MAX).collect();

@@ -61,6 +61,7 @@ pub struct UsageAnswer {
     #[prost(message, repeated, tag = "2")]
     pub pieces: Vec<UsagePiece>,
     /// For a fetch: how many of the requested parts, from the first on, the answer covers. The others did not fit.
+    /// For an offer or a survey: 1 if the peer does not need each increment of the sender at once.
     #[prost(uint32, tag = "3")]
     pub served: u32,
     /// The peer adds nothing more to the hours before this Unix time in seconds.
@@ -129,6 +130,17 @@ impl UsageQuestion {
 }
 
 impl UsageAnswer {
+    /// Whether the peer that has answered an offer or a survey does not need each increment at once. Not a field of its
+    /// own, because a new field would break programs that construct `UsageAnswer` with a struct literal.
+    pub(super) fn can_wait(&self) -> bool {
+        self.served == 1
+    }
+
+    #[must_use]
+    pub(super) fn with_can_wait(self, can_wait: bool) -> Self {
+        Self { served: can_wait.into(), ..self }
+    }
+
     pub fn to_bytes(&self) -> Vec<u8> {
         self.encode_to_vec()
     }

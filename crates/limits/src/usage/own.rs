@@ -33,7 +33,9 @@ pub(super) struct OwnParts {
     /// The increments that are not on the disk yet, the oldest first.
     unwritten: VecDeque<EncodedIncrement>,
     /// The increments that `collect` has not returned yet.
-    fresh: Vec<UsagePiece>,
+    fresh: Vec<EncodedIncrement>,
+    /// Whether an increment has more than usage: a note, or a changed head. All peers need that at once.
+    pub has_news: bool,
     /// Unix time in seconds of the last collection that had usage.
     counted_s: u64,
     /// Whether usage was collected for a customer who is not in the configuration and whose credits are not recorded
@@ -97,7 +99,7 @@ impl OwnParts {
         is_announced: bool,
         open_s: u64,
         now_s: u64,
-    ) -> Vec<UsagePiece> {
+    ) -> Vec<EncodedIncrement> {
         let unwritten_len: usize = self.unwritten.iter().map(|increment| increment.bytes.len()).sum();
         if unwritten_len > UNWRITTEN_LEN_MAX && !self.next.has_ended {
             return Vec::new();
@@ -206,13 +208,16 @@ impl OwnParts {
         details.erasures = index.erasures.applied();
 
         let last = (head, details);
-        if !lines.is_empty() || *self.head(day) != last {
+        let has_changed = *self.head(day) != last;
+        self.has_news |= has_changed;
+        if !lines.is_empty() || has_changed {
             *self.head(day) = last;
             self.add_increment(day, lines);
         }
     }
 
     fn add_increment(&mut self, day: u32, lines: Vec<UsageLine>) {
+        self.has_news |= lines.iter().any(UsageLine::is_note);
         self.head(day).0.version += 1;
         let (head, details) = self.head(day).clone();
         let id = head.id();
@@ -221,7 +226,7 @@ impl OwnParts {
 
         let bytes = PartIncrement { after, head, details, lines }.encode();
         let increment = EncodedIncrement { id, after, version, bytes };
-        self.fresh.push(increment.piece());
+        self.fresh.push(increment.clone());
         self.unwritten.push_back(increment);
     }
 

@@ -17,10 +17,11 @@ use crate::pacing::Rounds;
 use crate::process::Now;
 use crate::usage::copies::{PARTS_MAX, UsageCopy, by_span, digest, spans};
 use crate::usage::message::{
-    PartVersion, UsageAnswer, UsageFetch, UsageOffer, UsagePiece, UsageQuestion, UsageSurvey, len_of,
+    DAMAGED_VERSION, PartVersion, UsageAnswer, UsageFetch, UsageOffer, UsagePiece, UsageQuestion, UsageSurvey, len_of,
 };
 use crate::usage::part::PartId;
 use crate::usage::persister::database::StoredParts;
+use crate::usage::persister::deputies;
 use crate::usage::persister::errand::{Purpose, UsageCall, UsageErrand};
 use crate::usage::persister::stock::{Stock, today};
 
@@ -50,6 +51,10 @@ pub(super) struct CallPlanner {
     stored: StoredParts,
     /// Sequence number of the latest collection from the meter that produced increments.
     collection: u64,
+    /// The latest collection that the peers which are no deputies get an offer for.
+    announced: u64,
+    /// Whether this node does not need each increment of its peers at once.
+    pub can_wait: bool,
     /// The increments of the latest collection. Empty if they exceed `OFFER_LEN_MAX`; peers then fetch them.
     collected: Vec<UsagePiece>,
     /// Sequence number of the latest refresh: the survey of all peers and the database that precedes a report.
@@ -106,10 +111,13 @@ impl CallPlanner {
         self.rounds.hurry(ROUNDS_AFTER_CHANGE);
     }
 
-    pub(super) fn on_collected(&mut self, pieces: Vec<UsagePiece>) {
+    pub(super) fn on_collected(&mut self, pieces: Vec<UsagePiece>, is_announced: bool) {
         if !pieces.is_empty() {
             self.collection += 1;
             self.collected = if len_of(&pieces) <= OFFER_LEN_MAX { pieces } else { Vec::new() };
+        }
+        if is_announced {
+            self.announced = self.collection;
         }
     }
 
@@ -147,6 +155,8 @@ impl CallPlanner {
         // The offer can arrive before `set_peers` lists its sender. That call then plans to ask for the sender's
         // versions.
         let Some(copy) = self.copies.get_mut(&Some(peer.to_owned())) else { return true };
+        copy.growing = offer.versions.iter().map(PartVersion::id).max();
+        copy.announced_ms = now.mono_ms;
         copy.learn(&offer.versions, &stock.segments, stock.first_day(now));
         if offer.invites {
             copy.request_survey(0);
@@ -180,8 +190,15 @@ impl CallPlanner {
             }
         }
 
-        let has_deputy =
-            self.copies.iter().any(|(id, copy)| id.is_some() && !copy.is_older && !copy.offer.has_failed());
+        let can_wait = !is_near || self.database().is_none();
+        if std::mem::replace(&mut self.can_wait, can_wait) && !can_wait {
+            // The peers learn from the answers to their surveys that this node now needs each increment.
+            for (_, copy) in self.copies.iter_mut().filter(|(id, _)| id.is_some()) {
+                copy.is_invited = true;
+            }
+        }
+
+        let has_deputy = self.copies.iter().any(|(id, copy)| id.is_some() && copy.takes_offers());
         let Some(database) = self.copies.get_mut(&None) else { return };
         self.is_writer = is_near && !self.stored.is_standby;
         if !has_deputy || self.is_stopping {
@@ -243,11 +260,13 @@ impl CallPlanner {
     pub(super) fn begin(&mut self, stock: &mut Stock, now: Now) -> Vec<UsageCall> {
         self.stored.is_write_due |= self.write_ms.take_if(|write_ms| *write_ms <= now.mono_ms).is_some();
         let mut copies = std::mem::take(&mut self.copies);
+        deputies::choose(&mut copies, &stock.own.next.node_id);
+        let awaited = deputies::awaited_parts(&copies, now.mono_ms);
         let mut calls = Vec::new();
         for (peer, copy) in copies.iter_mut().filter(|(_, copy)| !copy.is_older) {
             let offer = if peer.is_some() { self.offer(copy, stock, now) } else { self.write(copy, stock, now) };
             let survey = self.survey(copy, peer.is_some(), stock, now);
-            let fetch = self.fetch(copy, peer.as_deref(), stock, now);
+            let fetch = self.fetch(copy, peer.as_deref(), &awaited, stock, now);
 
             for (purpose, question) in [offer, survey, fetch].into_iter().flatten() {
                 let sender = stock.own.next.node_id.clone();
@@ -278,6 +297,7 @@ impl CallPlanner {
             self.fetching.retain(|_, asked| *asked != peer);
         }
 
+        let announced = deputies::announced_parts(&self.copies, now.mono_ms);
         let Some(copy) = self.copies.get_mut(&peer).filter(|copy| copy.incarnation == incarnation) else { return };
         copy.is_older = matches!(answer, Err(CallError::Unknown));
         let lane = match purpose {
@@ -285,7 +305,7 @@ impl CallPlanner {
             Purpose::Survey { .. } => &mut copy.survey,
             Purpose::Fetch { .. } => &mut copy.fetch,
         };
-        let Some(answer) = answer.ok().filter(|_| is_stored) else {
+        let Some(mut answer) = answer.ok().filter(|_| is_stored) else {
             lane.fail(now.mono_ms);
             copy.failed_refresh = self.refresh;
             // A database that has failed may come back with other contents.
@@ -308,6 +328,14 @@ impl CallPlanner {
             if stock.segments.check_stubs(stock.first_day(now), |id| self.stored.version(id)) {
                 self.rounds.hurry(ROUNDS_AFTER_CHANGE);
             }
+        }
+
+        let is_regular_survey = matches!(purpose, Purpose::Survey { refresh, .. } if refresh <= copy.answered_refresh);
+        if is_regular_survey && self.can_wait {
+            answer.versions.retain(|theirs| theirs.version == DAMAGED_VERSION || !announced.contains(&theirs.id()));
+        }
+        if matches!(purpose, Purpose::Offer { .. } | Purpose::Survey { .. }) {
+            copy.can_wait = answer.can_wait();
         }
 
         copy.learn(&answer.versions, &stock.segments, stock.first_wanted_day(copy, now));
@@ -339,7 +367,8 @@ impl CallPlanner {
     }
 
     fn is_offer_due(&self, copy: &UsageCopy) -> bool {
-        !copy.is_older && (copy.offered < self.collection || copy.is_invited || copy.is_behind && self.is_stopping)
+        let due = if copy.is_deputy { self.collection } else { self.announced };
+        !copy.is_older && (copy.offered < due || copy.is_invited || copy.is_behind && self.is_stopping)
     }
 
     fn offer(&self, copy: &mut UsageCopy, stock: &Stock, now: Now) -> Option<(Purpose, UsageQuestion)> {
@@ -349,7 +378,9 @@ impl CallPlanner {
         copy.offer.begin(now.mono_ms);
 
         let invites = copy.is_invited;
-        let pieces = if copy.offered < self.collection { self.collected.clone() } else { Vec::new() };
+        // The pieces are of no use to a peer that lacks earlier ones.
+        let is_next = if copy.is_deputy { copy.offered < self.collection } else { copy.offered + 1 == self.collection };
+        let pieces = if is_next { self.collected.clone() } else { Vec::new() };
         let offer = UsageOffer { pieces, versions: stock.own.latest_versions(), invites };
         Some((Purpose::Offer { collection: self.collection, invites }, UsageQuestion::Offer(offer)))
     }
@@ -401,6 +432,7 @@ impl CallPlanner {
         &mut self,
         copy: &mut UsageCopy,
         peer: Option<&str>,
+        awaited: &BTreeSet<PartId>,
         stock: &Stock,
         now: Now,
     ) -> Option<(Purpose, UsageQuestion)> {
@@ -418,7 +450,9 @@ impl CallPlanner {
         let needs_stub = |id: &PartId| {
             evicted_day.is_some_and(|day| id.day <= day) && self.stored.version(*id).rank() >= copy.wanted[id]
         };
-        let is_due = |id: &PartId| !self.fetching.contains_key(id) && (peer.is_none() || !needs_stub(id));
+        let is_taken =
+            |id: &PartId| self.fetching.contains_key(id) || awaited.contains(id) && copy.growing != Some(*id);
+        let is_due = |id: &PartId| !is_taken(id) && (peer.is_none() || !needs_stub(id));
         let mut due = copy.wanted.keys().rev().copied().filter(is_due).peekable();
         let are_stubs = needs_stub(due.peek()?);
         let ids: Vec<PartId> = due.filter(|id| needs_stub(id) == are_stubs).take(PARTS_MAX).collect();

@@ -2,13 +2,16 @@
 //!
 //! The persister is a state machine: the results of calls and the time are inputs, and calls are outputs. Every 4 s it
 //! *collects*: it takes the new counts from the meter and turns them into increments. It then pushes the increments to
-//! its peers in an *offer*. To repair missed offers, it lists the versions of another node or the database with a
-//! *survey*, and fetches the newer parts (`calls`). Before a report, a *refresh* surveys all of them.
+//! a few peers in an *offer*; the others get them later (`deputies`). To repair missed offers, it lists the versions of
+//! another node or the database with a *survey*, and fetches the newer parts (`calls`). Before a report, a *refresh*
+//! surveys all of them.
 //!
 //! A node that has neither the plugin `metering` nor stored usage makes no calls until a peer or a report asks it.
 
+mod backlog;
 mod calls;
 mod database;
+mod deputies;
 mod errand;
 mod gaps;
 mod reviews;
@@ -35,12 +38,13 @@ use crate::usage::finality::{Evidence, UsageStanding};
 use crate::usage::message::{PartVersion, UsageAnswer, UsageQuestion};
 use crate::usage::own::OwnParts;
 use crate::usage::part::PartHead;
+use crate::usage::persister::backlog::UsageBacklog;
 use crate::usage::persister::calls::CallPlanner;
 pub use crate::usage::persister::errand::{UsageCall, UsageErrand};
 use crate::usage::persister::reviews::{Reviews, TURNS_MAX};
 use crate::usage::persister::stock::{PERIOD_DAYS_MAX, Stock};
 use crate::usage::reading::{ListedPart, UsagePeriod};
-use crate::usage::segments::SegmentStore;
+use crate::usage::segments::{EncodedIncrement, SegmentStore};
 use crate::usage::statements::StatementSheet;
 use crate::usage::terms::{NoteWriting, PlanSource};
 use tidegate_counters::usage::entry::{DAY_S, HOUR_S};
@@ -107,7 +111,7 @@ impl UsagePersister {
         let is_metered = own.begin(&segments, false, now.cluster_ms / 1_000);
         Self {
             counters,
-            stock: Stock { segments, own, retention_days, eviction },
+            stock: Stock { segments, own, backlog: UsageBacklog::default(), retention_days, eviction },
             calls: CallPlanner::new(has_database),
             reviews: Reviews::default(),
             is_metered,
@@ -198,13 +202,13 @@ impl UsagePersister {
         match question {
             UsageQuestion::Offer(offer) => {
                 let is_behind = self.calls.on_offer(peer, &offer, &mut self.stock, now);
-                UsageAnswer { is_behind, ..UsageAnswer::default() }
+                UsageAnswer { is_behind, ..UsageAnswer::default() }.with_can_wait(self.calls.can_wait)
             }
             UsageQuestion::Survey(survey) => {
                 if survey.is_for_report {
                     self.collect(now);
                 }
-                self.stock.answer_survey(&survey)
+                self.stock.answer_survey(&survey).with_can_wait(self.calls.can_wait)
             }
             UsageQuestion::Fetch(fetch) => self.stock.answer_fetch(&fetch),
         }
@@ -244,6 +248,14 @@ impl UsagePersister {
         self.calls.connected().all(|copy| {
             copy.failed_refresh >= refresh.number || copy.is_older || self.closed_by(copy, refresh).is_some()
         })
+    }
+
+    /// Whether this node still fetches the usage of the open hours from a copy that has answered the refresh. A report
+    /// should wait for that, because only deputies have this usage without asking.
+    pub fn is_fetching(&self, refresh: &UsageRefresh) -> bool {
+        let days = day_of(self.stock.own.next.closed_s.max(refresh.range.start))..=*refresh.days().end();
+        let mut answered = self.calls.connected().filter(|copy| copy.answered_refresh >= refresh.number);
+        answered.any(|copy| copy.failed_refresh < refresh.number && copy.has_more(&self.stock.segments, &days))
     }
 
     /// Returns a reader for the period of `refresh`, over the parts that are stored now.
@@ -414,14 +426,17 @@ impl UsagePersister {
         let draining_s = if self.has_draining { now_s.saturating_sub(PATIENCE_S) } else { now_s };
         let open_s = self.reviews.open_s().map_or(draining_s, |open_s| open_s.min(draining_s));
 
-        let Stock { segments, own, .. } = &mut self.stock;
-        let pieces = own.collect(self.counters.meter(), &mut segments.index, self.is_metered, open_s, now_s);
+        let Stock { segments, own, backlog, .. } = &mut self.stock;
+        let increments = own.collect(self.counters.meter(), &mut segments.index, self.is_metered, open_s, now_s);
         if std::mem::take(&mut own.needs_review) {
             self.reviews.request(now);
         }
         segments.files.save();
         own.write(segments);
-        self.calls.on_collected(pieces);
+
+        let is_urgent = std::mem::take(&mut own.has_news) || self.calls.connected().all(|copy| !copy.can_wait);
+        let is_announced = backlog.add(&increments, is_urgent, now.mono_ms);
+        self.calls.on_collected(increments.iter().map(EncodedIncrement::piece).collect(), is_announced);
     }
 
     fn maintain(&mut self, now: Now) {

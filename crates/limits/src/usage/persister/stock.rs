@@ -9,6 +9,7 @@ use crate::usage::eviction::UsageEviction;
 use crate::usage::head::PartId;
 use crate::usage::message::{DAMAGED_VERSION, PIECES_LEN, PartVersion, UsageAnswer, UsageFetch, UsageSurvey, len_of};
 use crate::usage::own::OwnParts;
+use crate::usage::persister::backlog::UsageBacklog;
 use crate::usage::segments::SegmentStore;
 use tidegate_counters::usage::cuts::DayCuts;
 use tidegate_counters::usage::entry::DAY_S;
@@ -25,6 +26,7 @@ const VERSIONS_MAX: usize = 200_000;
 pub(super) struct Stock {
     pub segments: SegmentStore,
     pub own: OwnParts,
+    pub backlog: UsageBacklog,
     pub retention_days: u32,
     pub eviction: Option<UsageEviction>,
 }
@@ -80,13 +82,16 @@ impl Stock {
     }
 
     pub(super) fn answer_fetch(&mut self, fetch: &UsageFetch) -> UsageAnswer {
-        let Self { segments, own, .. } = self;
+        let Self { segments, own, backlog, .. } = self;
         let mut answer = UsageAnswer::default();
         for theirs in &fetch.versions {
-            answer.pieces.extend(match theirs.has_details() {
-                true => own.whole(segments, theirs.id()),
-                false => own.excerpt(segments, theirs.id(), theirs.version),
-            });
+            if theirs.has_details() {
+                answer.pieces.extend(own.whole(segments, theirs.id()));
+            } else if let Some(merged) = backlog.merged(theirs.id(), theirs.version) {
+                answer.pieces.push(merged);
+            } else {
+                answer.pieces.extend(own.excerpt(segments, theirs.id(), theirs.version));
+            }
             answer.served += 1;
             if len_of(&answer.pieces) >= PIECES_LEN {
                 break;
