@@ -1,11 +1,13 @@
 //! Connects the count persister (`tidegate_limits::checkpoint::persister`) with its driver, its file and its calls.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidegate_base::memory::MemoryShare;
 use tidegate_base::problem_codes::{COUNTERS_FULL, COUNTS_DATABASE};
 use tidegate_base::problems::ProblemBoard;
 use tidegate_cluster::core::calls::Handlers;
+use tidegate_cluster::core::member_record::MemberFate;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_limits::checkpoint::Checkpoint;
 use tidegate_limits::checkpoint::persister::{
@@ -118,6 +120,13 @@ impl PersisterHost for NodeHost {
 
     fn has_peer_slots(&self) -> bool {
         self.cluster.has_peer_slots()
+    }
+
+    fn departed(&self) -> BTreeMap<String, u64> {
+        // Not `Replaced`, because that node may run on the original of a copied disk.
+        let records = self.cluster.member_records().into_iter();
+        let departed = records.filter(|record| matches!(record.fate, MemberFate::Left | MemberFate::Removed));
+        departed.map(|record| (record.node_id, record.incarnation)).collect()
     }
 
     fn is_file_full(&self) -> bool {

@@ -143,15 +143,17 @@ fn nodes_that_wake_in_turns_lose_no_count_when_they_meet() {
 }
 
 #[test]
-fn a_node_that_wakes_alone_waits_for_no_peer_that_has_left() {
+fn a_node_that_wakes_alone_waits_for_no_peer_that_has_left_or_was_removed() {
     let database = Server::shared().create_database();
     // The only seed is the first node, as with a name that lists the running nodes.
     let mut shop = Shop::open(Fleet::new(3, |_| settings_of(&database)), QUOTA);
     (0..3).for_each(|node| shop.call(node, 10));
     shop.assert_exact();
-    for node in &mut shop.fleet.nodes {
-        assert_eq!(node.stop(START_LIMIT), Some(0));
-    }
+    assert_eq!(shop.fleet.nodes[0].stop(START_LIMIT), Some(0));
+    shop.fleet.nodes[2].kill();
+    shop.fleet.until("the killed node is not dead", |fleet| fleet.member_state(1, 2) == "dead");
+    shop.fleet.nodes[1].run("cluster remove node-2");
+    assert_eq!(shop.fleet.nodes[1].stop(START_LIMIT), Some(0));
 
     // A node that waits for a peer now does not start within the time limit.
     let first = &mut shop.fleet.nodes[0];

@@ -1,5 +1,6 @@
 //! The interface of the count persister: its host, its inputs and its tasks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,6 +20,12 @@ pub trait PersisterHost: Send {
 
     /// See `CounterSync::has_peer_slots`.
     fn has_peer_slots(&self) -> bool;
+
+    /// Returns the nodes that have left or were removed, also those that are no longer listed as peers. Each has the
+    /// incarnation of its last process.
+    fn departed(&self) -> BTreeMap<String, u64> {
+        BTreeMap::new()
+    }
 
     /// Whether the file should be rewritten, because it has grown, or is not open.
     fn is_file_full(&self) -> bool;

@@ -397,10 +397,7 @@ impl CountPersister {
 
     /// Whether the stored counts mention a process of another node that may still run, and has not left.
     fn expects_peers(&self) -> bool {
-        let has_left = |process: &CountingProcess| {
-            let mut left = self.peers.list.iter().filter(|peer| peer.presence == PeerPresence::Left);
-            left.any(|peer| peer.node_id == process.node_id && peer.incarnation >= process.incarnation)
-        };
+        let has_left = self.replica.departures(&self.peers.list);
         !self.expected.iter().all(|(_, process)| has_left(process))
     }
 

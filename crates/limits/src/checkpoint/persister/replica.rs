@@ -268,6 +268,15 @@ impl CheckpointReplica {
         self.write(false, now);
     }
 
+    /// Returns the test of whether a process of another node has left the cluster, or was removed from it.
+    pub(super) fn departures(&self, peers: &[PersisterPeer]) -> impl Fn(&CountingProcess) -> bool + use<> {
+        let mut departed = self.host.departed();
+        let left = peers.iter().filter(|peer| peer.presence == PeerPresence::Left);
+        departed.extend(left.map(|peer| (peer.node_id.clone(), peer.incarnation)));
+        departed.remove(&self.me.node_id);
+        move |process| departed.get(&process.node_id).is_some_and(|last| process.incarnation <= *last)
+    }
+
     /// Queues a checkpoint for the database.
     pub(super) fn queue(&mut self, checkpoint: Checkpoint, now: Now) {
         self.merge_unsent(UNSENT_MAX, now);
@@ -376,18 +385,18 @@ impl CheckpointReplica {
             return;
         }
         let mut processes = ProcessTable::default();
-        for peer in peers {
+        let has_left = self.departures(peers);
+        for (_, process) in self.checkpoint.processes.iter().filter(|(_, it)| !it.has_ended() && has_left(it)) {
+            processes.insert(CountingProcess { ended_ms: now.cluster_ms, folded_ms: 0, ..process.clone() });
+        }
+        for peer in peers.iter().filter(|peer| peer.presence.is_reached()) {
             let process = CountingProcess::new(&peer.node_id, peer.incarnation, 0);
             let known = self.checkpoint.processes.find(process.id());
             let is_overdue =
                 known.is_some_and(|known| now.cluster_ms.saturating_sub(known.seen_ms) >= 2 * SIGN_OF_LIFE_MS);
-            match peer.presence {
-                PeerPresence::Left => processes.insert(CountingProcess { ended_ms: now.cluster_ms, ..process }),
-                PeerPresence::Connected | PeerPresence::Indirect if is_sign_due || is_overdue => {
-                    processes.insert(CountingProcess { seen_ms: now.cluster_ms, ..process })
-                }
-                _ => continue,
-            };
+            if is_sign_due || is_overdue {
+                processes.insert(CountingProcess { seen_ms: now.cluster_ms, ..process });
+            }
         }
         self.observed_ms = now.mono_ms;
         if !processes.is_empty() {
