@@ -223,6 +223,9 @@ pub(crate) fn read_without_warnings(file: &[u8], plugins: &Plugins) -> Result<(L
 /// The second part of `read_declarative`. It takes longer than the first.
 pub(crate) fn log_warnings(loaded: &LoadedConfig, plugins: &Plugins) {
     loaded.warnings(plugins).iter().for_each(|warning| tracing::warn!("{warning}"));
+    for text in loaded.advice(plugins) {
+        tracing::info!("{text}");
+    }
     for warning in
         ReviewedConfig::of(loaded.checked.iter().map(|checked| checked.entity())).warnings(RouteOrder::of(plugins))
     {

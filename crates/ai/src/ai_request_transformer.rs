@@ -92,7 +92,7 @@ impl Plugin for RequestRewriting {
                 exchange.request_edits.body = Some(answer.into());
                 Step::Continue
             }
-            Err(refusal) => refusal.respond(format),
+            Err(refusal) => refusal.respond_to_call(format, exchange),
         })
     }
 }

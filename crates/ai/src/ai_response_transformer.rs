@@ -119,7 +119,7 @@ impl Plugin for ResponseRewriting {
                     Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, message)
                 }),
             });
-            response.map_or_else(|refusal| refusal.respond(format), Step::Respond)
+            response.map_or_else(|refusal| refusal.respond_to_call(format, exchange), Step::Respond)
         })
     }
 }

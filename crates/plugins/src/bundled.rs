@@ -205,6 +205,7 @@ pub fn declarations() -> Plugins {
         .with_review(Arc::new(ModelReview))
         .with_review(Arc::new(OpenidReview))
         .with_review(Arc::new(session::secret::SessionReview))
+        .with_review(Arc::new(rate_limiting_advanced::small_limits::SmallLimitReview))
         .with_entity_review(Arc::new(StreamReview))
         .with_entity_review(Arc::new(rate_limiting_advanced::tiers::TierReview))
 }

@@ -46,7 +46,10 @@ pub(crate) fn run(global: &GlobalOptions, command: ConfigCommand) -> Result<(), 
             write_new(&file, |out| out.write_all(EXAMPLE.as_bytes()).map_err(|error| error.to_string()))?;
         }
         ConfigCommand::Parse { file, strict } => {
-            parse(&file, &load(global)?)?;
+            let settings = load(global)?;
+            for advice in parse(&file, &settings)?.advice(&settings.node.declarations()) {
+                print_error(&format!("Note: {advice}\n"));
+            }
             if strict {
                 require_no_warning()?;
             }

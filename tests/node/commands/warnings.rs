@@ -55,9 +55,9 @@ fn writes_and_files_warn_of_a_trap_and_not_of_its_fix() {
         ("plugins", limit(json!({"hour": 10})), PER_NODE, limit(json!({"hour": 10, "policy": "local"}))),
         (
             "plugins",
-            advanced(json!({"limit": [1], "window_size": [60]})),
+            advanced(json!({"limit": [100], "window_size": [60]})),
             "set strategy to cluster",
-            advanced(json!({"limit": [1], "window_size": [60], "strategy": "cluster"})),
+            advanced(json!({"limit": [100], "window_size": [60], "strategy": "cluster"})),
         ),
         (
             "plugins",
@@ -83,6 +83,14 @@ fn writes_and_files_warn_of_a_trap_and_not_of_its_fix() {
         assert_eq!(tried(node, kind, &fixed), [""; 3], "{fixed}");
         check(node, "config parse --strict kong.yml", 0, "parse successful", "");
     }
+
+    // A small sliding limit may be intended, so its file passes.
+    let small = advanced(json!({"limit": [1], "window_size": [60], "strategy": "cluster"}));
+    let (_, of_file) = write(db_less, "POST", "/config?dry_run=1", &save(node, "plugins", &small));
+    for warning in tried(node, "plugins", &small).iter().chain([&of_file]) {
+        assert!(warning.contains("set window_type to fixed"), "{warning}");
+    }
+    check(node, "config parse --strict kong.yml", 0, "parse successful", "set window_type to fixed");
 }
 
 #[test]

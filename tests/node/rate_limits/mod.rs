@@ -7,6 +7,7 @@ mod diagnosis;
 mod erasures;
 mod evicted_usage;
 mod fullest;
+mod headers;
 mod held;
 mod in_progress;
 mod last_requests;

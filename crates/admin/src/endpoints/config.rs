@@ -162,6 +162,7 @@ impl ConfigLoader {
                 warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
                 warnings.extend(review(handles, &loaded));
                 warnings.extend(loaded.warnings(&handles.plugins));
+                warnings.extend(loaded.advice(&handles.plugins));
                 if let Err(rejection) = handles.ledger.check_room_for_all(&loaded.entities()) {
                     return reply::rejected(rejection);
                 }

@@ -71,6 +71,7 @@ pub(crate) fn validate(name: &str, mut doc: Doc, plugins: &Plugins, now_s: i64) 
         Ok(checked) => {
             let mut notices = checked.input_warnings().to_vec();
             notices.extend(warnings(kind, &checked.doc(), plugins));
+            notices.extend(tidegate_entity::write::advice(checked.entity(), plugins));
             notices.dedup();
             reply::with_notices(reply::message(StatusCode::OK, "schema validation successful"), &notices)
         }

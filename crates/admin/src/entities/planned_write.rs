@@ -269,6 +269,7 @@ impl<'a> EntityApi<'a> {
             notices.extend(tidegate_entity::write::plan_overlaps::of_write(entity, draft));
             let is_visible = |other: &Entity| self.caller.sees(other, draft);
             notices.extend(limit_overlaps::of_write(entity, draft, self.plugins, &is_visible));
+            notices.extend(tidegate_entity::write::advice(entity, self.plugins));
             notices.dedup();
         }
         let mut shown = self.show_in(entity, draft);

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tidegate_base::order::Order;
 use tidegate_core::plugin::Scope;
+use tidegate_core::plugin::limit_headers::room::LimitLabel;
 use tidegate_counters::counter::strict::STRICT_LIMIT_MAX;
 use tidegate_counters::counter::{AnyPeriod, Consistency, Limit, Period};
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
@@ -146,7 +147,7 @@ impl BudgetConfig {
                     "{}-{label}",
                     window.map_or_else(|| size.to_string(), |period| period.name().to_owned())
                 ),
-                headers: None,
+                label: None,
             })
         };
         let mut limits = policy.limits.iter().map(limit).collect::<Result<Vec<_>, String>>()?;
@@ -191,7 +192,7 @@ impl ProviderConfig {
 pub(super) fn add_headers(rules: &mut BudgetRules) {
     let limits = rules.policies.iter_mut().flat_map(|policy| &mut policy.limits);
     for limit in limits.filter(|_| rules.has_client_headers) {
-        let value = limit.measure.shown(limit.limit.max_requests()).try_into().ok();
-        limit.headers = header_names::spelled_limit_and_remaining("X-AI-RateLimit", &limit.suffix).zip(value);
+        let names = header_names::spelled_limit_and_remaining("X-AI-RateLimit", &limit.suffix);
+        limit.label = Some(LimitLabel::new(names, limit.measure.shown(limit.limit.max_requests()), true));
     }
 }

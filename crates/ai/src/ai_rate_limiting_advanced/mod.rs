@@ -9,13 +9,13 @@ mod declaration;
 pub mod facts;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use serde::Deserialize;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::ai_rate_limiting_advanced::config::BudgetConfig;
@@ -53,9 +53,21 @@ impl Plugin for BudgetPlugin {
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         self.0.identifier.forward_only_subject(exchange);
-        exchange
-            .extensions
-            .insert(ExchangeBudgets { rules: Arc::clone(&self.0), clock: (exchange.now_ms, Instant::now()) });
+        self.leave_budgets(exchange);
         Step::Continue
+    }
+
+    /// The plugin that makes the call reports the wait, because the budgets depend on its model.
+    fn report_room(&self, exchange: &mut Exchange<'_>) {
+        if exchange.extensions.find::<ExchangeBudgets>().is_none() {
+            self.leave_budgets(exchange);
+        }
+    }
+}
+
+impl BudgetPlugin {
+    fn leave_budgets(&self, exchange: &mut Exchange<'_>) {
+        let clock = (exchange.now_ms, Instant::now());
+        exchange.extensions.insert(ExchangeBudgets { rules: Arc::clone(&self.0), clock });
     }
 }

@@ -3,17 +3,21 @@
 //! A strict budget reserves the bound of the prompt and the limit of the answer, which is lowered to what the budget has
 //! left. Other budgets reserve the estimate of the prompt and the mean of the latest answers.
 
+use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::limit_headers::room::LimitRoom;
+use tidegate_core::plugin::limit_reports::report;
 use tidegate_core::traffic::models::TokenCounts;
 use tidegate_counters::counter::Consistency;
 use tidegate_counters::counter::budget::{BudgetBalance, BudgetClaim, BudgetShortage, Reservation};
 use tidegate_counters::counter::decision::{BudgetAnswer, SuccessorWait};
 use tidegate_counters::counter::strict::ReservationWait;
+use tokio::time::Instant;
 
 use crate::budget::policy::{CallNames, Measure};
 use crate::budget::refusal::{Exceeded, refusal};
@@ -99,7 +103,16 @@ impl ExchangeBudgets {
         self.clock.0 + self.clock.1.elapsed().as_millis() as u64
     }
 
-    /// Reserves the budgets of a call, and adds their headers to the response.
+    /// Returns the seconds until no budget of a call with these names is used up; 0 if none is.
+    pub(crate) fn wait_s(&self, exchange: &Exchange<'_>, names: CallNames<'_>) -> u64 {
+        let counters = exchange.counters;
+        let now_ms = self.now_ms();
+        let applied = self.rules.applied(exchange, names);
+        let used_up = applied.iter().filter(|it| counters.balance(&it.budget, now_ms).left == 0);
+        used_up.map(|it| counters.refill_ms(&it.budget, 1, now_ms).div_ceil(1_000)).max().unwrap_or(0)
+    }
+
+    /// Reserves the budgets of a call, and reports their balances for the response headers.
     pub(crate) fn admit(
         &self,
         exchange: &mut Exchange<'_>,
@@ -165,7 +178,7 @@ impl ExchangeBudgets {
             }
         }
 
-        add_headers(exchange, &applied, &balances);
+        report_balances(exchange, &applied, &balances);
         let reservation = reserved.map_err(|short| {
             counters.refuse(&claims.with(output)[short], now_ms);
             let exceeded = claims.with(least).into_iter().zip(applied.iter().zip(&balances)).enumerate();
@@ -291,12 +304,12 @@ impl<'a> Claims<'a> {
     }
 }
 
-fn add_headers(exchange: &mut Exchange<'_>, applied: &[AppliedLimit<'_>], balances: &[BudgetBalance]) {
+/// Reports what the budgets had left before the call. Whether another call fits depends on its size and on this answer.
+fn report_balances(exchange: &mut Exchange<'_>, applied: &[AppliedLimit<'_>], balances: &[BudgetBalance]) {
     for (AppliedLimit { limit, budget, .. }, balance) in applied.iter().zip(balances) {
+        let Some(label) = &limit.label else { continue };
         let left = limit.measure.shown(balance.left.min(budget.limit.max_requests()));
-        if let Some((([limit_name, remaining_name], value), left)) = limit.headers.as_ref().zip(left.try_into().ok()) {
-            exchange.response_headers.extend([(limit_name, value.clone()), (remaining_name, left)]);
-        }
+        report(exchange, slice::from_ref(label), &|_| LimitRoom::unenforced(left, 0));
     }
 }
 

@@ -6,9 +6,9 @@ use http::{HeaderName, HeaderValue};
 use ipnet::IpNet;
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{ClaimedGroups, GroupList};
+use tidegate_core::plugin::limit_headers::room::LimitLabel;
 use tidegate_core::traffic::models::TokenCounts;
 use tidegate_counters::counter::AnyLimit;
 use tidegate_entity::syntax::path_readings::other_readings;
@@ -51,8 +51,8 @@ pub(crate) struct PolicyLimit {
     pub limit: AnyLimit,
     /// The end of the names of its headers, such as `minute-openai`.
     pub suffix: String,
-    /// The names of the headers with the limit and with what is left, and the value of the first.
-    pub headers: Option<(&'static [StaticHeaderName; 2], HeaderValue)>,
+    /// `None` if clients get no headers.
+    pub label: Option<LimitLabel>,
 }
 
 /// An element of `match`.
@@ -125,8 +125,8 @@ impl Measure {
     }
 
     /// Returns an amount in the unit of the config.
-    pub(crate) fn shown(self, amount: u64) -> String {
-        if self == Self::Cost { (amount as f64 / 1e6).to_string() } else { amount.to_string() }
+    pub(crate) fn shown(self, amount: u64) -> f64 {
+        if self == Self::Cost { amount as f64 / 1e6 } else { amount as f64 }
     }
 }
 

@@ -2,18 +2,13 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use http::header::RETRY_AFTER;
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::http1::spelling::GivenSpelling;
+use tidegate_core::plugin::limit_headers::state::LimitRefusal;
 
 use crate::budget::rules::{AppliedLimit, BudgetRules};
 use crate::client::error::Refusal;
-
-/// The libraries of OpenAI and Anthropic obey this header.
-static SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
-/// Longest wait in seconds that a library is asked to sleep through. Anthropic's would otherwise sleep for days.
-const RETRY_WAIT_MAX_S: u64 = 60;
 
 /// A limit that lacks room for a call.
 pub(super) struct Exceeded<'a, 'r> {
@@ -33,11 +28,13 @@ pub(super) fn refusal(rules: &BudgetRules, exceeded: &[Exceeded<'_, '_>]) -> Ref
     };
     let reset_s = exceeded.iter().map(|it| it.wait_s).max().unwrap_or(1);
     let jitter_s = RandomState::new().hash_one(reset_s) % rules.jitter_max_s.saturating_add(1);
-    let is_hopeful = reset_s <= RETRY_WAIT_MAX_S && !exceeded.iter().any(|it| it.never_fits);
-    let mut headers = vec![
-        (RETRY_AFTER, reset_s.saturating_add(jitter_s).into()),
-        (SHOULD_RETRY.clone(), HeaderValue::from_static(if is_hopeful { "true" } else { "false" })),
-    ];
+    let mut limit = LimitRefusal::new(true);
+    limit.wait_s = reset_s;
+    limit.jitter_s = jitter_s;
+    limit.never_fits = exceeded.iter().any(|it| it.never_fits);
+    limit.invites_retry = true;
+
+    let mut headers = Vec::new();
     let of_limits = exceeded.iter().map(|it| (format!("-{}", it.applied.limit.suffix), it.wait_s));
     for (suffix, wait_s) in of_limits.chain([(String::new(), reset_s)]).filter(|_| rules.has_client_headers) {
         for (word, seconds) in [("reset", wait_s), ("retry-after", wait_s.saturating_add(jitter_s))] {
@@ -45,7 +42,7 @@ pub(super) fn refusal(rules: &BudgetRules, exceeded: &[Exceeded<'_, '_>]) -> Ref
             headers.extend(name.ok().map(|name| (name, seconds.into())));
         }
     }
-    Refusal { status: rules.error_code, message, headers }
+    Refusal { status: rules.error_code, message, headers, limit: Some(Box::new(limit)) }
 }
 
 /// Records Kong's spelling of the headers of a refusal.

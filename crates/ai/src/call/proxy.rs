@@ -16,10 +16,13 @@ use tidegate_core::plugin::exchange::request_edits::TargetEdit;
 use tidegate_core::plugin::exchange::response_control::{
     BufferedResponse, ResponseBuffering, ResponseInPhase, ResponseOverride,
 };
+use tidegate_core::plugin::limit_reports::report_wait;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
 use tidegate_plugin_kit::fields::null_as_default;
 use tidegate_plugin_kit::unfiltered_headers::UnfilteredHeaders;
 
+use crate::budget::admission::ExchangeBudgets;
+use crate::budget::policy::CallNames;
 use crate::call::answer::{AnswerFilter, AnswerPlan, retry_delay_s};
 use crate::call::balancer::Balancer;
 use crate::call::prepare::{Draft, PreparedCall};
@@ -146,6 +149,30 @@ impl Plugin for ProxyPlugin {
                 Tries { proxy, received, edited_path, format, untried, sent: 0, refusal: None }.next(exchange)
             }
             Err(refusal) => refusal.respond(format),
+        }
+    }
+
+    /// Reports the wait for the first target whose budgets are not used up. The body of a refused request is not read, so
+    /// a large prompt may have to wait longer.
+    fn report_room(&self, exchange: &mut Exchange<'_>) {
+        let Some(budgets) = exchange.extensions.find::<ExchangeBudgets>() else { return };
+        // Budgets do not apply to a request without a body, such as one for the list of models.
+        if exchange.method() != Method::POST {
+            return;
+        }
+        let wait_s = |target: &Arc<ModelTarget>| {
+            let Ok(model) = target.model(exchange) else { return 0 };
+            let own = model.name.as_deref().filter(|_| target.route_type != RouteType::Preserve);
+            if own.is_none() && budgets.rules.lists_models() {
+                return 0;
+            }
+            let alias = target.alias.as_deref();
+            let asked = alias.or(own).unwrap_or_default();
+            budgets
+                .wait_s(exchange, CallNames { provider: model.provider.name(), model: asked, aliased: alias.and(own) })
+        };
+        if let Some(wait_s @ 1..) = self.0.targets.iter().map(wait_s).min() {
+            report_wait(exchange, wait_s, true);
         }
     }
 
@@ -309,12 +336,14 @@ impl Tries {
                 Err(refusal) => self = self.refused(refusal),
             }
         }
-        self.refusal.filter(|_| self.sent == 0).map_or(Step::Continue, |refusal| refusal.respond(self.format))
+        self.refusal
+            .filter(|_| self.sent == 0)
+            .map_or(Step::Continue, |refusal| refusal.respond_to_call(self.format, exchange))
     }
 
     /// Keeps the first refusal, or that of a budget, which says more than that a target has another route type.
     fn refused(mut self, refusal: Refusal) -> Self {
-        if self.refusal.as_ref().is_none_or(|first| first.headers.is_empty() && !refusal.headers.is_empty()) {
+        if self.refusal.as_ref().is_none_or(|first| first.limit.is_none() && refusal.limit.is_some()) {
             self.refusal = Some(refusal);
         }
         self

@@ -6,6 +6,8 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::limit_headers::state::LimitRefusal;
+use tidegate_core::plugin::limit_reports::report_refusal;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 
 use crate::chat::event::ModelError;
@@ -30,6 +32,8 @@ pub(crate) struct Refusal {
     pub status: StatusCode,
     pub message: String,
     pub headers: Vec<(HeaderName, HeaderValue)>,
+    /// Set if a budget refuses the call. It is reported only with the response, because another target may take the call.
+    pub limit: Option<Box<LimitRefusal>>,
 }
 
 impl ClientFormat {
@@ -70,7 +74,7 @@ impl ClientFormat {
 
 impl Refusal {
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), headers: Vec::new() }
+        Self { status, message: message.into(), headers: Vec::new(), limit: None }
     }
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
@@ -83,9 +87,17 @@ impl Refusal {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "LLM request failed before proxying")
     }
 
+    /// As `respond`, for a refusal that may be that of a budget.
+    pub(crate) fn respond_to_call(self, format: ClientFormat, exchange: &mut Exchange<'_>) -> Step {
+        if let Some(limit) = &self.limit {
+            report_refusal(exchange, **limit);
+        }
+        self.respond(format)
+    }
+
     pub(crate) fn respond(mut self, format: ClientFormat) -> Step {
         let mut document = format.error(self.status, &ModelError::new(&*self.message));
-        if !self.headers.is_empty() {
+        if self.limit.is_some() {
             // Refusals of limits also have the member that Kong's have.
             document["message"] = self.message.into();
         }

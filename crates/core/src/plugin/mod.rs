@@ -18,7 +18,10 @@ pub mod diversion;
 pub mod endpoint;
 pub mod entry;
 pub mod exchange;
+pub mod limit_headers;
+pub mod limit_reports;
 pub mod limits;
+mod phases;
 mod response;
 pub mod stand_in;
 #[cfg(any(test, feature = "testing"))]
@@ -59,6 +62,7 @@ use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::limits::DeclaredLimits;
+pub use crate::plugin::phases::Phases;
 pub use crate::plugin::response::{PluginResponse, ResponseStream};
 use crate::plugin::stand_in::StandIn;
 use crate::plugin::tools::Tools;
@@ -196,6 +200,12 @@ pub trait Plugin: Send + Sync {
         let _ = exchange;
     }
 
+    /// Reports the room under the limits of the instance to `limit_reports`, and counts nothing. Runs if another plugin
+    /// has refused the request, whether or not the turn of this one had come. Every limit with windows implements this.
+    fn report_room(&self, exchange: &mut Exchange<'_>) {
+        let _ = exchange;
+    }
+
     /// Runs when the upstream's whole response is in memory, if a plugin has requested
     /// `ResponseBuffering::ForResponsePhase`. May change `ResponseInPhase`, respond, or wait.
     fn response(&self, exchange: &mut Exchange<'_>) -> Step {
@@ -276,42 +286,6 @@ pub trait Plugin: Send + Sync {
 
 /// State of an instance that survives a configuration reload.
 pub type PluginState = Arc<dyn Any + Send + Sync>;
-
-/// The phases that an instance implements, besides `access`, which runs unless `skips_access` is set.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Phases {
-    /// Whether `access` does nothing. A chain of such instances saves the preparation of the phase.
-    pub skips_access: bool,
-    pub rewrite: bool,
-    pub header_filter: bool,
-    pub body_filter: bool,
-    pub trace: bool,
-    pub measure: bool,
-    pub log: bool,
-    #[doc(hidden)]
-    pub preread: bool,
-    /// Maximum length in bytes of a request body that `access` reads from `Exchange::body`; 0 if it reads none.
-    /// `Exchange::body` is `None` for longer bodies.
-    pub request_body_max: usize,
-}
-
-impl Phases {
-    /// Returns the phases that a chain of instances with the phases `self` and `other` has.
-    #[must_use]
-    pub fn union(self, other: Self) -> Self {
-        Self {
-            skips_access: self.skips_access && other.skips_access,
-            rewrite: self.rewrite || other.rewrite,
-            header_filter: self.header_filter || other.header_filter,
-            body_filter: self.body_filter || other.body_filter,
-            trace: self.trace || other.trace,
-            measure: self.measure || other.measure,
-            log: self.log || other.log,
-            preread: self.preread || other.preread,
-            request_body_max: self.request_body_max.max(other.request_body_max),
-        }
-    }
-}
 
 /// Result of a phase.
 pub enum Step {

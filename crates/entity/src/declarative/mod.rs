@@ -28,7 +28,7 @@ mod yaml;
 mod tests;
 
 use std::cell::LazyCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -50,7 +50,7 @@ use crate::stored::Entity;
 use crate::stored::checked::Checked;
 use crate::stored::index::sorted_by_id;
 use crate::validate::rejection::Rejection;
-use crate::write::{Intent, condition, misspellings, prepare_standalone, supported};
+use crate::write::{Intent, advice, condition, misspellings, prepare_standalone, supported};
 
 pub use errors::ConfigErrors;
 pub use export::{ExportWriter, export, export_to};
@@ -94,6 +94,11 @@ impl LoadedConfig {
     /// Returns the warnings that the Admin API would give for these entities. Each appears once and names its entities.
     pub fn warnings(&self, plugins: &Plugins) -> Vec<String> {
         warnings::of_entities(&self.checked, plugins)
+    }
+
+    /// Returns the `ConfigReview::advice` about these entities, each text once.
+    pub fn advice(&self, plugins: &Plugins) -> BTreeSet<String> {
+        self.checked.iter().flat_map(|checked| advice(checked.entity(), plugins)).collect()
     }
 }
 

@@ -132,6 +132,13 @@ pub trait ConfigReview: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
         let _ = config;
         Vec::new()
     }
+
+    /// Returns what may surprise the author of a config that can also be intended. A write gets it as a warning. For a
+    /// file it is only a note, so that `--strict` does not fail.
+    fn advice(&self, plugin: &str, config: &Doc) -> Option<String> {
+        let _ = (plugin, config);
+        None
+    }
 }
 
 /// The parts of a plugin's schema that a `PluginDeclaration` cannot express, because they are code.
@@ -299,6 +306,11 @@ impl Plugins {
             warnings.extend(self.config_reviews.iter().flat_map(|review| review.function_warnings(config)));
         }
         warnings
+    }
+
+    /// Returns the `ConfigReview::advice` about a valid config.
+    pub(crate) fn advice(&self, name: &str, config: &Doc) -> Vec<String> {
+        self.config_reviews.iter().filter_map(|review| review.advice(name, config)).collect()
     }
 
     /// Returns `kind` with the declaration that this node uses.

@@ -158,6 +158,16 @@ pub fn warnings(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<String> {
     warnings.iter().map(|warning| shorten(warning).into()).collect()
 }
 
+/// Returns the `ConfigReview::advice` about a valid entity.
+pub fn advice(entity: &Entity, plugins: &Plugins) -> Vec<String> {
+    let Some(fields) = entity.kind().plugin_fields() else { return Vec::new() };
+    let doc = entity.doc();
+    match enabled_plugin(fields, &doc).zip(doc.get(fields.config)) {
+        Some((name, Value::Object(config))) => plugins.advice(name, config),
+        _ => Vec::new(),
+    }
+}
+
 /// Returns the warnings about the secrets in a client's input that may be stored as a hash, in which `warnings` finds
 /// nothing. They are a part of `Checked::input_warnings`.
 pub fn input_warnings(kind: Kind, input: &Doc) -> Vec<String> {

@@ -6,13 +6,35 @@ use std::sync::Mutex;
 
 use http::HeaderName;
 use tidegate_base::lock::Lock;
-use tidegate_core::http1::header_name::{StaticHeaderName, bloom_bit, capitalise};
+use tidegate_core::http1::header_name::{StaticHeaderName, bloom_bit, capitalise, header_name};
+use tidegate_counters::counter::Period;
 
 /// Maximum number of pairs of names in one process. The names are never freed.
 const PAIRS_MAX: usize = 2_048;
 
-/// Returns the names `PREFIX-Limit-SUFFIX` and `PREFIX-Remaining-SUFFIX`; `None` beyond `PAIRS_MAX`. Both parts consist
-/// of letters, digits, `-`, `_` and `.`, and keep their letter case.
+/// Returns the names of a period's headers, such as `X-RateLimit-Limit-Minute` and `X-RateLimit-Remaining-Minute`.
+pub fn of_period(period: Period) -> &'static [StaticHeaderName; 2] {
+    macro_rules! pair {
+        ($period:literal) => {{
+            static PAIR: [StaticHeaderName; 2] = [
+        header_name!(exactly concat!("X-RateLimit-Limit-", $period)),
+        header_name!(exactly concat!("X-RateLimit-Remaining-", $period)),
+            ];
+            &PAIR
+        }};
+    }
+    match period {
+        Period::Second => pair!("Second"),
+        Period::Minute => pair!("Minute"),
+        Period::Hour => pair!("Hour"),
+        Period::Day => pair!("Day"),
+        Period::Month => pair!("Month"),
+        Period::Year => pair!("Year"),
+    }
+}
+
+/// Returns the names `PREFIX-Limit-SUFFIX` and `PREFIX-Remaining-SUFFIX`; `None` beyond `PAIRS_MAX`. Both parts must
+/// be valid in a header name, and keep their letter case.
 pub fn spelled_limit_and_remaining(prefix: &str, suffix: &str) -> Option<&'static [StaticHeaderName; 2]> {
     static NAMES: Mutex<BTreeMap<(String, String), &[StaticHeaderName; 2]>> = Mutex::new(BTreeMap::new());
     let mut names = NAMES.locked();

@@ -2,6 +2,7 @@
 
 pub mod advanced;
 pub mod checks;
+#[doc(hidden)]
 pub mod exposure;
 pub mod facts;
 pub mod header_names;

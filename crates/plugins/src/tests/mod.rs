@@ -4,6 +4,7 @@ mod configs;
 mod enterprise;
 mod facts;
 mod ipv6_prefix;
+mod limit_headers;
 mod properties;
 mod schemas;
 #[cfg(feature = "lua")]

@@ -231,10 +231,12 @@ impl PluginRun {
     pub fn response(&self, request: RequestView<'_>, next: &mut usize, resume: Option<Resume>) -> Step {
         let scope = PhaseScope { response_source: Some(ResponseSource::Service), ..self.scope() };
         phase(&mut self.state.borrow_mut(), &scope, request, |exchange, run| {
-            match resume.map_or(Step::Continue, |resume| resume(exchange)) {
+            let step = match resume.map_or(Step::Continue, |resume| resume(exchange)) {
                 Step::Continue => scope.chain.response(run, exchange, next),
                 step => step,
-            }
+            };
+            scope.chain.report_limits_after_response(run, exchange);
+            step
         })
     }
 
@@ -261,6 +263,7 @@ impl PluginRun {
         if !self.has_run_access.get() {
             self.select_globals(state, request);
         }
+        state.extensions.limits.fit_to_response(&mut state.response_headers, head);
         let phases = chain.phases();
         if phases.header_filter {
             state.trace.begin(ExchangePart::Phase(TracedPhase::HeaderFilter));

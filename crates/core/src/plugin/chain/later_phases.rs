@@ -10,6 +10,7 @@ use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::body_members::{EditorsApplied, MemberUse};
 use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::summary::ExchangeSummary;
+use crate::plugin::limit_reports::fit_late_reports;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;
 use crate::plugin::{Exchange, Phases, Step};
@@ -44,6 +45,8 @@ impl PluginChain {
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::HeaderFilter, selected.plugin));
             let status = head.status;
             instance.plugin.header_filter(exchange, head);
+            self.report_limits_after(*selected, run, exchange);
+            fit_late_reports(exchange, head);
             if head.status != status && head.status.as_u16() >= 400 {
                 exchange.extensions.insert(*selected);
             }

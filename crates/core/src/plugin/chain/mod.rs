@@ -14,6 +14,7 @@ pub mod conditions;
 pub mod held_counts;
 mod later_phases;
 pub mod latest_groups;
+mod limit_rooms;
 mod own_paths;
 mod responders;
 mod roles;
@@ -337,6 +338,10 @@ impl PluginChain {
         self.select_remaining(exchange, run);
         if is_refusal(&step) && !is_blocked {
             self.selected_instances(run).for_each(|instance| instance.plugin.access_refused(exchange));
+            self.report_limits_after_refusal(run, exchange);
+        } else if let Some(latest) = run.ended_by {
+            // The `error_code` of a limit may be any status.
+            self.report_limits_after(latest, run, exchange);
         }
         step
     }

@@ -4,6 +4,13 @@ use crate::plugin::chain::{ChainRun, PluginChain, Selected};
 use crate::plugin::{Exchange, Step};
 
 impl PluginChain {
+    /// Whether the plugin at a position answers a path, so that its `access` would not run.
+    pub(super) fn answers_path(&self, position: usize, path: &[u8]) -> bool {
+        let name = self.plugins.get(position).and_then(|plugin| plugin.name());
+        let mut entries = self.plugins.iter().filter(|entry| !entry.own_paths.is_empty() && entry.name() == name);
+        entries.any(|entry| entry.own_paths.binary_search_by_key(&Some(path), |it| it.plugin.own_path()).is_ok())
+    }
+
     /// Ends `access` if the plugin at a position answers the path of the request.
     #[inline(never)]
     pub(super) fn answer_own_path(

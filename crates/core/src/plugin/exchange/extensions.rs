@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use crate::http1::spelling::GivenSpelling;
 use crate::plugin::exchange::settlement::Settlement;
+use crate::plugin::limit_headers::state::LimitHeaders;
 
 /// Values of any types, at most one per type, found by their type. Each plugin defines types of its own. An exchange
 /// has few values, so a linear search is sufficient. Nothing is allocated before the first insert.
@@ -16,6 +17,8 @@ pub struct Extensions {
     /// The spelling of header names in a `PluginResponse` or a `Diversion`, whose lists have only lower case. Not among
     /// the values, so that its memory is reused.
     pub spelling: GivenSpelling,
+    /// What the limits have reported for the response headers. Not among the values, so that a limit allocates nothing.
+    pub limits: LimitHeaders,
 }
 
 impl Extensions {
@@ -44,6 +47,7 @@ impl Extensions {
         self.values.clear();
         self.settlement = None;
         self.spelling.clear();
+        self.limits.clear();
     }
 
     pub fn find<T: 'static>(&self) -> Option<&T> {

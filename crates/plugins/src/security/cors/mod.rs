@@ -23,6 +23,7 @@ use smallvec::SmallVec;
 use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::limit_reports::exposure::{is_limit_header, join_lists};
 use tidegate_core::plugin::values::short_value::text_of;
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
@@ -34,7 +35,6 @@ use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse
 use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
 use tidegate_plugin_kit::decode::header_config::header_value;
 use tidegate_plugin_kit::fields::{TEXT, flag};
-use tidegate_plugin_kit::limiting::exposure::{is_limit_header, join_lists};
 
 use crate::security::cors::origins::{AllowedOrigin, AllowedOrigins, pattern_message};
 

@@ -5,15 +5,17 @@
 //! The slots belong to the node and not to the instance, so they remain when the configuration changes.
 
 use std::borrow::Cow;
+use std::slice;
 use std::time::Duration;
 
-use http::header::RETRY_AFTER;
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 use serde::Deserialize;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::plugin::limit_headers::room::{LimitLabel, LimitRoom};
+use tidegate_core::plugin::limit_headers::state::LimitRefusal;
+use tidegate_core::plugin::limit_reports::{report, report_refusal};
 use tidegate_core::plugin::limits::DeclaredLimits;
-use tidegate_core::plugin::values::short_value;
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_counters::counter::Consistency;
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::in_flight::{HeldSlot, SlotLimit};
@@ -36,7 +38,7 @@ pub use crate::compat::shares_requests as is_shared;
 use tidegate_plugin_kit::decode::header_config;
 use tidegate_plugin_kit::fields::flag;
 use tidegate_plugin_kit::limiting::subject::{IPV6_PREFIX_FIELD, Ipv6Prefix, LimitBy};
-use tidegate_plugin_kit::steps::wait_then;
+use tidegate_plugin_kit::steps::{refuse, wait_then};
 
 /// The definition of `concurrency-limiting`.
 pub static PLUGIN: PluginDefinition =
@@ -105,8 +107,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
     ..PluginDeclaration::EMPTY
 };
 
-static LIMIT: StaticHeaderName = header_name!("x-concurrency-limit");
-static REMAINING: StaticHeaderName = header_name!("x-concurrency-remaining");
+static NAMES: [StaticHeaderName; 2] = [header_name!("x-concurrency-limit"), header_name!("x-concurrency-remaining")];
 
 #[derive(Deserialize)]
 struct Config {
@@ -136,8 +137,7 @@ struct ConcurrencyLimiting {
 /// What clients receive.
 #[derive(Clone)]
 struct Responses {
-    /// `None`: responses have no headers about the limit.
-    limit: Option<HeaderValue>,
+    label: LimitLabel,
     error_code: StatusCode,
     error_message: Cow<'static, str>,
 }
@@ -152,7 +152,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         ipv6_prefix: config.ipv6_prefix,
         queue_timeout: Duration::from_millis(config.queue_timeout),
         responses: Responses {
-            limit: (!config.hide_client_headers).then(|| config.limit.into()),
+            label: LimitLabel::new(Some(&NAMES), config.limit.into(), !config.hide_client_headers),
             error_code: header_config::final_status(config.error_code)?,
             error_message: config.error_message.into(),
         },
@@ -205,16 +205,13 @@ impl Responses {
     /// Lets the request continue with its slot, or refuses it if it has none. The number is that of the free slots.
     fn conclude(&self, exchange: &mut Exchange<'_>, taken: Option<(HeldSlot, u32)>) -> Step {
         let (slot, free) = taken.unzip();
-        if let Some(limit) = &self.limit {
-            exchange.response_headers.push((&LIMIT, limit.clone()));
-            exchange.response_headers.push((&REMAINING, short_value::number(free.unwrap_or(0).into())));
+        if slot.is_none() {
+            report_refusal(exchange, LimitRefusal::new(true));
         }
-        let Some(slot) = slot else {
-            let status = self.error_code;
-            let message = self.error_message.clone();
-            let headers = vec![(RETRY_AFTER, HeaderValue::from_static("1"))];
-            return Step::Respond(PluginResponse::Error { status, message, headers });
-        };
+        // The slot of this request is free again before its client sends the next one.
+        report(exchange, slice::from_ref(&self.label), &|_| LimitRoom::open(free.unwrap_or(0).into(), 1));
+
+        let Some(slot) = slot else { return refuse(self.error_code, self.error_message.clone()) };
         exchange.extensions.insert(slot);
         Step::Continue
     }

@@ -27,7 +27,7 @@ fn each_subject_has_its_own_slots_until_its_exchanges_end() {
         let mut fixture = request(&counters, tenant);
         assert_eq!(describe(&plugin.access(&mut fixture.exchange())), expected);
         let values: Vec<_> = fixture.response_headers.iter().map(|(_, value)| value.to_str().unwrap()).collect();
-        assert_eq!(values, ["2", remaining]);
+        assert_eq!(values[..2], ["2", remaining]);
         fixture
     };
     let first = start("a", "continue", "1");
@@ -43,7 +43,9 @@ fn routes_count_separately() {
     for (fixture, (route, expected)) in fixtures.iter_mut().zip([(1, "continue"), (2, "continue"), (1, REFUSED)]) {
         let mut exchange = Exchange { route_id: Some(Uuid::from_u128(route)), ..fixture.exchange() };
         assert_eq!(describe(&plugin.access(&mut exchange)), expected);
-        assert!(exchange.response_headers.is_empty());
+        let lines =
+            Vec::from_iter(exchange.response_headers.iter().map(|(name, value)| (name.lower, value.as_bytes())));
+        assert_eq!(lines, Vec::from_iter((expected == REFUSED).then_some(("retry-after", &b"1"[..]))));
     }
 }
 

@@ -358,6 +358,7 @@ fn storable_headers(headers: &HeaderMap) -> Box<[(HeaderName, HeaderValue)]> {
         !DROPPED.contains(name)
             && ![&CACHE_STATUS.header, &CACHE_KEY.header].contains(&name)
             && !name.as_str().contains("ratelimit-remaining")
+            && name != "ratelimit"
     };
     let kept = headers.iter().filter(|(name, _)| is_kept(name));
     kept.map(|(name, value)| (name.clone(), detached(value))).collect()

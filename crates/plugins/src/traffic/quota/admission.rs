@@ -61,8 +61,8 @@ pub(super) fn decide(
 
     match outcome {
         QuotaOutcome::Admitted(hold) => {
-            if !bill.adds_headers() {
-                report::add_headers(plan, exchange, (limits, uses), now_ms);
+            if !bill.reports_at_response() {
+                report::report_room(plan, exchange, (limits, uses), request.units, now_ms);
             }
             bill.add_quota(exchange, OpenRequest::new(plan, exchange, payer, shared, hold));
             Step::Continue
@@ -82,8 +82,8 @@ pub(super) fn decide(
             if !is_provisional {
                 plan.notice_refusal(exchange, limits, uses);
             }
-            bill.give_back(exchange);
-            report::refusal(plan, exchange, (limits, uses), is_provisional)
+            bill.give_back(now_ms);
+            report::refusal(plan, exchange, (limits, uses), request.units, is_provisional)
         }
         QuotaOutcome::Waits(wait) => decide_after(plan, began, pause(wait).map(|()| None)),
     }

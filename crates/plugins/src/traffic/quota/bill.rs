@@ -18,6 +18,7 @@ use tidegate_core::plugin::body_filter::BodyFilter;
 use tidegate_core::plugin::exchange::model_calls::InvoicedCall;
 use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ResponseOverride};
 use tidegate_core::plugin::exchange::settlement::{SettledEnd, SettledHead, Settlement};
+use tidegate_core::plugin::limit_reports::withdraw_reports;
 use tidegate_counters::counter::Counters;
 use tidegate_counters::counter::decision::SharedLimits;
 use tidegate_counters::counter::quota::QuotaLimit;
@@ -37,8 +38,8 @@ struct BillState {
     counters: Arc<Counters>,
     facts: PriceFacts,
     quotas: SmallVec<[OpenRequest; 1]>,
-    /// Number of response headers that earlier plugins have requested.
-    earlier_headers: usize,
+    /// Whether a quota has reported its room by the route's cost, before a later instance added options.
+    is_reported_early: bool,
     usage: Option<MeteredRequest>,
     /// The cluster time in ms at which `usage` got the terms of a plan.
     terms_ms: Option<u64>,
@@ -71,7 +72,7 @@ impl Bill {
                 ..PriceFacts::default()
             },
             quotas: SmallVec::new(),
-            earlier_headers: exchange.response_headers.len(),
+            is_reported_early: false,
             usage: None,
             terms_ms: None,
             now_ms: exchange.now_ms,
@@ -128,11 +129,15 @@ impl Bill {
         state.charge(PriceStage::End);
     }
 
-    /// Reads the status and the cost of a response, and adds the headers of the quotas. Each instance calls it;
+    /// Reads the status and the cost of a response, and reports the room under the quotas. Each instance calls it;
     /// calls after the first only remove the cost headers.
     pub(crate) fn read_head(exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         let Some(bill) = Self::find(exchange) else { return };
-        let BillState { facts, quotas, clock: Some((began_ms, began)), .. } = &mut *bill.0.borrow_mut() else { return };
+        let BillState { facts, quotas, is_reported_early, is_settled, clock: Some((began_ms, began)), .. } =
+            &mut *bill.0.borrow_mut()
+        else {
+            return;
+        };
         if facts.status.is_none() {
             facts.status = Some(head.status.as_u16());
             facts.read_costs(|name| stated_units(name, head.fields().values(name)));
@@ -140,8 +145,11 @@ impl Bill {
                 read_trailers(facts, trailers);
             }
             let now_ms = *began_ms + began.elapsed().as_millis() as u64;
+            if *is_reported_early && !*is_settled && facts.counts(false).units < facts.cost {
+                withdraw_reports(exchange);
+            }
             for quota in quotas.iter().filter(|_| facts.has_options(false)) {
-                quota.add_headers(exchange, facts.cost, facts.counts(false).units, now_ms);
+                quota.report_room(exchange, facts.cost, facts.counts(false).units, now_ms);
             }
         }
         for name in facts.hidden_headers() {
@@ -149,16 +157,19 @@ impl Bill {
         }
     }
 
-    /// Gives back the units of the earlier instances because a stacked one refuses the request, and corrects their headers.
-    pub(super) fn give_back(&self, exchange: &mut Exchange<'_>) {
+    /// Whether `read_head` has reported the room under the quotas, by a price that the counters do not have yet.
+    pub(super) fn has_reported_price(exchange: &Exchange<'_>) -> bool {
+        Self::find(exchange).is_some_and(|bill| {
+            let state = bill.0.borrow();
+            state.facts.status.is_some() && state.facts.has_options(false) && !state.is_settled
+        })
+    }
+
+    /// Gives back the units of the earlier instances because a stacked one refuses the request.
+    pub(super) fn give_back(&self, now_ms: u64) {
         let state = &mut *self.0.borrow_mut();
-        // The headers since the creation of the bill are those of `quotas`.
-        if !state.quotas.is_empty() {
-            exchange.response_headers.truncate(state.earlier_headers);
-        }
         for mut quota in state.quotas.drain(..) {
-            quota.settle(&state.counters, 0, false, exchange.now_ms);
-            quota.add_headers(exchange, 0, 0, exchange.now_ms);
+            quota.settle(&state.counters, 0, false, now_ms);
         }
     }
 
@@ -177,8 +188,8 @@ impl Bill {
         exchange.extensions.insert(ResponseOverride::Body(Bytes::new()));
     }
 
-    /// Whether `read_head` adds the headers of the quotas.
-    pub(super) fn adds_headers(&self) -> bool {
+    /// Whether `read_head` reports the room under the quotas.
+    pub(super) fn reports_at_response(&self) -> bool {
         self.0.borrow().facts.has_options(false)
     }
 
@@ -206,6 +217,7 @@ impl Bill {
             state.terms_ms.get_or_insert(now_ms);
         }
         state.now_ms = exchange.now_ms;
+        state.is_reported_early |= !state.facts.has_options(false);
         state.quotas.push(quota);
     }
 }
@@ -348,7 +360,7 @@ fn read_trailers(facts: &mut PriceFacts, trailers: &HeaderMap) {
 
 /// Whether a request is a preflight as browsers send it, without a body.
 #[inline]
-fn is_preflight(exchange: &Exchange<'_>) -> bool {
+pub(super) fn is_preflight(exchange: &Exchange<'_>) -> bool {
     let fields = || exchange.request.fields();
     exchange.method() == Method::OPTIONS
         && fields().has(&ORIGIN)

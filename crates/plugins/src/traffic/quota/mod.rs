@@ -21,7 +21,7 @@ pub mod webhook;
 
 use std::sync::Arc;
 
-use crate::traffic::quota::bill::Bill;
+use crate::traffic::quota::bill::{Bill, is_preflight};
 pub use crate::traffic::quota::listed_plans::ListedPlans;
 pub use crate::traffic::quota::notifying_plans::NotifyingPlans;
 use crate::traffic::quota::plan::QuotaPlan;
@@ -31,6 +31,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::quota::QuotaLimit;
 use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::units::route_units;
 use uuid::Uuid;
 
 /// The definition of `quota`.
@@ -114,6 +115,15 @@ impl Plugin for Quota {
 
     fn access_refused(&self, exchange: &mut Exchange<'_>) {
         Bill::refuse(exchange, self.0.has_statements);
+    }
+
+    fn report_room(&self, exchange: &mut Exchange<'_>) {
+        if Bill::has_reported_price(exchange) {
+            return;
+        }
+        // A preflight passes even if nothing is left.
+        let cost = if is_preflight(exchange) { 0 } else { route_units(exchange) };
+        report::report_counts(&self.0, exchange, cost);
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {

@@ -69,9 +69,9 @@ impl OpenRequest {
         }
     }
 
-    /// Adds the headers that hold once `units` have taken the place of the route's `cost`.
-    pub(super) fn add_headers(&self, exchange: &mut Exchange<'_>, cost: u64, units: u64, now_ms: u64) {
-        if !self.plan.has_client_headers {
+    /// Reports the room that is left once `units` have taken the place of the route's `cost`.
+    pub(super) fn report_room(&self, exchange: &mut Exchange<'_>, cost: u64, units: u64, now_ms: u64) {
+        if self.plan.is_shadow {
             return;
         }
         let limits = self.limits_at(exchange.counters, now_ms);
@@ -83,7 +83,7 @@ impl OpenRequest {
             }
             uses.push(state);
         }
-        report::add_headers(&self.plan, exchange, (&limits, &uses), now_ms);
+        report::report_room(&self.plan, exchange, (&limits, &uses), cost, now_ms);
     }
 
     /// Returns the period of each limit at the admission, and now.

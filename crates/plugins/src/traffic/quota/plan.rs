@@ -8,6 +8,7 @@ use foldhash::fast::FixedState;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use smallvec::SmallVec;
+use tidegate_core::plugin::limit_headers::room::LimitLabel;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{Exchange, Scope};
 use tidegate_counters::counter::consumption::thresholds::Threshold;
@@ -19,7 +20,7 @@ use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
 use tidegate_entity::kind::plugin_facts::counting::PluginLayer;
 use tidegate_entity::syntax::path;
 use tidegate_entity::{Doc, Entity};
-use tidegate_plugin_kit::limiting::header_names::spelled_limit_and_remaining;
+use tidegate_plugin_kit::limiting::header_names;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
 use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
 use tidegate_plugin_kit::limiting::units::UnitRules;
@@ -28,8 +29,6 @@ use uuid::Uuid;
 use crate::traffic::quota::calendar::BillingCalendar;
 use crate::traffic::quota::declaration::check_name;
 use crate::traffic::quota::webhook::{NotifyConfig, WebhookReceiver};
-use crate::traffic::rate_limiting::response_headers;
-use crate::traffic::rate_limiting_advanced::headers::WindowHeaders;
 
 /// The namespaces of the subjects of quotas and of their shadows, which run beside them. Stored counts and the ids of
 /// messages depend on them.
@@ -67,6 +66,8 @@ pub(super) struct QuotaPlan {
     /// For requests without a consumer and a credential, which count by client IP.
     pub ipv6_prefix: Ipv6Prefix,
     pub limits: Box<[PlanLimit]>,
+    /// In the order of `limits`.
+    pub labels: Box<[LimitLabel]>,
     pub calendar: BillingCalendar,
     pub units: Option<Arc<UnitRules>>,
     /// The consumer group that the instance is scoped to.
@@ -90,7 +91,6 @@ pub(super) struct PlanLimit {
     /// Its period is in UTC, and its subject is the exclusive or of a payer and the subject of that payer's counter.
     pub template: QuotaLimit,
     pub is_shifted: bool,
-    pub headers: WindowHeaders,
     /// The percentages of `notify.at`, each with its units.
     pub thresholds: Box<[(u16, u64)]>,
 }
@@ -106,6 +106,7 @@ impl QuotaPlan {
             namespace: if is_shadow { SHADOWS } else { QUOTAS },
             ipv6_prefix: config.ipv6_prefix,
             limits: Box::default(),
+            labels: Box::default(),
             calendar: BillingCalendar::new(&config.time_zone, config.anchor == "consumer")?,
             units: UnitRules::new(doc)?.map(Arc::new),
             group: None,
@@ -120,6 +121,7 @@ impl QuotaPlan {
         };
         let percents = notify.map_or(&[][..], |notify| &notify.at);
         plan.limits = config.limits.iter().map(|limit| plan.limit(limit, percents)).collect::<Result<_, _>>()?;
+        plan.labels = plan.limits.iter().map(|limit| limit.label(plan.has_client_headers)).collect();
         plan.has_statements =
             !is_shadow && plan.limits.iter().any(|it| LimitPeriod::has_statements(it.template.period));
         Ok(plan)
@@ -136,17 +138,12 @@ impl QuotaPlan {
         };
         let of_name = namespace_id(Some(name), Uuid::nil());
         let limit = config.limit;
-        let suffix = name.to_ascii_lowercase();
         let subject = of_name.as_u64_pair().0;
         let family = CounterFamily::of(self.namespace, of_name);
-        let names = calendar_period(&suffix)
-            .map(response_headers::names)
-            .or_else(|| spelled_limit_and_remaining("X-RateLimit", name));
         Ok(PlanLimit {
             name: name.into(),
             template: QuotaLimit { subject, family, period, limit, mode },
             is_shifted: self.calendar.shifts(period),
-            headers: WindowHeaders::named(names, limit),
             thresholds: percents.iter().map(|percent| (*percent, Threshold::units(limit, *percent))).collect(),
         })
     }
@@ -196,6 +193,15 @@ impl LimitConfig {
 }
 
 impl PlanLimit {
+    fn label(&self, is_shown: bool) -> LimitLabel {
+        let names = match calendar_period(&self.name.to_ascii_lowercase()) {
+            Some(period) => Some(header_names::of_period(period)),
+            None => header_names::spelled_limit_and_remaining("X-RateLimit", &self.name),
+        };
+        let QuotaLimit { period, limit, .. } = self.template;
+        LimitLabel::of_requests(names, limit as f64, period.length_s(), "quota-", is_shown)
+    }
+
     /// Returns what customers and receivers of messages learn about a limit.
     pub(super) fn describe(&self, (limit, used): (&QuotaLimit, u64), now_s: u64) -> Value {
         let window = Window::at(limit.period, now_s);

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use http::header::{ALLOW, CACHE_CONTROL};
 use http::{HeaderValue, Method, StatusCode};
 use serde_json::json;
-use tidegate_core::plugin::values::short_value;
+use tidegate_core::plugin::limit_headers::room::LimitRoom;
+use tidegate_core::plugin::limit_headers::state::LimitRefusal;
+use tidegate_core::plugin::limit_reports::{report, report_refusal};
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 use tidegate_counters::counter::Window;
 use tidegate_counters::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
@@ -15,55 +17,67 @@ use tidegate_plugin_kit::steps::refuse;
 use crate::traffic::quota::calendar::timestamp;
 use crate::traffic::quota::messages::Addressee;
 use crate::traffic::quota::plan::QuotaPlan;
-use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 
 /// The limits of a payer, and their states in the same order.
 type States<'a> = (&'a [QuotaLimit], &'a [QuotaUse]);
 
-/// Adds the headers of an admitted request. The tightest limit has the fewest remaining units, and of several such the
-/// longest period. A soft limit binds nobody, so it comes last.
+/// Reports the room that is left for further requests that cost `cost` units.
 #[inline]
-pub(super) fn add_headers(
+pub(super) fn report_room(
     plan: &QuotaPlan,
     exchange: &mut Exchange<'_>,
-    states @ (limits, uses): States<'_>,
+    (limits, uses): States<'_>,
+    cost: u64,
     now_ms: u64,
 ) {
-    if !plan.has_client_headers {
+    if plan.is_shadow {
         return;
     }
-    let mut tightest = 0;
-    let mut least = None;
-    for (at, (limit, state)) in limits.iter().zip(uses).enumerate() {
-        // The highest bit is free, because no limit has that many units.
-        let rank = state.remaining.min(limit.limit) | u64::from(limit.mode == QuotaMode::Soft) << 63;
-        let is_longer = || limit.period.length_s() > limits[tightest].period.length_s();
-        if least.is_none_or(|least| rank < least || rank == least && is_longer()) {
-            tightest = at;
-            least = Some(rank);
-        }
-    }
-    let reset_s = reset_s(&limits[tightest], exchange.counters.cluster_ms(now_ms) / 1_000);
-    push_headers(plan, exchange, states, (tightest, reset_s));
+    let now_s = exchange.counters.cluster_ms(now_ms) / 1_000;
+    report(exchange, &plan.labels, &|at| room(&limits[at], &uses[at], cost, reset_s(&limits[at], now_s)));
 }
 
-/// Refuses a request. Its headers describe the limit that refuses it for the longest time.
+/// Reports the room for a request that another plugin has refused.
+#[cold]
+pub(super) fn report_counts(plan: &QuotaPlan, exchange: &mut Exchange<'_>, cost: u64) {
+    if plan.is_shadow {
+        return;
+    }
+    let counters = exchange.counters;
+    let now_ms = exchange.now_ms;
+    let now_s = counters.cluster_ms(now_ms) / 1_000;
+    let (payer, limits) = plan.limits_of(exchange);
+    report(exchange, &plan.labels, &|at| {
+        let limit = &limits[at];
+        let state = counters.quota_use(payer, limit, now_ms);
+        // Units that running requests hold, and the permits of peers, may be available in a moment.
+        let is_provisional = lacks_room(limit, &state, cost) && state.used + cost <= limit.limit;
+        room(limit, &state, cost, if is_provisional { 1 } else { reset_s(limit, now_s) })
+    });
+}
+
+/// Refuses a request that costs `cost` units. The message names the limit that refuses it for the longest time.
 #[cold]
 pub(super) fn refusal(
     plan: &QuotaPlan,
     exchange: &mut Exchange<'_>,
-    states @ (limits, uses): States<'_>,
+    (limits, uses): States<'_>,
+    cost: u64,
     is_provisional: bool,
 ) -> Step {
     let now_s = exchange.counters.cluster_ms(exchange.now_ms) / 1_000;
-    let refusing = (0..limits.len()).filter(|at| uses[*at].refuses).map(|at| (at, reset_s(&limits[at], now_s)));
-    let longest = refusing.max_by_key(|(_, reset_s)| *reset_s);
-    if let Some((at, reset_s)) = longest.filter(|_| plan.has_client_headers) {
-        let reset_s = if is_provisional { 1 } else { reset_s };
-        push_headers(plan, exchange, states, (at, reset_s));
-        exchange.response_headers.push((&RETRY_AFTER, short_value::number(reset_s)));
-    }
+    let refusing = || (0..limits.len()).filter(|at| uses[*at].refuses);
+    let mut refusal = LimitRefusal::new(plan.has_client_headers);
+    refusal.never_fits = !is_provisional && refusing().any(|at| limits[at].limit < cost);
+    report_refusal(exchange, refusal);
+    report(exchange, &plan.labels, &|at| {
+        let limit = &limits[at];
+        let state = &uses[at];
+        let is_brief = is_provisional && lacks_room(limit, state, cost);
+        room(limit, state, cost, if is_brief { 1 } else { reset_s(limit, now_s) })
+    });
 
+    let longest = refusing().map(|at| (at, reset_s(&limits[at], now_s))).max_by_key(|(_, reset_s)| *reset_s);
     let status = StatusCode::TOO_MANY_REQUESTS;
     match longest.filter(|(at, _)| !is_provisional && LimitPeriod::has_statements(limits[*at].period)) {
         None => refuse(status, "API rate limit exceeded"),
@@ -105,7 +119,7 @@ pub(super) fn usage(plans: &[Arc<QuotaPlan>], exchange: &mut Exchange<'_>) -> St
             row["credit"] = credit.into();
             rows.push(row);
         }
-        add_headers(plan, exchange, (&limits, &uses), now_ms);
+        report_room(plan, exchange, (&limits, &uses), 1, now_ms);
     }
 
     let consumer = Addressee::of(exchange).map(|customer| customer.describe());
@@ -116,15 +130,22 @@ pub(super) fn usage(plans: &[Arc<QuotaPlan>], exchange: &mut Exchange<'_>) -> St
     Step::Respond(response)
 }
 
-/// `tightest`: the position of the limit that `RateLimit-*` describe, and the seconds until its reset.
+/// Returns the room under a limit for a request that costs `cost` units.
 #[inline]
-fn push_headers(plan: &QuotaPlan, exchange: &mut Exchange<'_>, (limits, uses): States<'_>, tightest: (usize, u64)) {
-    let has_rivals = !exchange.response_headers.is_empty();
-    exchange.response_headers.reserve(2 * limits.len() + 4);
-    for (at, ((planned, limit), state)) in plan.limits.iter().zip(limits).zip(uses).enumerate() {
-        let reset_s = (at == tightest.0).then_some(tightest.1);
-        planned.headers.add(state.remaining.min(limit.limit), reset_s, has_rivals, exchange.response_headers);
+fn room(limit: &QuotaLimit, state: &QuotaUse, cost: u64, reset_s: u64) -> LimitRoom {
+    let remaining = state.remaining.min(limit.limit) as f64;
+    if limit.mode == QuotaMode::Soft || cost == 0 {
+        LimitRoom::unenforced(remaining, reset_s)
+    } else if lacks_room(limit, state, cost) {
+        LimitRoom::full(remaining, reset_s)
+    } else {
+        LimitRoom::open(remaining, reset_s)
     }
+}
+
+#[inline]
+fn lacks_room(limit: &QuotaLimit, state: &QuotaUse, cost: u64) -> bool {
+    limit.mode != QuotaMode::Soft && (state.refuses || state.remaining < cost)
 }
 
 /// Returns the seconds until the window ends.

@@ -213,9 +213,10 @@ fn headers_describe_each_limit_and_the_one_that_binds() {
     };
     let first = "x-limit-free_1=1 x-remaining-free_1=0 x-limit-calls=9 x-remaining-calls=6";
     let minute = "x-limit-minute=5 x-remaining-minute=2";
-    assert_eq!(headers(3), format!("{first} {minute} limit=5 remaining=2 reset=40"));
-    assert_eq!(headers(3), format!("{first} {minute} limit=5 remaining=2 reset=40 retry-after=40"));
-    assert_eq!(headers(7), format!("{first} limit=9 remaining=6 reset=547180 {minute} retry-after=547180"));
+    assert_eq!(headers(3), format!("{first} {minute} limit=5 remaining=0 reset=40"), "no further request fits");
+    assert_eq!(headers(3), format!("{first} {minute} limit=5 remaining=0 reset=40 retry-after=40"));
+    let month = "limit=9 remaining=0 reset=547180 retry-after=547180 x-should-retry=false";
+    assert_eq!(headers(7), format!("{first} {minute} {month}"));
 }
 
 #[test]

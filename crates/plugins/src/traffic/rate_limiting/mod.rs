@@ -14,14 +14,17 @@
 
 pub(crate) mod declaration;
 pub(crate) mod facts;
-pub(crate) mod response_headers;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 use serde::Deserialize;
 use smallvec::SmallVec;
+use tidegate_core::plugin::limit_headers::room::LimitLabel;
+use tidegate_core::plugin::limit_headers::state::LimitRefusal;
+use tidegate_core::plugin::limit_reports::rates::SubjectRates;
+use tidegate_core::plugin::limit_reports::report_refusal;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_counters::counter::attempt::Ruling;
@@ -35,9 +38,9 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::{is_strict, strict_limits};
-use tidegate_plugin_kit::limiting::strict;
 use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
 use tidegate_plugin_kit::limiting::windows::WindowLimits;
+use tidegate_plugin_kit::limiting::{header_names, strict};
 use tidegate_plugin_kit::steps::refuse;
 
 use crate::traffic::rate_limiting::declaration::DECLARATION;
@@ -67,8 +70,8 @@ struct PeriodRules {
     windows: WindowLimits,
     /// Shortest period first.
     limits: SmallVec<[Limit; 6]>,
-    /// The values of `limits` for response headers, in the same order.
-    limit_headers: SmallVec<[HeaderValue; 1]>,
+    /// In the order of `limits`.
+    labels: Box<[LimitLabel]>,
     limit_by: LimitBy,
     ipv6_prefix: Ipv6Prefix,
     consistency: Consistency,
@@ -91,9 +94,13 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let route = scope.route.unwrap_or_default();
     let service = scope.service.unwrap_or_default();
     let strict = (CounterFamily::of(route, service), strict::wait_of(config.strict_wait_ms));
+    let label = |&Limit { period, limit }: &Limit| {
+        let names = Some(header_names::of_period(period));
+        LimitLabel::of_requests(names, limit, period.length_s(), "", !config.hide_client_headers)
+    };
     Ok(Box::new(RateLimiting(Arc::new(PeriodRules {
         windows: WindowLimits { limits: limits.iter().map(Limit::any).collect(), strict },
-        limit_headers: response_headers::limit_headers(&limits),
+        labels: limits.iter().map(label).collect(),
         limits,
         limit_by: LimitBy::named(limit_by, config.header_name.as_deref(), config.path.as_deref())?,
         ipv6_prefix: config.ipv6_prefix,
@@ -143,12 +150,22 @@ impl Plugin for RateLimiting {
     fn access_before_checks(&self, exchange: &mut Exchange<'_>) -> Step {
         self.0.decide(exchange, true)
     }
+
+    fn report_room(&self, exchange: &mut Exchange<'_>) {
+        let rules = &*self.0;
+        rules.rates(rules.subject(exchange)).report_counts(exchange, rules.windows.strict.0, exchange.now_ms);
+    }
 }
 
 impl PeriodRules {
     #[inline]
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
         exchange.counters.subject(self.route, self.service, &self.limit_by.identifier_with(exchange, self.ipv6_prefix))
+    }
+
+    #[inline]
+    fn rates(&self, subject: u64) -> SubjectRates<'_> {
+        SubjectRates::new(&self.labels, &self.windows.limits, subject, self.consistency)
     }
 
     fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, is_held: bool) -> Step {
@@ -158,16 +175,17 @@ impl PeriodRules {
         self.windows.decide(self, exchange, &hit, move |rules, exchange, ruling| rules.apply(exchange, subject, ruling))
     }
 
-    /// Adds the headers of a ruling to the response, and refuses the request unless it is admitted.
+    /// Reports a ruling for the response headers, and refuses the request unless it is admitted.
     #[inline]
     fn apply(&self, exchange: &mut Exchange<'_>, subject: u64, ruling: &Ruling) -> Step {
         let verdict = &ruling.verdict;
         if verdict.needs_name {
             exchange.counters.set_name(subject, &self.limits, || self.name(exchange));
         }
-        if !self.hide_client_headers {
-            response_headers::add(&self.limits, &self.limit_headers, ruling, exchange.response_headers);
+        if !verdict.admitted {
+            report_refusal(exchange, LimitRefusal::new(!self.hide_client_headers));
         }
+        self.rates(subject).report_ruling(exchange, ruling, verdict.admitted);
         match (verdict.admitted, self.error_code) {
             (true, _) => Step::Continue,
             (false, Some(status)) => refuse(status, self.error_message.clone()),

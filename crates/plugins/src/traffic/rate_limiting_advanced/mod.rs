@@ -14,42 +14,41 @@
 mod config;
 mod declaration;
 pub(crate) mod facts;
-pub(crate) mod headers;
+pub(crate) mod small_limits;
 mod throttling;
 pub(crate) mod tiers;
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::Instant;
 
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 use serde::Deserialize;
-use smallvec::SmallVec;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::chain::held_counts::HeldCounts;
+use tidegate_core::plugin::limit_headers::room::LimitLabel;
+use tidegate_core::plugin::limit_headers::state::LimitRefusal;
+use tidegate_core::plugin::limit_reports::rates::SubjectRates;
+use tidegate_core::plugin::limit_reports::report_refusal;
 use tidegate_core::plugin::limits::DeclaredLimits;
-use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Scope, Step};
 use tidegate_counters::counter::attempt::{CountHold, Ruling};
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
-use tidegate_counters::counter::{AnyLimit, Charge, Consistency, CounterName, Counters, LimitHit, Verdict, Window};
+use tidegate_counters::counter::{AnyLimit, Charge, Consistency, CounterName, Counters, LimitHit, Period};
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
 use tidegate_entity::kind::plugin_facts::counting::{CountSharing, PluginLayer};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::has_shared_queue;
-use tidegate_plugin_kit::limiting::exposure::expose;
 use tidegate_plugin_kit::limiting::selector::CounterSelector;
-use tidegate_plugin_kit::limiting::strict;
 use tidegate_plugin_kit::limiting::windows::WindowLimits;
+use tidegate_plugin_kit::limiting::{header_names, strict};
 use tidegate_plugin_kit::steps::{refuse, wait_then};
 
-use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 use crate::traffic::rate_limiting_advanced::config::AdvancedConfig;
-use crate::traffic::rate_limiting_advanced::headers::{IETF_POLICY, IETF_STATE, WindowHeaders};
 use crate::traffic::rate_limiting_advanced::throttling::{Throttling, Waiter};
 
 /// The definition of `rate-limiting-advanced`.
@@ -72,7 +71,7 @@ struct LimitRules {
     scope: Scope,
     windows: WindowLimits,
     /// In the order of the limits.
-    headers: Box<[WindowHeaders]>,
+    labels: Box<[LimitLabel]>,
     identifier: CounterSelector,
     consistency: Consistency,
     /// How a request counts when it is decided.
@@ -85,22 +84,13 @@ struct LimitRules {
     holds_until_response: bool,
     throttling: Option<Throttling>,
     has_client_headers: bool,
-    /// The value of `RateLimit-Policy`; `None` without the IETF fields.
-    ietf_policy: Option<HeaderValue>,
     jitter_max_s: u64,
     error_code: StatusCode,
     error_message: Cow<'static, str>,
 }
 
-/// What `header_filter` has to do for an exchange, by the id of the instance: both plugins may run for one exchange.
-struct ResponseTasks(Vec<(Uuid, ResponseTask)>);
-
-enum ResponseTask {
-    /// Count the request if the response has a listed status.
-    Count(Box<OpenCount>),
-    /// Append the IETF fields, with this value of `RateLimit`.
-    Report(HeaderValue),
-}
+/// The requests that `header_filter` has to settle, one for each instance with `count_statuses`.
+struct OpenCounts(Vec<OpenCount>);
 
 /// An admitted request under `count_statuses`. It counts if the value is dropped before a response, as when the client
 /// leaves: the service may have done the work, and the client may have what it wanted.
@@ -116,10 +106,9 @@ struct OpenCount {
 }
 
 /// `policy_prefix` begins the names of the limits in the IETF fields.
-fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
+fn build(build: BuildContext<'_>, policy_prefix: &'static str) -> BuildResult {
     let config = AdvancedConfig::deserialize(build.config).map_err(|error| error.to_string())?;
     let limits = config.limits()?;
-    let headers: Box<[_]> = limits.iter().map(|limit| WindowHeaders::new(limit, policy_prefix)).collect();
     let source = ConfigView(build.config);
     let is_shadow = PluginLayer::unstacked(source).is_shadow;
     let consistency = CountSharing::ByStrategy.consistency(source);
@@ -129,6 +118,11 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
     let holds_until_response = config.hold_until_response == Some(true) && config.count_statuses.is_some();
     let amount = u64::from(config.count_statuses.is_none() || holds_until_response);
     let identifier = config.identifier(strict::namespace_of(source, build.id))?;
+    let has_client_headers = config.hide_client_headers != Some(true);
+    let label = |limit: &AnyLimit| {
+        label(limit, policy_prefix, has_client_headers).with_ietf_fields(config.ietf_headers == Some(true))
+    };
+    let labels = limits.iter().map(label).collect();
     Ok(Box::new(AdvancedLimit(Arc::new(LimitRules {
         id: build.id,
         scope: build.scope,
@@ -141,16 +135,24 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
         charge: Charge { amount, has_penalty: has_penalty && throttling.is_none(), is_shadow },
         has_penalty,
         throttling,
-        has_client_headers: config.hide_client_headers != Some(true) && !is_shadow,
-        ietf_policy: headers::ietf_policy(&limits, &headers)
-            .filter(|_| config.ietf_headers == Some(true) && !is_shadow),
+        has_client_headers,
         jitter_max_s: config.retry_after_jitter_max.unwrap_or(0.0) as u64,
         error_code: StatusCode::from_u16(config.error_code.unwrap_or(429)).map_err(|error| error.to_string())?,
         error_message: config.error_message.map_or(Cow::Borrowed("API rate limit exceeded"), Cow::Owned),
         count_statuses: config.count_statuses,
         holds_until_response,
-        headers,
+        labels,
     }))))
+}
+
+/// Returns the label of a limit. A window that is no calendar unit has names such as `X-RateLimit-Limit-30`.
+fn label(limit: &AnyLimit, policy_prefix: &'static str, is_shown: bool) -> LimitLabel {
+    let length_s = limit.period.length_s();
+    let names = match Period::ALL.into_iter().find(|period| period.length_s() == length_s) {
+        Some(period) => Some(header_names::of_period(period)),
+        None => header_names::spelled_limit_and_remaining("X-RateLimit", &length_s.to_string()),
+    };
+    LimitLabel::of_requests(names, limit.max_requests() as f64, length_s, policy_prefix, is_shown)
 }
 
 impl Plugin for AdvancedLimit {
@@ -164,7 +166,7 @@ impl Plugin for AdvancedLimit {
     }
 
     fn phases(&self) -> Phases {
-        Phases { header_filter: self.0.count_statuses.is_some() || self.0.ietf_policy.is_some(), ..Phases::default() }
+        Phases { header_filter: self.0.count_statuses.is_some(), ..Phases::default() }
     }
 
     fn may_refuse(&self) -> bool {
@@ -195,34 +197,36 @@ impl Plugin for AdvancedLimit {
         self.0.access(exchange, true)
     }
 
+    fn report_room(&self, exchange: &mut Exchange<'_>) {
+        self.0.report_counts(exchange, self.0.identifier.subject(exchange), exchange.now_ms);
+    }
+
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         let rules = &*self.0;
-        let Some(ResponseTasks(tasks)) = exchange.extensions.find_mut::<ResponseTasks>() else { return };
-        let own: SmallVec<[_; 2]> = tasks.extract_if(.., |(id, _)| *id == rules.id).collect();
-        for (_, task) in own {
-            match (task, &rules.count_statuses, &rules.ietf_policy) {
-                (ResponseTask::Count(mut count), Some(statuses), _) => {
-                    if count.settle(statuses.contains(&head.status.as_u16())) {
-                        exchange.counters.set_name(count.subject, &rules.windows.limits, || rules.name(exchange));
-                    }
-                }
-                // Appended, because the service may have limits of its own.
-                (ResponseTask::Report(state), _, Some(policy)) => {
-                    head.append_header(&(&IETF_POLICY).into(), policy.clone());
-                    head.append_header(&(&IETF_STATE).into(), state);
-                    expose(exchange, &mut head.headers, [&IETF_POLICY.header, &IETF_STATE.header]);
-                }
-                (ResponseTask::Count(_) | ResponseTask::Report(_), ..) => {}
-            }
+        let Some(OpenCounts(open)) = exchange.extensions.find_mut() else { return };
+        let Some(at) = open.iter().position(|count| count.rules.id == rules.id) else { return };
+        let mut count = open.swap_remove(at);
+
+        let counts = rules.count_statuses.as_ref().is_some_and(|statuses| statuses.contains(&head.status.as_u16()));
+        if count.settle(counts) {
+            exchange.counters.set_name(count.subject, &rules.windows.limits, || rules.name(exchange));
+        }
+        // The report at the admission has left this request out.
+        if counts {
+            rules.report_counts(exchange, count.subject, count.now_ms());
         }
     }
 }
 
 impl OpenCount {
+    fn now_ms(&self) -> u64 {
+        self.admitted.0 + self.admitted.1.elapsed().as_millis() as u64
+    }
+
     /// Only the first call counts. Returns whether the counters need a name.
     fn settle(&mut self, counts: bool) -> bool {
         let rules = &self.rules;
-        let now_ms = self.admitted.0 + self.admitted.1.elapsed().as_millis() as u64;
+        let now_ms = self.now_ms();
         let hold = self.hold.take();
         if std::mem::replace(&mut self.is_settled, true) || !counts {
             return false;
@@ -278,11 +282,13 @@ impl LimitRules {
                 let counters = Arc::clone(counters);
                 let admitted = (exchange.now_ms, Instant::now());
                 let count = OpenCount { rules, counters, subject, admitted, hold, is_settled: false };
-                self.defer(exchange, ResponseTask::Count(Box::new(count)));
+                Self::defer(exchange, count);
             } else if let Some(hold) = hold {
                 HeldCounts::add(exchange, hold);
             }
-            self.report(exchange, subject, ruling);
+            if !self.charge.is_shadow {
+                self.rates(subject).report_ruling(exchange, ruling, self.count_statuses.is_none());
+            }
             return Step::Continue;
         }
         if self.charge.is_shadow {
@@ -324,68 +330,38 @@ impl LimitRules {
                 exchange.counters.penalize(&hit, &self.windows.limits, &ruling.verdict, exchange.now_ms);
             }
         }
-        self.report(exchange, hit.subject, ruling);
+        report_refusal(exchange, self.refusal(exchange, hit.subject, ruling));
+        self.rates(hit.subject).report_ruling(exchange, ruling, false);
         refuse(self.error_code, self.error_message.clone())
     }
 
-    /// Adds the response headers for a final verdict.
-    fn report(&self, exchange: &mut Exchange<'_>, subject: u64, ruling: &Ruling) {
-        let verdict = &ruling.verdict;
-        let limits = &self.windows.limits;
-        if !self.has_client_headers && self.ietf_policy.is_none() {
-            return;
-        }
-        let counted = u64::from(verdict.admitted && self.count_statuses.is_none());
-        let remaining = |at: usize| {
-            let usage = verdict.usage.get(at).copied().unwrap_or(0);
-            (limits[at].limit as u64).saturating_sub(usage.saturating_add(counted))
-        };
-        // The tightest window has the fewest remaining requests, and of several such the one that is reset last.
-        let mut tightest = 0;
-        let mut fewest = u64::MAX;
-        let mut reset_s = 0;
-        for (at, limit) in limits.iter().enumerate().filter(|(at, _)| verdict.admitted || remaining(*at) == 0) {
-            let its_reset_s = self.reset_s(exchange, subject, limit, verdict);
-            if remaining(at) < fewest || (remaining(at) == fewest && its_reset_s >= reset_s) {
-                (tightest, fewest, reset_s) = (at, remaining(at), its_reset_s);
-            }
-        }
-        let reset_s = if ruling.is_provisional { 1 } else { reset_s.max(1) };
-        if self.has_client_headers {
-            exchange.response_headers.reserve(2 * limits.len() + 4);
-            for (at, headers) in self.headers.iter().enumerate() {
-                headers.add(remaining(at), (at == tightest).then_some(reset_s), true, exchange.response_headers);
-            }
-            if !verdict.admitted {
-                let jitter_s = RandomState::new().hash_one(subject) % self.jitter_max_s.saturating_add(1);
-                let has_turn = |at: &usize| self.has_penalty && !ruling.is_provisional && remaining(*at) == 0;
-                let turn_ms = |at: usize| exchange.counters.turn_wait_ms(subject, &limits[at], exchange.now_ms);
-                let turn_s = (0..limits.len()).filter(has_turn).map(turn_ms).max().unwrap_or(0).div_ceil(1_000);
-                let retry_after_s = reset_s.max(turn_s).saturating_add(jitter_s);
-                exchange.response_headers.push((&RETRY_AFTER, short_value::number(retry_after_s)));
-            }
-        }
-        if self.ietf_policy.is_some()
-            && let Some(state) = self.headers[tightest].ietf_state(remaining(tightest), reset_s)
-        {
-            self.defer(exchange, ResponseTask::Report(state));
+    fn rates(&self, subject: u64) -> SubjectRates<'_> {
+        SubjectRates::new(&self.labels, &self.windows.limits, subject, self.consistency)
+    }
+
+    fn report_counts(&self, exchange: &mut Exchange<'_>, subject: u64, unix_ms: u64) {
+        if !self.charge.is_shadow {
+            self.rates(subject).report_counts(exchange, self.windows.strict.0, unix_ms);
         }
     }
 
-    /// Returns the seconds until the window ends; after a refusal, until a sliding window has room for a request.
-    fn reset_s(&self, exchange: &Exchange<'_>, subject: u64, limit: &AnyLimit, verdict: &Verdict) -> u64 {
-        if verdict.admitted || !limit.period.is_sliding() {
-            let now_s = verdict.at_ms / 1000;
-            return Window::at(limit.period, now_s).end_s().saturating_sub(now_s);
+    /// Returns what a final refusal says about the retry.
+    fn refusal(&self, exchange: &Exchange<'_>, subject: u64, ruling: &Ruling) -> LimitRefusal {
+        let mut refusal = LimitRefusal::new(self.has_client_headers);
+        refusal.jitter_s = RandomState::new().hash_one(subject) % self.jitter_max_s.saturating_add(1);
+        for (limit, usage) in self.windows.limits.iter().zip(&ruling.verdict.usage) {
+            if self.has_penalty && !ruling.is_provisional && *usage >= limit.max_requests() {
+                let turn_ms = exchange.counters.turn_wait_ms(subject, limit, exchange.now_ms);
+                refusal.turn_s = refusal.turn_s.max(turn_ms.div_ceil(1_000));
+            }
         }
-        let counts = exchange.counters.window_counts(subject, self.consistency, limit.period, exchange.now_ms);
-        counts.wait_ms(limit.max_requests()).div_ceil(1000)
+        refusal
     }
 
-    fn defer(&self, exchange: &mut Exchange<'_>, task: ResponseTask) {
-        match exchange.extensions.find_mut::<ResponseTasks>() {
-            Some(tasks) => tasks.0.push((self.id, task)),
-            None => exchange.extensions.insert(ResponseTasks(vec![(self.id, task)])),
+    fn defer(exchange: &mut Exchange<'_>, count: OpenCount) {
+        match exchange.extensions.find_mut() {
+            Some(OpenCounts(open)) => open.push(count),
+            None => exchange.extensions.insert(OpenCounts(vec![count])),
         }
     }
 

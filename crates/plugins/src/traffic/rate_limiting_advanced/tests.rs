@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::tools::Tools;
-use tidegate_counters::counter::{AdmissionMode, AnyPeriod, PeerCounts};
+use tidegate_counters::counter::{AdmissionMode, AnyPeriod, PeerCounts, Window};
 use tidegate_entity::Kind;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{Intent, prepare_standalone};
@@ -69,6 +69,7 @@ fn send(counters: &Arc<Counters>, plugin: &dyn Plugin, request: Request<'_>) -> 
     let step = plugin.access(&mut exchange);
     let mut head = ResponseHead::default();
     head.status = StatusCode::from_u16(request.status.max(200)).unwrap();
+    exchange.extensions.limits.fit_to_response(exchange.response_headers, &mut head);
     if plugin.phases().header_filter {
         plugin.header_filter(&mut exchange, &mut head);
     }
@@ -92,11 +93,11 @@ fn headers_name_each_window_and_the_tightest_one() {
     let expected = [
         "x-ratelimit-limit-30: 5",
         "x-ratelimit-remaining-30: 4",
+        "x-ratelimit-limit-hour: 100",
+        "x-ratelimit-remaining-hour: 99",
         "ratelimit-limit: 5",
         "ratelimit-remaining: 4",
         "ratelimit-reset: 30",
-        "x-ratelimit-limit-hour: 100",
-        "x-ratelimit-remaining-hour: 99",
     ];
     assert_eq!(send(&counters, &*plugin, at(0)).1, expected);
     assert_eq!(passed(&counters, &*plugin, at(0), 4), 4);

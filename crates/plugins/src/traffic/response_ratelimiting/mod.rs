@@ -10,23 +10,23 @@
 pub(crate) mod facts;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use http::StatusCode;
-use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use serde::Deserialize;
 use serde_json::Value;
 use smallvec::SmallVec;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
+use tidegate_core::plugin::limit_headers::room::{LimitLabel, LimitRoom, amount_value};
+use tidegate_core::plugin::limit_headers::state::LimitRefusal;
+use tidegate_core::plugin::limit_reports::{report, report_refusal, report_wait};
 use tidegate_core::plugin::limits::DeclaredLimits;
-use tidegate_core::plugin::{
-    BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
-};
+use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
-use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit, Window};
+use tidegate_counters::counter::{Charge, Consistency, CounterName, Counters, Limit, Window};
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
@@ -35,16 +35,16 @@ use tidegate_entity::kind::plugin_facts::counting::CountSharing;
 use tidegate_plugin_kit::decode::header_config::{header_name, spelled_header};
 use tidegate_plugin_kit::fields::redis::{self};
 use tidegate_plugin_kit::fields::{TEXT, flag};
-use tidegate_plugin_kit::limiting::exposure::expose;
+use tidegate_plugin_kit::limiting::header_names::spelled_limit_and_remaining;
 use tidegate_plugin_kit::limiting::subject::{IPV6_PREFIX_FIELD, Ipv6Prefix, LimitBy};
-use tidegate_plugin_kit::steps::wait_then;
+use tidegate_plugin_kit::steps::{refuse, wait_then};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::old_fields::redis_aliases;
 use crate::traffic::quota::bill::Bill;
 use crate::traffic::rate_limiting::declaration::decreasing_limit;
 use crate::traffic::rate_limiting::period_limits;
-use crate::traffic::rate_limiting::response_headers::number_header;
 
 /// The definition of `response-ratelimiting`.
 pub static PLUGIN: PluginDefinition =
@@ -144,16 +144,16 @@ struct UnitLimits {
     upstream_header: SpelledName,
     /// Shortest period first.
     limits: SmallVec<[Limit; 6]>,
-    /// The names of the response headers for the limit and for the remaining units, in the order of `limits`.
-    headers: SmallVec<[[SpelledName; 2]; 2]>,
+    /// In the order of `limits`.
+    labels: Box<[LimitLabel]>,
 }
 
 /// The state of the limits before a request.
 struct LimitsBefore {
     /// The remaining units of all limits, in the order of the config.
     remaining: Vec<f64>,
-    /// The time of the reading, in cluster time and on the monotonic clock; `None` if no limit was reached.
-    reached_at: Option<(u64, Instant)>,
+    /// The time of the reading, as Unix ms and on the monotonic clock.
+    read_at: (u64, Instant),
 }
 
 /// Marks an exchange whose response is replaced, because it exceeds a limit.
@@ -161,6 +161,7 @@ struct LimitExceeded;
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let unit = |(unit, limits): (&String, &Value)| UnitLimits::new(unit, limits, !config.hide_client_headers);
     Ok(Box::new(ResponseRateLimiting(Arc::new(UnitRules {
         header: header_name(config.header_name.as_deref().unwrap_or("x-kong-limit"))?,
         limit_by: LimitBy::named(config.limit_by.as_deref().unwrap_or("consumer"), None, None)?,
@@ -170,7 +171,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         service: build.scope.service.unwrap_or_default(),
         block_on_first_violation: config.block_on_first_violation,
         hide_client_headers: config.hide_client_headers,
-        limits: config.limits.iter().map(|(unit, limits)| UnitLimits::new(unit, limits)).collect::<Result<_, _>>()?,
+        limits: config.limits.iter().map(unit).collect::<Result<_, _>>()?,
     }))))
 }
 
@@ -180,15 +181,28 @@ pub(super) fn unit_identifier(unit: &str, subject: &[u8]) -> Vec<u8> {
 }
 
 impl UnitLimits {
-    fn new(unit: &str, config: &Value) -> Result<Self, String> {
+    fn new(unit: &str, config: &Value, is_shown: bool) -> Result<Self, String> {
         let limits = config.as_object().map(period_limits).unwrap_or_default();
-        let names = |limit: &Limit| {
-            let name = |word| spelled_header(&format!("X-RateLimit-{word}-{unit}-{}", limit.period.name()));
-            Ok([name("Limit")?, name("Remaining")?])
-        };
-        let headers = limits.iter().map(names).collect::<Result<_, String>>()?;
+        // This also checks that the unit is valid in the other names.
         let upstream_header = spelled_header(&format!("X-RateLimit-Remaining-{unit}"))?;
-        Ok(Self { unit: unit.into(), upstream_header, limits, headers })
+        let label = |limit: &Limit| {
+            let names = spelled_limit_and_remaining("X-RateLimit", &format!("{unit}-{}", limit.period.name()));
+            LimitLabel::new(names, limit.limit, is_shown)
+        };
+        let labels = limits.iter().map(label).collect();
+        Ok(Self { unit: unit.into(), upstream_header, limits, labels })
+    }
+}
+
+impl LimitsBefore {
+    fn now_ms(&self) -> u64 {
+        self.read_at.0 + self.read_at.1.elapsed().as_millis() as u64
+    }
+
+    /// Returns the seconds until the end of the window in which a limit was read, at least 1.
+    fn left_s(&self, counters: &Counters, limit: &Limit) -> u64 {
+        let end_s = Window::at(limit.period, counters.cluster_ms(self.read_at.0) / 1_000).end_s();
+        end_s.saturating_sub(counters.cluster_ms(self.now_ms()) / 1_000).max(1)
     }
 }
 
@@ -220,6 +234,23 @@ impl Plugin for ResponseRateLimiting {
         self.0.read_usage(exchange, Vec::new())
     }
 
+    fn report_room(&self, exchange: &mut Exchange<'_>) {
+        let rules = &*self.0;
+        // Otherwise only the response shows whether a request needs a unit that is used up.
+        if !rules.block_on_first_violation {
+            return;
+        }
+        let now_s = exchange.counters.cluster_ms(exchange.now_ms) / 1_000;
+        for unit in &rules.limits {
+            let subject = rules.subject(exchange, &unit.unit);
+            let usage = exchange.counters.usage(subject, rules.consistency, &unit.limits, exchange.now_ms);
+            for (limit, _) in unit.limits.iter().zip(usage).filter(|(limit, usage)| *usage >= limit.max_requests()) {
+                let end_s = Window::at(limit.period, now_s).end_s();
+                report_wait(exchange, end_s.saturating_sub(now_s), !rules.hide_client_headers);
+            }
+        }
+    }
+
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         let Some(before) = exchange.extensions.remove::<LimitsBefore>() else { return };
         // The units of a stored response were counted when the service sent it.
@@ -229,15 +260,10 @@ impl Plugin for ResponseRateLimiting {
         let used: SmallVec<[u64; 4]> =
             self.0.limits.iter().map(|unit| used(head, &self.0.header, &unit.unit)).collect();
         head.headers.remove(&self.0.header);
-        if !self.0.hide_client_headers {
-            self.0.add_headers(exchange, head, &before.remaining, &used);
-        }
 
-        if let Some((_, retry_after)) = self.0.refusal(&before, |position| used[position] > 0) {
-            if !self.0.hide_client_headers {
-                head.headers.insert(RETRY_AFTER, retry_after);
-                expose(exchange, &mut head.headers, &[RETRY_AFTER]);
-            }
+        if self.0.refuse(exchange, &before, |position| used[position] > 0).is_some() {
+            // The other limits report their waits from this time.
+            exchange.now_ms = before.now_ms();
             head.status = StatusCode::TOO_MANY_REQUESTS;
             head.reason.clear();
             [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING].iter().for_each(|name| _ = head.headers.remove(name));
@@ -246,6 +272,7 @@ impl Plugin for ResponseRateLimiting {
         } else {
             self.0.count(exchange, &used);
         }
+        self.0.report(exchange, &before, &used);
     }
 
     fn body_filter(&self, exchange: &mut Exchange<'_>, _: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
@@ -278,19 +305,16 @@ impl UnitRules {
             let available = unit.limits.iter().zip(usage).map(|(limit, usage)| limit.limit - usage as f64);
             let available: SmallVec<[f64; 2]> = available.collect();
             let least = available.iter().copied().fold(f64::INFINITY, f64::min).max(0.0);
-            exchange.request_edits.headers.set_spelled(&unit.upstream_header, number_header(least));
+            exchange.request_edits.headers.set_spelled(&unit.upstream_header, amount_value(least));
             remaining.extend(available);
         }
 
         let is_reached = remaining.iter().any(|available| *available <= 0.0);
-        let reached_at = is_reached.then(|| (exchange.counters.cluster_ms(exchange.now_ms), Instant::now()));
-        let before = LimitsBefore { remaining, reached_at };
+        let before = LimitsBefore { remaining, read_at: (exchange.now_ms, Instant::now()) };
         if self.block_on_first_violation
-            && let Some((unit, retry_after)) = self.refusal(&before, |_| true)
+            && let Some(unit) = self.refuse(exchange, &before, |_| true)
         {
-            let message = format!("API rate limit exceeded for '{unit}'").into();
-            let headers = Vec::from_iter((!self.hide_client_headers).then_some((RETRY_AFTER, retry_after)));
-            return Step::Respond(PluginResponse::Error { status: StatusCode::TOO_MANY_REQUESTS, message, headers });
+            return refuse(StatusCode::TOO_MANY_REQUESTS, format!("API rate limit exceeded for '{unit}'"));
         }
         if is_reached {
             Bill::await_verdict(exchange);
@@ -306,41 +330,47 @@ impl UnitRules {
         exchange.counters.subject(self.route, self.service, &identifier)
     }
 
-    /// Returns the first needed unit with a reached limit, and the value of `Retry-After`: the seconds until all such
-    /// limits have a new window. `None` if there is no such unit. `is_needed` gets the position of a unit.
-    fn refusal(&self, before: &LimitsBefore, is_needed: impl Fn(usize) -> bool) -> Option<(&str, HeaderValue)> {
-        let (read_ms, read) = before.reached_at?;
+    /// Returns the first needed unit with a reached limit, and reports a refusal until all such limits have a new window.
+    /// `None` if there is no such unit. `is_needed` gets the position of a unit.
+    fn refuse(
+        &self,
+        exchange: &mut Exchange<'_>,
+        before: &LimitsBefore,
+        is_needed: impl Fn(usize) -> bool,
+    ) -> Option<&str> {
         let mut remaining = before.remaining.iter();
         let mut first = None;
-        let mut end_s = 0;
+        let mut refusal = LimitRefusal::new(!self.hide_client_headers);
         for (position, unit) in self.limits.iter().enumerate() {
             for (limit, available) in unit.limits.iter().zip(&mut remaining) {
                 if *available <= 0.0 && is_needed(position) {
                     first = first.or(Some(&*unit.unit));
-                    end_s = end_s.max(Window::at(limit.period, read_ms / 1_000).end_s());
+                    refusal.wait_s = refusal.wait_s.max(before.left_s(exchange.counters, limit));
                 }
             }
         }
-        let now_s = (read_ms + read.elapsed().as_millis() as u64) / 1_000;
-        Some((first?, end_s.saturating_sub(now_s).max(1).into()))
+
+        let unit = first?;
+        report_refusal(exchange, refusal);
+        Some(unit)
     }
 
-    /// Adds each limit and its remaining units to a response. `used`: the units of the request, in the order of `limits`.
-    fn add_headers(&self, exchange: &Exchange<'_>, head: &mut ResponseHead, remaining: &[f64], used: &[u64]) {
-        let mut remaining = remaining.iter();
+    /// Reports the remaining units of each limit. `used`: the units of the request, in the order of `limits`.
+    fn report(&self, exchange: &mut Exchange<'_>, before: &LimitsBefore, used: &[u64]) {
+        let counters = exchange.counters;
+        let mut first = 0;
         for (unit, used) in self.limits.iter().zip(used) {
-            for ((limit, [limit_name, remaining_name]), available) in
-                unit.limits.iter().zip(&unit.headers).zip(&mut remaining)
-            {
-                head.set_header(limit_name, number_header(limit.limit));
-                head.set_header(remaining_name, number_header((available - *used as f64).max(0.0)));
-            }
+            report(exchange, &unit.labels, &|at| {
+                let remaining = (before.remaining[first + at] - *used as f64).max(0.0);
+                // Without blocking, another request passes if it does not need the unit.
+                if remaining > 0.0 || !self.block_on_first_violation {
+                    LimitRoom::unenforced(remaining, 0)
+                } else {
+                    LimitRoom::full(remaining, before.left_s(counters, &unit.limits[at]))
+                }
+            });
+            first += unit.limits.len();
         }
-        expose(
-            exchange,
-            &mut head.headers,
-            self.limits.iter().flat_map(|unit| unit.headers.iter().flatten()).map(SpelledName::header),
-        );
     }
 
     /// Counts the units that a request used. `used`: their numbers, in the order of `limits`.

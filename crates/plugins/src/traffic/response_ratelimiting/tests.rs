@@ -1,6 +1,8 @@
 //! Counting the units that responses report, and the consequences of a reached limit.
 
+use http::header::RETRY_AFTER;
 use serde_json::json;
+use tidegate_core::plugin::PluginResponse;
 
 use super::*;
 use crate::testing::{ExchangeFixture, NOW_S, build_validated};
@@ -8,13 +10,16 @@ use crate::testing::{ExchangeFixture, NOW_S, build_validated};
 /// Sends a request whose response has this value of `X-Kong-Limit`. Returns the status, the remaining units in the
 /// response, and those in the request to the service.
 fn fetch(plugin: &dyn Plugin, fixture: &mut ExchangeFixture, used: &str) -> (u16, String, Option<String>) {
+    fixture.response_headers.clear();
     let mut exchange = fixture.exchange();
+    exchange.extensions.clear();
     if let Step::Respond(PluginResponse::Error { status, message, .. }) = plugin.access(&mut exchange) {
         return (status.as_u16(), message.into_owned(), None);
     }
     let mut head = ResponseHead::default();
     head.headers.insert("x-kong-limit", used.parse().unwrap());
     plugin.header_filter(&mut exchange, &mut head);
+    exchange.response_map(&mut head);
     let mut body = Vec::new();
     match plugin.body_filter(&mut exchange, &head) {
         Some(mut filter) => filter.filter(b"hello", true, &mut body),
@@ -56,21 +61,22 @@ fn requests_can_be_refused_once_a_limit_is_reached() {
     assert_eq!(fetch(&*plugin, &mut fixture, "").1, "API rate limit exceeded for 'video'");
 }
 
-/// Returns the headers of the refusal of a request from a web page, 10 s into an hour, after both units are used up.
+/// Returns the headers of the refusal of a request, 10 s into an hour, after both units are used up.
 fn refusal_headers(mut config: Value, used: &str) -> http::HeaderMap {
     config["limits"] = json!({"image": {"minute": 1}, "video": {"minute": 1, "hour": 1, "day": 9}});
     let plugin = build_validated("response-ratelimiting", config).unwrap();
-    let mut fixture = ExchangeFixture::get("/").with_header("origin", "http://a.test");
+    let mut fixture = ExchangeFixture::get("/");
     let mut head = ResponseHead::default();
     for used in ["image=1,video=1", used] {
         let mut exchange = Exchange { now_ms: NOW_S / 3_600 * 3_600_000 + 10_000, ..fixture.exchange() };
-        if let Step::Respond(PluginResponse::Error { headers, .. }) = plugin.access(&mut exchange) {
-            return headers.into_iter().collect();
-        }
+        exchange.extensions.clear();
         head = ResponseHead::default();
+        if let Step::Respond(PluginResponse::Error { .. }) = plugin.access(&mut exchange) {
+            return exchange.response_map(&mut head).clone();
+        }
         head.headers.insert("x-kong-limit", used.parse().unwrap());
-        head.headers.insert("access-control-allow-origin", HeaderValue::from_static("*"));
         plugin.header_filter(&mut exchange, &mut head);
+        exchange.response_map(&mut head);
     }
     assert_eq!(head.status, StatusCode::TOO_MANY_REQUESTS);
     head.headers
@@ -88,13 +94,6 @@ fn retry_after_is_the_end_of_the_last_window_that_refuses() {
         let headers = refusal_headers(config.clone(), used);
         assert_eq!(headers.get(RETRY_AFTER).map(|value| value.to_str().unwrap()), expected, "{config} {used}");
     }
-}
-
-#[test]
-fn web_pages_can_read_the_headers_of_a_refusal() {
-    let headers = refusal_headers(json!({}), "video=1");
-    let exposed = Vec::from_iter(headers["access-control-expose-headers"].to_str().unwrap().split(','));
-    assert!(exposed.contains(&"retry-after") && exposed.contains(&"x-ratelimit-remaining-video-hour"), "{exposed:?}");
 }
 
 #[test]
