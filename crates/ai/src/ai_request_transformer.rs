@@ -67,6 +67,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for RequestRewriting {
+    fn calls_models(&self) -> bool {
+        true
+    }
+
     fn may_refuse(&self) -> bool {
         true
     }

@@ -86,6 +86,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl Plugin for ResponseRewriting {
+    fn calls_models(&self) -> bool {
+        true
+    }
+
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         exchange.request_edits.headers.set_spelled(&ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         exchange.extensions.insert(ResponseBuffering::ForResponsePhase);

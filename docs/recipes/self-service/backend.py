@@ -37,7 +37,7 @@ EXPIRY_MARGIN_S = 2 * TIMEOUT_S
 # A name becomes part of a tag, and tags cannot contain `,` or `/`.
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9 ._-]{0,63}")
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-USAGE_FIELDS = ("unit", "period", "limit", "credit", "used", "remaining", "window_end")
+USAGE_FIELDS = ("unit", "period", "limit", "credit", "counted", "used", "remaining", "window_end")
 
 # Held from the count of a customer's keys until the write, so that parallel requests cannot exceed MAX_KEYS.
 creation_lock = threading.Lock()

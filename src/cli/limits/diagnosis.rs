@@ -19,7 +19,8 @@ pub(super) fn notes(diagnosis: &ClientDiagnosis) -> String {
 }
 
 pub(super) fn verdict(diagnosis: &ClientDiagnosis) -> String {
-    paragraph("Refused now", diagnosis.reasons.iter().map(|reason| on_one_line(reason)))
+    let notes = paragraph("Notes", diagnosis.notes.iter().map(|note| on_one_line(note)));
+    notes + &paragraph("Refused now", diagnosis.reasons.iter().map(|reason| on_one_line(reason)))
 }
 
 fn paragraph(title: &str, lines: impl Iterator<Item = String>) -> String {

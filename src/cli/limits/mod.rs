@@ -28,7 +28,7 @@ use crate::cli::cluster::degraded;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{cell, listed, on_one_line, pretty, print, print_error, printable, table, utc_time};
 
-const USAGE_COLUMNS: [&str; 12] = [
+const USAGE_COLUMNS: [&str; 14] = [
     "PLUGIN",
     "SERVICE",
     "ROUTE",
@@ -40,9 +40,12 @@ const USAGE_COLUMNS: [&str; 12] = [
     "LIMIT",
     "CREDIT",
     "USED",
+    "HELD",
+    "ABSENT",
     "REMAINING",
 ];
-const MOST_USED_COLUMNS: [&str; 8] = ["IDENTIFIER", "BY", "SERVICE", "ROUTE", "PERIOD", "POLICY", "LIMIT", "USED"];
+const MOST_USED_COLUMNS: [&str; 9] =
+    ["IDENTIFIER", "BY", "SERVICE", "ROUTE", "PERIOD", "POLICY", "LIMIT", "CREDIT", "USED"];
 const CREDIT_COLUMNS: [&str; 8] = ["ID", "IDENTIFIER", "BY", "PERIOD", "GIVEN", "ENDS", "STATE", "AMOUNT"];
 
 /// The names of services and routes, by kind and id. An entity without a name has its id.
@@ -151,7 +154,9 @@ async fn most_used(admin: &NodeClient, is_json: bool) -> Result<String, String> 
     let fullest: ClusterRows<FullCounter> = of_all.read()?;
     let names = ScopeNames::fetch(admin, fullest.data.iter().map(|row| (row.service, row.route))).await;
     let rows = fullest.data.iter().map(|counter| most_used_row(counter, &names));
-    Ok(table(MOST_USED_COLUMNS, 6, rows) + &missing(&fullest.missing) + &degraded(&mode))
+    let has_credits = fullest.data.iter().any(|counter| credit_of(counter) > 0);
+    let columns = MOST_USED_COLUMNS.map(|name| if name == "CREDIT" && !has_credits { "" } else { name });
+    Ok(table(columns, 6, rows) + &missing(&fullest.missing) + &degraded(&mode))
 }
 
 /// Returns the selected credits of all pages.
@@ -214,7 +219,7 @@ fn format_credits(credits: &[CreditRow]) -> String {
     table(CREDIT_COLUMNS, 7, rows)
 }
 
-fn most_used_row(counter: &FullCounter, names: &ScopeNames) -> [String; 8] {
+fn most_used_row(counter: &FullCounter, names: &ScopeNames) -> [String; 9] {
     let if_named = |text: String| if counter.limit_by.is_some() { text } else { "unknown".to_owned() };
     [
         if_named(client(counter.identifier.as_deref(), counter.user.as_deref())),
@@ -224,8 +229,14 @@ fn most_used_row(counter: &FullCounter, names: &ScopeNames) -> [String; 8] {
         printable(&counter.period),
         policy(&counter.policy.clone().unwrap_or_default(), counter.shadow),
         counter.limit.to_string(),
-        counter.used.to_string(),
+        credit_of(counter).to_string(),
+        counter.counted.to_string(),
     ]
+}
+
+/// A node before 0.6.0 sends no `credit`, so only its spent part is known.
+fn credit_of(counter: &FullCounter) -> u64 {
+    counter.credit.max(counter.counted.saturating_sub(counter.used))
 }
 
 fn format_usage(list: &ConsumptionList, names: &ScopeNames) -> String {
@@ -233,7 +244,13 @@ fn format_usage(list: &ConsumptionList, names: &ScopeNames) -> String {
         return "No limit counts such requests\n".to_owned();
     }
 
-    let mut text = table(USAGE_COLUMNS, 8, list.data.iter().map(|row| usage_row(row, names)));
+    let is_empty = |column: &str| match column {
+        "HELD" => list.data.iter().all(|row| row.held == 0),
+        "ABSENT" => list.data.iter().all(|row| row.absent == 0),
+        _ => false,
+    };
+    let columns = USAGE_COLUMNS.map(|name| if is_empty(name) { "" } else { name });
+    let mut text = table(columns, 8, list.data.iter().map(|row| usage_row(row, names)));
     for rows in list.data.chunk_by(|one, other| one.plugin.id == other.plugin.id) {
         let plugin = &rows[0].plugin;
         if let Some(condition) = &plugin.condition {
@@ -247,20 +264,22 @@ fn format_usage(list: &ConsumptionList, names: &ScopeNames) -> String {
     text + &missing(&list.missing)
 }
 
-fn usage_row(row: &ConsumptionRow, names: &ScopeNames) -> [String; 12] {
+fn usage_row(row: &ConsumptionRow, names: &ScopeNames) -> [String; 14] {
     [
         printable(row.plugin.instance_name.as_deref().unwrap_or(&row.plugin.name)),
         names.of("services", row.service),
         names.of("routes", row.route),
         with_unit(client(Some(&row.identifier), row.user.as_deref()), row.unit.as_deref()),
         printable(&row.limit_by),
-        policy(&row.policy, row.shadow),
+        policy(&row.policy, row.shadow) + if row.soft { ", soft" } else { "" },
         printable(row.period.as_deref().unwrap_or("in progress")),
         cell(&row.window_end.and_then(utc_time)),
         row.limit.to_string(),
         row.credit.to_string(),
-        row.used.to_string(),
-        row.remaining.to_string(),
+        row.spent().to_string(),
+        row.held.to_string(),
+        row.absent.to_string(),
+        row.room().to_string(),
     ]
 }
 
@@ -299,18 +318,18 @@ mod tests {
                     "plugin": { "name": "rate-limiting", "instance_name": "quota" }, "identifier": "a\u{1b}nn",
                     "limit_by": "consumer", "policy": "cluster", "shadow": true, "period": "day", "window_end": 86_400,
                     "service": { "id": Uuid::max() },
-                    "limit": 300, "credit": 50, "used": 150, "remaining": 150,
+                    "limit": 300, "credit": 50, "counted": 200, "used": 150, "remaining": 150,
                 },
                 {
                     "plugin": { "name": "concurrency-limiting" }, "identifier": "ann", "limit_by": "consumer",
-                    "policy": "local", "limit": 5, "credit": 0, "used": 1, "remaining": 4,
+                    "policy": "local", "limit": 5, "credit": 0, "counted": 1, "used": 1, "remaining": 4,
                 },
             ],
             "missing": ["syd"],
         });
         let expected = "\
 PLUGIN                SERVICE  ROUTE  IDENTIFIER  BY        POLICY            PERIOD       ENDS                  LIMIT  CREDIT  USED  REMAINING
-quota                 api      -      ann         consumer  cluster, shadow   day          1970-01-02T00:00:00Z    300      50   150        150
+quota                 api      -      ann         consumer  cluster, shadow   day          1970-01-02T00:00:00Z    300      50   200        150
 concurrency-limiting  -        -      ann         consumer  local (per node)  in progress  -                         5       0     1          4
 
 no answer from syd: requests to these nodes may be missing

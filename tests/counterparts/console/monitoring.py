@@ -61,7 +61,7 @@ def check_usage_is_credited_and_reset(console: Console) -> None:
     expect(row).to_contain_text("4 of 20")
     page.keyboard.press("Enter")
     expect(page.locator(".notice.good")).to_contain_text("A credit of 2")
-    expect(row).to_contain_text("2 of 20")
+    expect(row).to_contain_text("4 of 22")
     credit = page.locator("#credits tr", has_text="bob")
     page.once("dialog", lambda dialog: dialog.accept())
     credit.get_by_role("button", name="Revoke").click()
@@ -71,11 +71,11 @@ def check_usage_is_credited_and_reset(console: Console) -> None:
     with page.expect_event("dialog") as asked:
         page.once("dialog", lambda dialog: dialog.dismiss())
         row.get_by_role("button", name="Reset").click()
-    assert "Reset the usage of bob from 4 to 0" in asked.value.message
+    assert "Give bob back the 4 that it has used" in asked.value.message
     assert console.admin("GET", "/usage?consumer=bob&plugin=bob-quota")["data"][0]["used"] == 4
     page.once("dialog", lambda dialog: dialog.accept())
     row.get_by_role("button", name="Reset").click()
-    expect(row).to_contain_text("0 of 20")
+    expect(row).to_contain_text("4 of 24")
     assert console.admin("GET", "/audit")["data"][0]["path"] == "/usage/reset"
 
 

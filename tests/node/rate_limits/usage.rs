@@ -139,7 +139,7 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
     assert_eq!(lines(&serde_json::from_str(&credited).unwrap(), &["counted", "credit", "remaining"]), ["3 10 57"]);
     assert_eq!(run("limits reset --consumer ann").lines().count(), 5);
     let table = run("limits --consumer ann --period year --plugin rate-limiting");
-    assert!(table.ends_with(" 100       3     0        100\n"), "{table}");
+    assert!(table.ends_with(" 100       3     3        100\n"), "{table}");
     assert!(table.contains("\nrate-limiting  a        -      ann "), "{table}");
     let most_used = run("limits");
     assert!(most_used.starts_with("IDENTIFIER ") && most_used.contains(" b        -      year "), "{most_used}");

@@ -134,8 +134,8 @@ pub struct FullCounter {
     pub used: u64,
     /// The counted requests by region, without those of ended processes.
     pub regions: BTreeMap<String, u64>,
-    #[serde(skip)]
-    pub(crate) credit: u64,
+    /// The amount that credits and resets have given back.
+    pub credit: u64,
 }
 
 /// The rows of one subject and instance together. Times are Unix seconds.

@@ -15,6 +15,8 @@ use crate::answers::usage::{ConsumptionRow, CountingPlugin};
 pub struct ClientDiagnosis {
     /// What refuses the client now, in sentences, in the order in which a request meets it.
     pub reasons: Vec<String>,
+    /// What the limits do without refusing the client, in sentences: overage, shadow mode, queues and absent permits.
+    pub notes: Vec<String>,
     /// The counters of the client, as in `GET /usage`.
     pub data: Vec<ConsumptionRow>,
     /// The counters in which the client's requests count together with those of others.

@@ -51,6 +51,8 @@ pub struct ConsumptionRow {
     pub policy: Word<Consistency>,
     /// Whether the limit is in shadow mode, and refuses nothing.
     pub shadow: bool,
+    /// Whether the limit is soft: requests above it pass as overage.
+    pub soft: bool,
     /// Such as `month` or `30s sliding`; null for requests in progress.
     pub period: Option<String>,
     /// Start of the current window in Unix seconds.
@@ -65,14 +67,38 @@ pub struct ConsumptionRow {
     pub penalty: u64,
     /// The amount that credits and resets have given back.
     pub credit: u64,
+    /// The units that running requests hold, and that are not counted yet.
+    pub held: u64,
+    /// The unspent permits of a strict limit that none of the answering nodes has.
+    pub absent: u64,
+    /// What further requests can take: `limit` plus `credit`, minus `counted`, `penalty`, `held` and `absent`.
+    #[schemars(with = "u64")]
+    pub free: Option<u64>,
     /// `counted` plus `penalty` minus `credit`, but at least 0. For a strict limit, `limit` minus `remaining`.
     pub used: u64,
-    /// The number of requests or units that are still allowed.
+    /// The number of requests or units that are still allowed. Unless the limit is strict, it includes `held`.
     pub remaining: u64,
     /// The requests in the queues of `concurrency-limiting`.
     pub waiting: Option<u64>,
     /// `used` of each node, if the policy is `local`.
     pub nodes: Option<BTreeMap<String, u64>>,
+    /// The room that a request needs on the dearest selected route; for an LLM budget, what the latest call needed. Null
+    /// if that is unknown, and after a correction.
+    pub cost: Option<u64>,
+    /// The nodes on which the limit would refuse such a request now; null after a correction.
+    pub refused_on: Option<Vec<String>>,
+}
+
+impl ConsumptionRow {
+    /// Returns the use that people are shown: all that counts against the limit and its credits.
+    pub fn spent(&self) -> u64 {
+        self.counted.saturating_add(self.penalty)
+    }
+
+    /// Returns the room that people are shown. A node before 0.6.0 sends no `free`.
+    pub fn room(&self) -> u64 {
+        self.free.unwrap_or(self.remaining)
+    }
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

@@ -18,7 +18,7 @@ pub fn add_handlers(handles: &AdminHandles, handlers: &mut Handlers) {
     handlers.on_read(DETAILED_SHADOW, &handles.cluster, |cluster, ()| shadow::answer(&**cluster));
     handlers.on(STRICT_BEGIN, &strict::FirstWriter::new(handles), strict::FirstWriter::answer);
     if let Some(counters) = handles.cluster.counters() {
-        handlers.on_read(usage::reading::USAGE, counters, |counters, query| counters.node_usage(&query));
+        handlers.on_read(usage::reading::USAGE, counters, |counters, query| counters.node_readings(&query));
         handlers.on_read(CREDIT, counters, |counters, id| usage::credits::answer(counters, id));
         handlers
             .on_read(USERS, counters, |counters, query| counters.users().find(&query.ids, query.subject.as_deref()));

@@ -14,6 +14,8 @@ use serde::Deserialize;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::counter::verdict::{LimitPrice, LimitRule};
+use tidegate_entity::Entity;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -49,6 +51,10 @@ impl Plugin for BudgetPlugin {
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         self.0.meters(exchange)
+    }
+
+    fn limit_rule(&self, _: &Meter, _: &Entity) -> LimitRule {
+        LimitRule::ONE.with_price(LimitPrice::OfCall).with_permit_wait(self.0.strict_wait)
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {

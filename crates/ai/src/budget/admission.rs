@@ -143,6 +143,7 @@ impl ExchangeBudgets {
         let thinking = claims.is_strict.then(|| billing::thinking_budget(&call.request.body)).flatten().unwrap_or(0);
         let wanted = self.wanted_output(call.request, claims.is_strict, thinking);
         let least = wanted.min(thinking + MAX_TOKENS_MIN);
+        counters.note_needs(&claims.with(least), now_ms);
         let reserve = |output| match counters.decide_budgets(&claims.with(output), rules.strict_wait, now_ms) {
             Err(wait) => Err(Box::new(BudgetAdmission::Ask(wait, output))),
             Ok(Err(BudgetShortage { wait: Some(wait), .. })) if waited < wait.time_limit(rules.strict_wait) => {

@@ -108,6 +108,10 @@ pub(crate) fn build(build: &BuildContext<'_>, targets: Vec<TargetConfig>, balanc
 }
 
 impl Plugin for ProxyPlugin {
+    fn calls_models(&self) -> bool {
+        true
+    }
+
     fn diverts(&self) -> bool {
         true
     }

@@ -42,6 +42,7 @@ use futures_util::future::LocalBoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use tidegate_counters::counter::Counters;
 use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::counter::verdict::{LimitEffect, LimitRule};
 use uuid::Uuid;
 
 #[doc(hidden)]
@@ -275,6 +276,18 @@ pub trait Plugin: Send + Sync {
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let _ = exchange;
         Vec::new()
+    }
+
+    /// Returns how the instance applies one of its `meters` to the requests of a route. The Admin API calls this to say
+    /// whether the next request would be refused.
+    fn limit_rule(&self, meter: &Meter, route: &Entity) -> LimitRule {
+        let _ = (meter, route);
+        LimitRule::ONE.with_effect(LimitEffect::unless_shadow(self.is_shadow()))
+    }
+
+    /// Whether the instance calls language models, so that budgets apply to its requests.
+    fn calls_models(&self) -> bool {
+        false
     }
 
     /// Returns state, such as caches and queues, that the next build of the same instance receives in

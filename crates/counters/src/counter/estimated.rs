@@ -242,6 +242,12 @@ impl EstimatedCounters {
         limits.iter().map(|limit| peek(self, &hit(limit)).usage).collect()
     }
 
+    /// Returns the outcome that a hit would have, and the forecast of the peers' unreported requests. Counts nothing.
+    pub(crate) fn foresee(&self, hit: &CounterHit<'_>) -> (HitOutcome, f64) {
+        let outcome = peek(self, hit);
+        (outcome, self.table.find(hit.key).and_then(|(_, counter)| counter.forecast(hit)).unwrap_or(0.0))
+    }
+
     /// See [`crate::counter::Counters::window_counts`].
     pub(crate) fn counts(
         &self,

@@ -45,6 +45,7 @@ mod stored;
 pub mod strict;
 mod table;
 pub mod users;
+pub mod verdict;
 mod view;
 
 use std::hash::BuildHasher;
@@ -97,8 +98,6 @@ use crate::counter::admission::hit::HitKind;
 use crate::counter::admission::owners::Reservations;
 use crate::counter::admission::questions::OpenQuestions;
 use crate::counter::atomic::Counter;
-use crate::counter::consumption::CountQuery;
-use crate::counter::consumption::NodeCounts;
 use crate::counter::consumption::anchors::EarlierAnchors;
 use crate::counter::consumption::credits::Credits;
 use crate::counter::consumption::thresholds::Outbox;
@@ -442,11 +441,6 @@ impl Counters {
     /// Returns the earlier billing dates of consumers whose billing date has changed.
     pub fn anchors(&self) -> &EarlierAnchors {
         &self.anchors
-    }
-
-    /// Returns the counts of this node, without credits, in the order of the query.
-    pub fn node_usage(&self, query: &CountQuery) -> Vec<NodeCounts> {
-        query.answer(&self.estimated, &self.strict, &self.in_progress)
     }
 
     /// Returns the cluster time in ms for the present Unix time of this node. In a cluster, it is at most a few seconds

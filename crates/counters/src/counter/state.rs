@@ -104,6 +104,11 @@ impl CounterState {
         HitOutcome { room, is_shown_full, in_next_window: self.window != hit.window, ..HitOutcome::new(usage, refusal) }
     }
 
+    /// Returns the number of requests that peers are expected to have admitted since their reports.
+    pub(crate) fn forecast(&self, hit: &CounterHit<'_>) -> f64 {
+        self.admission_check(hit, 0, 0).forecast
+    }
+
     /// Whether a hit that added `added` to the count must wake the counter sync. Only hits on shared counters do.
     pub(crate) fn alerts(&self, hit: &CounterHit<'_>, outcome: &HitOutcome, added: u64) -> bool {
         let check = AlertCheck {

@@ -39,7 +39,7 @@ pub use crate::in_flight::units::{UnitReport, UnitWindow};
 use tidegate_base::lock::Lock;
 
 use crate::in_flight::draining::DrainSignal;
-use crate::in_flight::share::Lottery;
+use crate::in_flight::share::{Lottery, allowance};
 use crate::in_flight::signal::ReportSignal;
 use crate::in_flight::subject::SubjectSlots;
 use crate::in_flight::units::PeerUnits;
@@ -180,6 +180,14 @@ impl InProgress {
     pub fn read(&self, subject: u64) -> (u64, u64) {
         let shard = self.shard(subject);
         shard.subjects.get(&subject).map_or((0, 0), |slots| (slots.held.into(), slots.waiting.len() as u64))
+    }
+
+    /// Returns the number of slots that this node may still fill under a limit, and takes none.
+    pub(crate) fn free(&self, subject: u64, limit: u32, is_shared: bool) -> u32 {
+        let shard = self.shard(subject);
+        let Some(slots) = shard.subjects.get(&subject) else { return limit };
+        let lottery = shard.lottery.filter(|_| is_shared);
+        lottery.map_or(limit, |lottery| allowance(limit, &slots.peers, lottery)).saturating_sub(slots.held)
     }
 
     pub fn stats(&self) -> SlotStats {

@@ -7,11 +7,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::listen::log_interval::LogInterval;
 use tidegate_core::plugin::Exchange;
-use tidegate_entity::Doc;
 use tidegate_entity::declare::check::WORDS;
 use tidegate_entity::declare::{Check, DescribedCheck, Field, Literal, format};
 use tidegate_entity::kinds::billing_tags::{self, COST_MAX};
 use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_entity::{Doc, Entity};
 
 use crate::decode::header_config::changeable_response_header;
 
@@ -42,7 +42,13 @@ struct UnitConfig {
 
 /// Returns the units of a request before its response: 1, or the number in the tag `cost:N` of its route.
 pub fn route_units(exchange: &Exchange<'_>) -> u64 {
-    exchange.details.route().and_then(|route| route.cost()).unwrap_or(1)
+    exchange.details.route().map_or(1, |route| units_on(route))
+}
+
+/// As `route_units`, for any request of this route.
+#[inline]
+pub fn units_on(route: &Entity) -> u64 {
+    route.cost().unwrap_or(1)
 }
 
 /// Returns the units in the values of a cost header. A fraction is rounded up.

@@ -142,6 +142,7 @@ fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>, limits: &HashMap<u64, Curr
                 if (used, row.own) > (sum.used, sum.counted) {
                     sum.used = used;
                     sum.counted = row.own;
+                    sum.credit = row.credit;
                     sum.regions = [(region.clone(), row.own)].into();
                 }
                 continue;

@@ -24,6 +24,7 @@ use uuid::Uuid;
 use crate::endpoints::usage::probe::{FoundMeter, MeterSearch};
 use crate::endpoints::usage::reading::is_shadow;
 use crate::endpoints::usage::selection::{ConsumptionSelection, credential_kinds, period};
+use crate::endpoints::usage::senders::{GuestLogins, Sender};
 use crate::endpoints::usage::token_users::TokenUsers;
 use crate::handles::AdminHandles;
 
@@ -89,6 +90,7 @@ pub(crate) fn find(handles: &AdminHandles, rows: &[CounterRow]) -> HashMap<u64, 
             counters,
             selection: ConsumptionSelection::default(),
             users: handles.ledger.read(TokenUsers::of),
+            guests: GuestLogins::default(),
             now_ms: unix_ms(),
         },
         plans: snapshot.plans().map(|plan| (plan, plan.chain.applicable(None).any(authenticates))).collect(),
@@ -118,7 +120,6 @@ impl CurrentLimit {
 impl LimitSearch<'_> {
     /// Records where the routes in `scope` count the requests of a client.
     fn ask(&mut self, consumer: Option<Uuid>, credential: Option<Uuid>, [route, service]: LimitScope) {
-        self.probe.selection.consumer = consumer;
         let request = RequestHead::default();
         let mut finished = HashSet::new();
         let mut found = Vec::new();
@@ -133,11 +134,11 @@ impl LimitSearch<'_> {
                 if !finished.insert((instance.id, has_credential)) {
                     continue;
                 }
-                for meter in self.probe.ask(instance, plan, &request, credential) {
+                for meter in self.probe.ask(instance, plan, &request, (consumer, credential)) {
                     if meter.limit_by.iter().any(|attribute| ["route", "service"].contains(attribute)) {
                         finished.remove(&(instance.id, has_credential));
                     }
-                    found.push(FoundMeter { plugin_id: instance.id, plugin_name: instance.name.clone(), meter });
+                    found.push(FoundMeter::new(instance, meter, Sender::Named));
                 }
             }
         }

@@ -10,6 +10,7 @@ mod probe;
 pub(crate) mod reading;
 pub(crate) mod report;
 pub(crate) mod selection;
+mod senders;
 mod strict_credit;
 mod team_limits;
 mod token_users;
@@ -33,7 +34,7 @@ use crate::answers::usage::{ConsumptionList, ConsumptionRow, CreditedCounter};
 use crate::caller::Caller;
 use crate::endpoints::usage::credits::{CreditAuthor, CreditNote, IdempotencyKey};
 use crate::endpoints::usage::probe::FoundMeter;
-use crate::endpoints::usage::reading::ConsumptionReading;
+use crate::endpoints::usage::reading::{ConsumptionReading, RouteVerdicts};
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::endpoints::usage::team_limits::TeamLimits;
 use crate::endpoints::usage::token_users::is_in_use;
@@ -81,7 +82,7 @@ async fn execute(
     let arguments =
         ConsumptionArguments::new(&handles.ledger, request, consumer, if is_credit { &["amount"] } else { &[] })?;
     if action == ConsumptionAction::Show {
-        return own_counters(handles, caller, &arguments).await.map(typed::ok);
+        return own_counters(handles, caller, &arguments).await.map(|(list, _)| typed::ok(list));
     }
     let amount = is_credit.then(|| amount(arguments.first("amount"))).transpose()?;
     let key = IdempotencyKey::of(caller, headers, &arguments)?;
@@ -159,7 +160,7 @@ async fn own_counters(
     handles: &AdminHandles,
     caller: &Caller,
     arguments: &ConsumptionArguments,
-) -> Result<ConsumptionList, ConsumptionError> {
+) -> Result<(ConsumptionList, Vec<RouteVerdicts>), ConsumptionError> {
     let team = TeamLimits::of(handles, caller, arguments)?;
     let meters = probe::search(handles, arguments).await?;
     let check = |readings: &[_], counters: &_, now_ms| check_user(handles, arguments, readings, counters, now_ms);
@@ -167,13 +168,14 @@ async fn own_counters(
 }
 
 /// Reads those of the `meters` that the caller sees. `check` gets the readings and their time, and may refuse them.
+/// Also returns the verdicts of each row.
 async fn list_of(
     handles: &AdminHandles,
     caller: &Caller,
     team: Option<&TeamLimits<'_>>,
     mut meters: Vec<FoundMeter>,
     check: impl FnOnce(&[ConsumptionReading], &Counters, u64) -> Result<(), ConsumptionError>,
-) -> Result<ConsumptionList, ConsumptionError> {
+) -> Result<(ConsumptionList, Vec<RouteVerdicts>), ConsumptionError> {
     meters.retain(|found| team.is_none_or(|team| team.shows(found)));
     let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
     let now_ms = unix_ms();
@@ -184,12 +186,16 @@ async fn list_of(
     let reads_plugins = caller.identity.has(Right::of_kind(Kind::PLUGINS), false);
     let row = |reading| shown_row(handles, team, reading, counters.credits(), reads_plugins);
     let mut data = Vec::from_iter(readings.iter().map(row));
+    let verdicts = Vec::from_iter(readings.iter().map(|it| it.verdicts(counters.credits(), !missing.is_empty())));
+    for (row, verdicts) in data.iter_mut().zip(&verdicts) {
+        reading::add_verdicts(row, verdicts);
+    }
     user_names::fill(handles, &mut data, |row| (Some(row.identifier.as_str()), &mut row.user)).await;
     // A team learns the name of a user only from requests to its routes.
     for row in data.iter_mut().filter(|row| team.is_some() && row.counted == 0) {
         row.user = None;
     }
-    Ok(ConsumptionList { data, missing: missing.into_iter().collect(), id: None })
+    Ok((ConsumptionList { data, missing: missing.into_iter().collect(), id: None }, verdicts))
 }
 
 /// Fails for a user without counts. Its requests may count for a consumer, so rows of zeros would mislead.

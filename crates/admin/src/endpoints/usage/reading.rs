@@ -1,4 +1,4 @@
-//! Collects the counts of all nodes for some counters, and combines them with the credits.
+//! Collects the readings of all nodes for some counters, and shows them as rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,30 +7,29 @@ use serde_json::Value;
 use tidegate_cluster::core::view::{Cluster, MemberState};
 use tidegate_entity::kinds::plugin::CONDITION;
 use tidegate_limits::counter::consumption::credits::{Credit, Credits};
-use tidegate_limits::counter::consumption::{CountQuery, NodeCounts};
-use tidegate_limits::counter::{AnyWindow, Consistency, Counters, WindowCounts};
+use tidegate_limits::counter::verdict::{CounterFigures, CounterSurvey, LimitVerdict, NodeReading, RoomQuery};
+use tidegate_limits::counter::{AnyWindow, Consistency, Counters};
 use tidegate_proto::call::{Call, topics};
 
 use crate::answers::shared::EntityId;
 use crate::answers::usage::{ConsumptionRow, CountingPlugin};
-use crate::endpoints::usage::probe::FoundMeter;
+use crate::endpoints::usage::probe::{FoundMeter, RouteRule};
 
-pub(crate) const USAGE: Call<CountQuery, Vec<NodeCounts>> = topics::usage();
+pub(crate) const USAGE: Call<RoomQuery, Vec<NodeReading>> = topics::usage();
 
 /// Maximum number of counters in one query, which then fits the 4 KiB that nodes of all versions accept.
-const QUERY_LEN: usize = 80;
+const QUERY_LEN: usize = 40;
 
-/// The counts of all nodes for one counter.
+/// The readings of all nodes for one counter.
 pub(super) struct ConsumptionReading {
     pub found: FoundMeter,
     /// The rights of a credit that is being given, which no node has yet.
     pub new_rights: u64,
-    /// Cluster time of the reading in Unix ms.
-    at_ms: u64,
-    by_node: BTreeMap<String, NodeCounts>,
-    /// The part of these counts that consists of penalties.
-    penalties: Option<Box<ConsumptionReading>>,
+    survey: CounterSurvey,
 }
+
+/// The verdicts of one counter for the routes on which it applies, the cheapest first.
+pub(super) type RouteVerdicts = Vec<(RouteRule, LimitVerdict)>;
 
 /// Asks all nodes. Also returns the members that did not answer.
 pub(super) async fn read(
@@ -39,51 +38,54 @@ pub(super) async fn read(
     meters: Vec<FoundMeter>,
     unix_ms: u64,
 ) -> (Vec<ConsumptionReading>, BTreeSet<String>) {
-    let view = cluster.view();
+    // Also has the members that this process has never reached.
+    let view = cluster.attendance().view;
     let at_ms = counters.cluster_ms(unix_ms);
-    let unread = |found| ConsumptionReading { found, new_rights: 0, at_ms, by_node: BTreeMap::new(), penalties: None };
-    let apart = |it: &FoundMeter| Some(FoundMeter { meter: it.meter.penalties()?, plugin_name: "".into(), ..*it });
-    let mut penalties: Vec<_> = meters.iter().filter_map(apart).map(unread).collect();
-    let mut readings: Vec<_> = meters.into_iter().map(unread).collect();
+    let unread = |meter| CounterSurvey::new(meter, at_ms);
+    let mut penalties = Vec::from_iter(meters.iter().filter_map(|found| found.meter.penalties()).map(unread));
+    let mut surveys = Vec::from_iter(meters.iter().map(|found| unread(found.meter.clone())));
+
     let mut queries = Vec::new();
-    for part in readings.chunks_mut(QUERY_LEN).chain(penalties.chunks_mut(QUERY_LEN)) {
-        let query = CountQuery::new(part.iter().map(|reading| &reading.found.meter), at_ms);
-        let own = (view.me.clone(), Ok(counters.node_usage(&query)));
+    for part in surveys.chunks_mut(QUERY_LEN).chain(penalties.chunks_mut(QUERY_LEN)) {
+        let query = RoomQuery::new(part.iter().map(CounterSurvey::meter), at_ms);
+        let own = (view.me.clone(), Ok(counters.node_readings(&query)));
         let peers = cluster.call_all(USAGE, &query);
         queries.push(async move {
-            for (node, usages) in peers.await.into_iter().chain([own]) {
-                for (reading, usage) in part.iter_mut().zip(usages.unwrap_or_default()) {
-                    reading.by_node.insert(node.clone(), usage);
+            for (node, readings) in peers.await.into_iter().chain([own]) {
+                for (survey, reading) in part.iter_mut().zip(readings.unwrap_or_default()) {
+                    survey.add(node.clone(), reading);
                 }
             }
         });
     }
     join_all(queries).await;
-    let sliding = readings.iter_mut().filter(|reading| reading.found.meter.penalties().is_some());
-    sliding.zip(penalties).for_each(|(reading, penalties)| reading.penalties = Some(Box::new(penalties)));
+    let sliding = surveys.iter_mut().filter(|survey| survey.meter().penalties().is_some());
+    for (survey, penalties) in sliding.zip(penalties) {
+        survey.set_penalties(penalties);
+    }
+
     let members = view.nodes.into_iter().filter(|member| member.state != MemberState::Left);
-    let is_missing = |node: &String| readings.iter().any(|reading| !reading.by_node.contains_key(node));
+    let is_missing = |node: &String| surveys.iter().any(|survey| !survey.has_answer_of(node));
     let missing = members.map(|member| member.node_id).filter(is_missing).collect();
-    (readings, missing)
+    let reading = |(found, survey)| ConsumptionReading { found, new_rights: 0, survey };
+    (meters.into_iter().zip(surveys).map(reading).collect(), missing)
 }
 
 impl ConsumptionReading {
     /// Returns the key of the counter and its current window; `None` for requests in progress.
     pub(super) fn counter(&self) -> Option<(u64, AnyWindow)> {
-        let subject = self.found.meter.subject;
-        let period = self.found.meter.period?;
-        Some((Counters::key(subject, period), AnyWindow::at(period, self.at_ms / 1000)))
+        self.survey.counter()
     }
 
     pub(super) fn has_counts(&self) -> bool {
-        self.counts().iter().any(|(_, counts)| *counts != [0, 0])
+        self.survey.counts().iter().any(|(_, counts)| *counts != [0, 0])
     }
 
     /// Returns the resets after which nothing is used. If nodes count alone, one that has nothing to reset gets a reset
     /// too, so that it does not take over that of another node when it starts again.
     pub(super) fn resets(&self, credits: &Credits) -> Vec<Credit> {
         let Some((key, current)) = self.counter() else { return Vec::new() };
-        let by_node = self.counts();
+        let by_node = self.survey.counts();
         let mut resets = Vec::new();
         for (at, window) in windows(current).enumerate() {
             let given = credits.in_window(key, window);
@@ -98,31 +100,29 @@ impl ConsumptionReading {
         resets
     }
 
-    /// Returns the counter as responses show it. `plugin` is the document of its plugin entity.
+    /// `lacks_nodes` is whether a member has not answered.
+    pub(super) fn verdicts(&self, credits: &Credits, lacks_nodes: bool) -> RouteVerdicts {
+        let judge = |applied: &RouteRule| (applied.clone(), self.survey.verdict(&applied.rule, credits, lacks_nodes));
+        self.found.rules.iter().map(judge).collect()
+    }
+
+    /// Returns the counter as responses show it, without a verdict. `plugin` is the document of its plugin entity.
     pub(super) fn row(&self, credits: &Credits, plugin: &Value) -> ConsumptionRow {
-        let FoundMeter { plugin_id, plugin_name, meter } = &self.found;
+        let FoundMeter { plugin_id, plugin_name, meter, is_soft, .. } = &self.found;
         let counter = self.counter();
-        let totals = self.counts().into_iter().map(|(node, counts)| {
-            let Some((key, window)) = counter else { return (node, counts[0], 0) };
-            let weighted =
-                |[current, previous]: [u64; 2]| WindowCounts { window, current, previous, at_ms: self.at_ms }.usage();
-            let mut given = windows(window).map(|window| credits.in_window(key, window).on_node(node));
-            (node, weighted(counts), weighted(std::array::from_fn(|_| given.next().unwrap_or(0))))
-        });
-        let totals: Vec<_> = totals.collect();
-        let by_node = totals
-            .iter()
-            .filter_map(|(node, counted, credit)| Some(((*node)?.to_owned(), counted.saturating_sub(*credit))));
-        let most_used = totals.iter().max_by_key(|(_, counted, credit)| i128::from(*counted) - i128::from(*credit));
-        let (node, counted, credit) = most_used.copied().unwrap_or_default();
-        let penalty = self.penalty(node).min(counted);
-        // Only the unspent rights of a strict limit outlast the nodes that leave.
-        let mut used = counted.saturating_sub(credit);
-        let mut remaining = meter.limit.saturating_add(credit).saturating_sub(counted);
+        let CounterFigures { counted, penalty, credit, held, absent, free, waiting, .. } =
+            self.survey.figures(credits, self.new_rights);
+
+        // `used` and `remaining` keep the meanings with which they were released.
+        let mut used = (counted + penalty).saturating_sub(credit);
+        let mut remaining = meter.limit.saturating_add(credit).saturating_sub(counted + penalty);
         if meter.consistency == Consistency::Strict {
-            remaining = remaining.min(self.sum(|usage| usage.spare).saturating_add(self.new_rights));
+            remaining = free;
             used = used.max(meter.limit.saturating_sub(remaining));
         }
+        let usages = self.survey.usages(credits).into_iter();
+        let by_node = usages.filter_map(|(node, usage, credit)| Some((node?.to_owned(), usage.saturating_sub(credit))));
+
         let instance_name = plugin["instance_name"].as_str().map(str::to_owned);
         let condition = plugin[CONDITION].as_str().map(str::to_owned);
         ConsumptionRow {
@@ -135,47 +135,34 @@ impl ConsumptionReading {
             unit: meter.unit.clone(),
             policy: meter.consistency.into(),
             shadow: is_shadow(plugin),
+            soft: *is_soft,
             period: meter.period.map(|period| period.to_string()),
             window_start: counter.map(|(_, window)| window.start_s()),
             window_end: counter.map(|(_, window)| window.end_s()),
             limit: meter.limit,
-            counted: counted - penalty,
+            counted,
             penalty,
             credit,
+            held,
+            absent,
+            free: Some(free),
             used,
             remaining,
-            waiting: counter.is_none().then(|| self.sum(|usage| usage.waiting)),
+            waiting: counter.is_none().then_some(waiting),
             nodes: (meter.consistency == Consistency::Local).then(|| BTreeMap::from_iter(by_node)),
+            cost: None,
+            refused_on: None,
         }
     }
+}
 
-    /// Returns the counts of the current and the previous window: those of each node if nodes count alone, and else
-    /// those of the cluster, without a node.
-    ///
-    /// The sum of the nodes' own counts lacks processes that have ended, and the total on one node lacks counts that
-    /// were not reported to it. Neither is too high, so the greater one is used.
-    fn counts(&self) -> Vec<(Option<&str>, [u64; 2])> {
-        if self.found.meter.consistency == Consistency::Local {
-            return self.by_node.iter().map(|(node, usage)| (Some(node.as_str()), usage.own)).collect();
-        }
-        let count = |at: usize| {
-            let totals = self.by_node.values().map(|usage| usage.total[at]);
-            totals.fold(self.sum(|usage| usage.own[at]), u64::max)
-        };
-        vec![(None, [count(0), count(1)])]
-    }
-
-    /// Returns the penalties that still count, for one of the nodes of `counts`.
-    fn penalty(&self, node: Option<&str>) -> u64 {
-        let counts = self.penalties.iter().flat_map(|it| it.counts()).find(|(other, _)| *other == node);
-        counts.zip(self.counter()).map_or(0, |((_, [current, previous]), (_, window))| {
-            WindowCounts { window, current, previous, at_ms: self.at_ms }.usage()
-        })
-    }
-
-    fn sum(&self, number: impl Fn(&NodeCounts) -> u64) -> u64 {
-        self.by_node.values().map(number).fold(0, u64::saturating_add)
-    }
+/// Adds to a row what its limit would do with the next request.
+pub(super) fn add_verdicts(row: &mut ConsumptionRow, verdicts: &RouteVerdicts) {
+    let enforced = verdicts.iter().filter(|(applied, _)| applied.rule.effect.refuses());
+    let refusals = enforced.flat_map(|(_, verdict)| &verdict.obstacles).filter(|obstacle| !obstacle.is_queued);
+    let nodes = BTreeSet::from_iter(refusals.flat_map(|obstacle| &obstacle.nodes));
+    row.refused_on = Some(nodes.into_iter().cloned().collect());
+    row.cost = verdicts.iter().filter_map(|(_, verdict)| verdict.need).max();
 }
 
 /// Returns the windows whose counts decide: the current one, and for a sliding limit the previous one.

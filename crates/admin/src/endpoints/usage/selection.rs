@@ -49,6 +49,8 @@ pub(super) struct ConsumptionSelection {
     pub headers: HeaderMap,
     /// The normalised path.
     pub path: Option<Vec<u8>>,
+    /// Whether the path is that of an earlier request, and no argument.
+    pub is_path_assumed: bool,
     pub service: Option<Uuid>,
     pub route: Option<Uuid>,
     /// The id of a plugin entity, or the name of a plugin.
@@ -192,6 +194,7 @@ impl ConsumptionArguments {
             ip: self.first("ip").map(|text| ClientIp::parse(text).ok_or_else(|| invalid_ip(text))).transpose()?,
             headers: self.all("header").map(header).collect::<Result<_, _>>()?,
             path: self.first("path").map(|text| path::normalise(text.as_bytes()).into_owned()),
+            is_path_assumed: false,
             service: entity(Kind::SERVICES, "service")?,
             route: entity(Kind::ROUTES, "route")?,
             plugin,
@@ -240,10 +243,13 @@ impl ConsumptionSelection {
         !IDENTIFIERS.into_iter().filter(is_of_client).any(has) && limit_by.iter().copied().any(has)
     }
 
-    /// Returns an attribute of the client that selects a counter, and that the arguments do not give.
-    pub(super) fn lack(&self, meter: &Meter) -> Option<&'static str> {
-        let mut of_client = meter.limit_by.iter().copied().filter(|it| !["service", "route"].contains(it));
-        of_client.find(|attribute| !self.has(attribute, meter))
+    /// Returns an attribute of the client that selects a counter, and that the arguments do not give. The
+    /// anonymous consumer, for `is_guest`, follows from the route.
+    pub(super) fn lack(&self, meter: &Meter, is_guest: bool) -> Option<&'static str> {
+        let is_needed = |it: &&str| {
+            if is_guest { ["ip", "header", "path"].contains(it) } else { !["service", "route"].contains(it) }
+        };
+        meter.limit_by.iter().copied().filter(is_needed).find(|attribute| !self.has(attribute, meter))
     }
 
     fn has(&self, attribute: &str, meter: &Meter) -> bool {

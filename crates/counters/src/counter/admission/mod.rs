@@ -4,6 +4,7 @@ pub(crate) mod alert;
 pub(crate) mod check;
 pub(crate) mod held;
 pub(crate) mod hit;
+pub(crate) mod needs;
 pub(crate) mod owners;
 pub(crate) mod questions;
 pub(crate) mod retry_queues;

@@ -11,6 +11,7 @@ use foldhash::fast::FixedState;
 use tidegate_base::lock::Lock;
 
 use crate::counter::admission::held::HeldAmounts;
+use crate::counter::admission::needs::LatestNeeds;
 use crate::counter::admission::running::InheritedAmounts;
 
 /// Number of locks, so that two threads seldom need the same one.
@@ -30,6 +31,7 @@ pub(crate) struct Reservations {
     /// The slots, units and permits that requests in draining processes still hold. Lock order: this mutex comes before
     /// `shards` and before the locks of `InProgress`.
     pub inherited: Mutex<InheritedAmounts>,
+    pub needs: LatestNeeds,
 }
 
 /// The held units and the waiting requests of all owners that share one lock.

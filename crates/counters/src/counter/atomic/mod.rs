@@ -173,6 +173,11 @@ impl Counter {
         Some(self.load_state(hit)?.counts(hit.now_ms))
     }
 
+    /// Returns the forecast that a hit would meet; `None` if the entry belongs to another key.
+    pub(crate) fn forecast(&self, hit: &CounterHit<'_>) -> Option<f64> {
+        Some(self.load_state(hit)?.forecast(hit))
+    }
+
     /// Counts the request or records its refusal. Returns `None` if the entry belongs to another key, or if the caller
     /// lacks the lock (`Gate::Needs`) and requests may hold units of the counter.
     #[inline]

@@ -37,8 +37,8 @@ pub struct Meter {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CountQuery {
     /// Cluster time in Unix ms, so that all nodes read the same windows.
-    at_ms: u64,
-    counters: Vec<QueriedCounter>,
+    pub(crate) at_ms: u64,
+    pub(crate) counters: Vec<QueriedCounter>,
 }
 
 /// The subject, the `AnyPeriod::code` (`None` for a concurrency limit), and for a strict limit its value and its
@@ -101,15 +101,17 @@ impl CountQuery {
         Self { at_ms, counters: meters.map(counter).collect() }
     }
 
-    /// Returns the counts of this node, in the order of the query.
+    /// Returns the counts of this node, in the order of the query. `held_permits` returns, for the position of a
+    /// counter, the permits that are left out of its counts.
     pub(crate) fn answer(
         &self,
         estimated: &EstimatedCounters,
         strict: &StrictCounters,
         in_progress: &InProgress,
+        held_permits: impl Fn(usize) -> u64,
     ) -> Vec<NodeCounts> {
         let unix_ms = estimated.parameters.unix_ms(self.at_ms);
-        let read = |&(subject, code, strict_limit): &QueriedCounter| {
+        let read = |(at, &(subject, code, strict_limit)): (usize, &QueriedCounter)| {
             let Some(code) = code else {
                 let (held, waiting) = in_progress.read(subject);
                 return Some(NodeCounts { own: [held, 0], waiting, ..NodeCounts::default() });
@@ -121,11 +123,11 @@ impl CountQuery {
             let [own, total] = [Consistency::Local, Consistency::Cluster].map(|consistency| {
                 let counts = estimated.counts(subject, consistency, period, unix_ms);
                 let strict_count = strict.carryover.strict_count(subject, consistency, period, unix_ms);
-                [counts.current + strict_count.max(admitted), counts.previous]
+                [counts.current + strict_count.max(admitted.saturating_sub(held_permits(at))), counts.previous]
             });
             Some(NodeCounts { own, total, waiting: 0, spare })
         };
-        self.counters.iter().map(|counter| read(counter).unwrap_or_default()).collect()
+        self.counters.iter().enumerate().map(|counter| read(counter).unwrap_or_default()).collect()
     }
 }
 

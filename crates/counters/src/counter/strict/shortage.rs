@@ -38,6 +38,15 @@ impl StrictCounters {
         let places = shard.shortage(limit.period).filter(|_| shard.prospect == PermitProspect::FromPeers);
         places.map_or(u64::MAX, |places| Share::new(0, places).rights(limit.max_requests()))
     }
+
+    /// Returns whether this node spends no permit in a window of a subject, and whether it expects none from a peer.
+    pub(crate) fn hindrances(&self, subject: u64, window: AnyWindow) -> (bool, bool) {
+        let key = key_of(subject, window.period);
+        let shard = self.shard_of(subject);
+        let is_full = !shard.contains(key) && shard.counters.len() >= shard.capacity;
+        let is_unscheduled = window.start_s() >= shard.schedule.until_s && shard.permits(key, window).is_none();
+        (shard.suspended || is_full || is_unscheduled, shard.is_out_of_reach(key, window, true))
+    }
 }
 
 impl StrictShard {

@@ -18,7 +18,9 @@ use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_counters::counter::Consistency;
 use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::counter::verdict::LimitRule;
 use tidegate_counters::in_flight::{HeldSlot, SlotLimit};
+use tidegate_entity::Entity;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
@@ -187,6 +189,10 @@ impl Plugin for ConcurrencyLimiting {
         let name = self.limit_by.display_name_with(exchange, self.ipv6_prefix);
         let consistency = if self.limit.is_shared { Consistency::Cluster } else { Consistency::Local };
         vec![Meter::new(self.subject(exchange), name, consistency, self.limit.places.into())]
+    }
+
+    fn limit_rule(&self, _: &Meter, _: &Entity) -> LimitRule {
+        LimitRule::ONE.with_queue(self.limit.queue_len as u64)
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {

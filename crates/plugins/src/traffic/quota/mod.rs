@@ -29,9 +29,11 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
 use tidegate_counters::counter::consumption::Meter;
-use tidegate_counters::counter::quota::QuotaLimit;
+use tidegate_counters::counter::quota::{QuotaLimit, QuotaMode};
+use tidegate_counters::counter::verdict::{LimitEffect, LimitPrice, LimitRule};
+use tidegate_entity::Entity;
 use tidegate_plugin_kit::limiting::subject::LimitBy;
-use tidegate_plugin_kit::limiting::units::route_units;
+use tidegate_plugin_kit::limiting::units::{route_units, units_on};
 use uuid::Uuid;
 
 /// The definition of `quota`.
@@ -102,6 +104,15 @@ impl Plugin for Quota {
             ..Meter::new(limit.subject, payer.clone(), limit.consistency(), limit.limit)
         };
         limits.iter().zip(self.0.limits.iter().map(|limit| &*limit.name)).map(meter).collect()
+    }
+
+    fn limit_rule(&self, meter: &Meter, route: &Entity) -> LimitRule {
+        let limit = self.0.limits.iter().find(|limit| meter.unit.as_deref() == Some(&*limit.name));
+        let is_soft = limit.is_some_and(|limit| limit.template.mode == QuotaMode::Soft);
+        LimitRule::ONE
+            .with_price(LimitPrice::Units(units_on(route)))
+            .with_effect(if is_soft { LimitEffect::Overage } else { LimitEffect::unless_shadow(self.0.is_shadow) })
+            .with_permit_wait(self.0.rights_wait)
     }
 
     fn answer_own_path(&self, exchange: &mut Exchange<'_>, selected: &[&dyn Plugin]) -> Step {

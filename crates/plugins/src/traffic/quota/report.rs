@@ -117,6 +117,9 @@ pub(super) fn usage(plans: &[Arc<QuotaPlan>], exchange: &mut Exchange<'_>) -> St
             row["remaining"] = state.remaining.into();
             row["counted"] = counted.into();
             row["credit"] = credit.into();
+            let (held, absent) = counters.quota_withheld(payer, limit, now_ms);
+            row["held"] = held.into();
+            row["absent"] = absent.into();
             rows.push(row);
         }
         report_room(plan, exchange, (&limits, &uses), 1, now_ms);

@@ -30,10 +30,11 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tidegate_counters::counter::attempt::Ruling;
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::verdict::LimitRule;
 use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit, LimitHit, Period};
-use tidegate_entity::Doc;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
 use tidegate_entity::kind::plugin_facts::counting::CountSharing;
+use tidegate_entity::{Doc, Entity};
 use uuid::Uuid;
 
 #[doc(hidden)]
@@ -141,6 +142,10 @@ impl Plugin for RateLimiting {
             0,
         );
         Meter { family: rules.windows.strict.0, ..meter }.for_limits(&rules.limits)
+    }
+
+    fn limit_rule(&self, _: &Meter, _: &Entity) -> LimitRule {
+        LimitRule::ONE.with_permit_wait(self.0.windows.strict.1)
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {

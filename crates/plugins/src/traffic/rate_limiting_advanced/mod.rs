@@ -35,7 +35,9 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 use tidegate_counters::counter::attempt::{CountHold, Ruling};
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::verdict::{LimitEffect, LimitRule};
 use tidegate_counters::counter::{AnyLimit, Charge, Consistency, CounterName, Counters, LimitHit, Period};
+use tidegate_entity::Entity;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
 use tidegate_entity::kind::plugin_facts::counting::{CountSharing, PluginLayer};
 use tokio::time::Instant;
@@ -187,6 +189,13 @@ impl Plugin for AdvancedLimit {
         let LimitRules { identifier, consistency, windows, .. } = &*self.0;
         let meter = Meter::new(identifier.subject(exchange), identifier.display_name(exchange), *consistency, 0);
         Meter { limit_by: identifier.kinds(exchange), family: windows.strict.0, ..meter }.for_limits(&windows.limits)
+    }
+
+    fn limit_rule(&self, _: &Meter, _: &Entity) -> LimitRule {
+        LimitRule::ONE
+            .with_effect(LimitEffect::unless_shadow(self.is_shadow()))
+            .with_permit_wait(self.0.windows.strict.1)
+            .with_patience(self.0.throttling.as_ref().map(Throttling::patience).unwrap_or_default())
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {

@@ -48,6 +48,11 @@ impl Throttling {
         exchange.counters.decide_slot(queue, self.queue, Duration::ZERO)
     }
 
+    /// Returns the time from the first try of a request to its last one.
+    pub(crate) fn patience(&self) -> Duration {
+        self.interval.saturating_mul(self.retries)
+    }
+
     /// Returns the waiter of a request that has got a place in the queue.
     pub(crate) fn waiter(&self, taken: Option<(HeldSlot, u32)>) -> Option<Waiter> {
         taken.map(|(slot, _)| Waiter { _slot: slot, retries_left: self.retries })

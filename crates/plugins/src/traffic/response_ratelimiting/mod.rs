@@ -26,12 +26,13 @@ use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::verdict::{LimitEffect, LimitRule};
 use tidegate_counters::counter::{Charge, Consistency, CounterName, Counters, Limit, Window};
-use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
 use tidegate_entity::kind::plugin_facts::counting::CountSharing;
+use tidegate_entity::{Doc, Entity};
 use tidegate_plugin_kit::decode::header_config::{header_name, spelled_header};
 use tidegate_plugin_kit::fields::redis::{self};
 use tidegate_plugin_kit::fields::{TEXT, flag};
@@ -228,6 +229,11 @@ impl Plugin for ResponseRateLimiting {
             meter.for_limits(&unit.limits)
         };
         self.0.limits.iter().flat_map(of_unit).collect()
+    }
+
+    fn limit_rule(&self, _: &Meter, _: &Entity) -> LimitRule {
+        let effect = if self.may_refuse() { LimitEffect::Refusal } else { LimitEffect::RefusalOfResponse };
+        LimitRule::ONE.with_effect(effect)
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {

@@ -78,14 +78,13 @@ pub(super) fn document(visit: &Visit, kind: Kind, id: Uuid) -> Value {
     entity.map_or(Value::Null, |entity| entity.doc().into())
 }
 
-/// Returns the cells with the used part of a counter's limit, and with the end of its window. `window` is the period
-/// and its end in Unix seconds; `None` for requests in progress.
+/// Returns the cells with the used part of a counter's limit, and with the end of its window. `limit` includes the
+/// credits. `window` is the period and its end in Unix seconds; `None` for requests in progress.
 pub(super) fn usage(
-    used: u64,
-    limit: u64,
+    (used, limit): (u64, u64),
     window: Option<(&str, u64)>,
     policy: Option<Consistency>,
-    is_shadow: bool,
+    (is_shadow, is_soft): (bool, bool),
 ) -> Markup {
     html! {
         td.num {
@@ -93,13 +92,15 @@ pub(super) fn usage(
             span.below {
                 @match window { Some((period, _)) => { "per " (period) } None => { "in progress" } }
                 @match policy { Some(Consistency::Strict) => { ", strict" } Some(Consistency::Local) => { ", per node" } _ => {} }
+                @if is_soft { ", soft" }
                 @if is_shadow { ", shadow" }
             }
         }
         td.minor.num {
             @match part(used, limit) {
                 _ if is_shadow => { (parts::badge(Tone::Neutral, "Not enforced")) }
-                _ if used >= limit => { (parts::badge(Tone::Bad, "Full")) }
+                _ if is_soft && used > limit => { (parts::badge(Tone::Warn, "Overage")) }
+                _ if used >= limit && !is_soft => { (parts::badge(Tone::Bad, "Full")) }
                 share @ NEARLY_FULL.. => { (parts::badge(Tone::Warn, &units::percent(share))) }
                 share => { (units::percent(share)) }
             }

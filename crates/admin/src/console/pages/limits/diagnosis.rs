@@ -24,6 +24,7 @@ pub(super) fn verdict(visit: &Visit, found: &ClientDiagnosis) -> Markup {
                 }
             }))
         }
+        @for note in &found.notes { (parts::notice(Tone::Warn, parts::text(note))) }
     }
 }
 

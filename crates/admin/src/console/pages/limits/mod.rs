@@ -99,14 +99,14 @@ fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
     }
     let rows = html! {
         @for row in counters {
-            // After a credit, the pieces keep their proportions and add up to what is still used.
-            @let unit = part(row.used, row.counted) / row.limit.max(row.used).max(1) as f64;
+            @let allowed = row.limit.saturating_add(row.credit);
+            @let unit = part(1, allowed.max(row.counted));
             @let [limit_by, identifier] = [&row.limit_by, &row.identifier].map(|text| text.as_deref().unwrap_or_default());
             tr id={ "counter-" (row.key) } {
                 th scope="row" { (cells::client(visit, limit_by, identifier, row.user.as_deref())) }
                 td { @if row.limit_by.is_some() { (cells::scope(visit, row.route, row.service)) } @else { (cells::unknown()) } }
                 td.wide { (by_region(&row.regions, row.counted, unit)) }
-                (cells::usage(row.used, row.limit, Some((&row.period, row.window_end)), row.policy.as_ref().and_then(Word::known), row.shadow))
+                (cells::usage((row.counted, allowed), Some((&row.period, row.window_end)), row.policy.as_ref().and_then(Word::known), (row.shadow, false)))
             }
         }
     };

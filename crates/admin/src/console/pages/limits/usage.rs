@@ -134,6 +134,7 @@ fn table(visit: &Visit, label: &str, owner: Option<&ClientSearch>, counters: &[C
     let rows = html! {
         @for row in counters {
             @let plugin = &row.plugin;
+            @let allowed = row.limit.saturating_add(row.credit);
             @let key = format!("{:?}", (label, plugin.id, &row.identifier, &row.period, &row.unit));
             // The id keeps a typed amount with its counter when the rows change.
             tr id=(format!("usage-{:08x}", crc32fast::hash(key.as_bytes()))) {
@@ -147,13 +148,15 @@ fn table(visit: &Visit, label: &str, owner: Option<&ClientSearch>, counters: &[C
                 }
                 td { (cells::scope(visit, row.route, row.service)) }
                 td.wide {
-                    (chart::bar([(part(row.used, row.limit), "accent")]))
+                    (chart::bar([(part(row.spent(), allowed), "accent")]))
                     span.below {
-                        (units::count(row.remaining)) " left" @if row.policy == Consistency::Local { " on the busiest node" }
+                        (units::count(row.room())) " left" @if row.policy == Consistency::Local { " on the busiest node" }
                         @if row.credit > 0 { ", " (units::count(row.credit)) " credited or reset" }
+                        @if row.held > 0 { ", " (units::count(row.held)) " held by running requests" }
+                        @if row.absent > 0 { ", " (units::count(row.absent)) " permits absent" }
                     }
                 }
-                (cells::usage(row.used, row.limit, row.period.as_deref().zip(row.window_end), row.policy.known(), row.shadow))
+                (cells::usage((row.spent(), allowed), row.period.as_deref().zip(row.window_end), row.policy.known(), (row.shadow, row.soft)))
                 @if let Some(client) = corrected { td.controls { @if row.period.is_some() { (corrections(visit, client, row)) } } }
             }
         }
@@ -192,9 +195,9 @@ fn corrections(visit: &Visit, client: &ClientSearch, row: &ConsumptionRow) -> Ma
         button.small { "Credit" }
     };
     let question = format!(
-        "Reset the usage of {} from {} to 0 on all nodes? The whole limit of {} per {} is then available again.",
+        "Give {} back the {} that it has used, on all nodes? The whole limit of {} per {} is then available again.",
         with_subject(&row.identifier, row.user.as_deref()),
-        units::count(row.used),
+        units::count(row.spent()),
         units::count(row.limit),
         row.period.as_deref().unwrap_or_default()
     );

@@ -1,5 +1,5 @@
 //! `GET /usage/diagnosis`: why a client is refused. Collects its blocks, its expired keys, every counter that its
-//! requests count in, and its latest refusals on all nodes.
+//! requests count in with its verdict, and its latest refusals on all nodes.
 
 mod reasons;
 
@@ -14,6 +14,7 @@ use tidegate_admin_http::reply::Reply;
 use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_base::order::Order;
+use tidegate_base::problem_codes::{STRICT_RIGHTS_MISSING, STRICT_TABLE_FULL, STRICT_UNCONFIRMED, STRICT_WEIGHTS};
 use tidegate_core::traffic::failures::FailureQuery;
 use tidegate_core::traffic::requests::{ReportedRequest, RequestFilter};
 use tidegate_entity::catalog::draft::Draft;
@@ -29,10 +30,12 @@ use crate::answers::usage::CountingPlugin;
 use crate::caller::Caller;
 use crate::endpoints::key_lookup;
 use crate::endpoints::usage::current_limits::counted_header;
+use crate::endpoints::usage::diagnosis::reasons::Circumstances;
 use crate::endpoints::usage::probe::{self, FoundMeter};
 use crate::endpoints::usage::selection::{
-    ClientIp, ConsumptionArguments, ConsumptionError, ConsumptionSelection, IDENTIFIERS,
+    ClientIp, ConsumptionArguments, ConsumptionError, ConsumptionSelection, IDENTIFIERS, find_named,
 };
+use crate::endpoints::usage::senders::Sender;
 use crate::endpoints::usage::team_limits::TeamLimits;
 use crate::endpoints::usage::{list_of, own_counters};
 use crate::entities::AdminRequest;
@@ -78,7 +81,7 @@ impl Inquiry<'_> {
                 self.blocks(&selection, selection.ip.map(|ip| ip.address).or(latest.map(|it| it.client_ip)));
             diagnosis.expired_keys = selection.consumer.map(|id| self.expired_keys(id)).unwrap_or_default();
         }
-        let mut own = match own {
+        let (mut own, mut verdicts) = match own {
             Ok(own) => own,
             // A user whose requests are all refused has no counts.
             Err(ConsumptionError::Missing(_)) if latest.is_some() || !diagnosis.blocks.is_empty() => Default::default(),
@@ -95,23 +98,58 @@ impl Inquiry<'_> {
             {
                 wide.ip.get_or_insert(ClientIp { address: request.client_ip, prefix_length: None });
                 let sent = request.uri.split('?').next().unwrap_or_default();
+                wide.is_path_assumed = wide.path.is_none();
                 wide.path.get_or_insert_with(|| path::normalise(sent.as_bytes()).into_owned());
             }
             let (shared, left_out) = self.other_meters(&selection, wide, team.as_ref()).await?;
-            let mut shared = list_of(handles, caller, team.as_ref(), shared, |_, _, _| Ok(())).await?;
+            let (mut shared, mut of_shared) = list_of(handles, caller, team.as_ref(), shared, |_, _, _| Ok(())).await?;
             missing.append(&mut shared.missing);
             diagnosis.shared = shared.data;
+            verdicts.append(&mut of_shared);
             diagnosis.left_out = left_out;
         }
 
         missing.order_by(String::cmp);
         missing.dedup();
         diagnosis.missing = missing;
+        let route_name = |route| self.route_name(route);
+        let around = Circumstances {
+            has_credential: !selection.credentials.is_empty(),
+            latest: latest.and_then(|request| self.place_of(request.route.as_deref()?)),
+            removed: handles.cluster.removed().into_keys().collect(),
+            why_absent: self.first_problem(&[STRICT_RIGHTS_MISSING, STRICT_WEIGHTS]),
+            why_closed: self.first_problem(&[STRICT_UNCONFIRMED, STRICT_TABLE_FULL, STRICT_WEIGHTS]),
+            route_name: &route_name,
+        };
         diagnosis.refusals = refused.into_iter().map(|it| refusal(it.event.item, it.region)).collect();
-        diagnosis.reasons = reasons::of(&diagnosis, !selection.credentials.is_empty(), &|name| {
-            handles.plugins.named(name).map_or(0, |plugin| plugin.priority.into())
-        });
+        (diagnosis.reasons, diagnosis.notes) = reasons::of(&diagnosis, &verdicts, &around);
         Ok(diagnosis)
+    }
+
+    /// Returns the ids of the route with this name or id, and of its service.
+    fn place_of(&self, route: &str) -> Option<(Uuid, Option<Uuid>)> {
+        self.handles.ledger.read(|catalog| {
+            let id = find_named(Kind::ROUTES, route, &Draft::new(catalog, self.now_s))?;
+            Some((id, catalog.get(Kind::ROUTES, id)?.reference("service")))
+        })
+    }
+
+    fn route_name(&self, id: Uuid) -> Option<String> {
+        self.handles.ledger.read(|catalog| {
+            let draft = Draft::new(catalog, self.now_s);
+            let route = draft.get(Kind::ROUTES, id).filter(|route| self.caller.sees(route, &draft))?;
+            Some(route.text_member("name").map_or_else(|| id.to_string(), String::from))
+        })
+    }
+
+    /// Returns the sentence of the first of these problems that this node has, if the caller may read the status.
+    fn first_problem(&self, codes: &[&str]) -> Option<String> {
+        if !self.caller.identity.has(Right::CLUSTER, false) || self.caller.identity.scope().is_some() {
+            return None;
+        }
+        let problems = self.handles.ledger.problems().list();
+        let found = codes.iter().find_map(|wanted| problems.iter().find(|(code, _)| code == wanted));
+        found.map(|(_, sentence)| sentence.clone())
     }
 
     async fn refusals(&self, selection: &ConsumptionSelection) -> FailureList {
@@ -158,9 +196,9 @@ impl Inquiry<'_> {
             // Without its header, a limit counts by the address, which is not where the client's requests count.
             let lacks_header = counted_header(&doc).is_some_and(|name| !wide.headers.contains_key(name));
             let is_of_user = wide.user.is_some() && found.meter.limit_by.contains(&"credential");
-            match if lacks_header { Some("header") } else { wide.lack(&found.meter) } {
+            match if lacks_header { Some("header") } else { wide.lack(&found.meter, found.sender == Sender::Guest) } {
                 _ if is_of_user => {}
-                None if own.owns(&found.meter) => {}
+                None if found.sender != Sender::Unidentified && own.owns(&found.meter) => {}
                 None => shared.push(found),
                 Some(needs) if unread.insert(found.plugin_id) => {
                     let instance_name = doc["instance_name"].as_str().map(str::to_owned);
