@@ -99,6 +99,7 @@ impl BudgetConfig {
             policies.push(Policy { label, conditions, is_of_provider, limits });
         }
         Ok(BudgetRules {
+            id: plugin,
             scope,
             identifier: CounterSelector {
                 namespace: namespace_of(source, plugin),

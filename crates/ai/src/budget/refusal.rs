@@ -42,7 +42,7 @@ pub(super) fn refusal(rules: &BudgetRules, exceeded: &[Exceeded<'_, '_>]) -> Ref
             headers.extend(name.ok().map(|name| (name, seconds.into())));
         }
     }
-    Refusal { status: rules.error_code, message, headers, limit: Some(Box::new(limit)) }
+    Refusal { status: rules.error_code, message, headers, limit: Some(Box::new(limit)), budget: None }
 }
 
 /// Records Kong's spelling of the headers of a refusal.

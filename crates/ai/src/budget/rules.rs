@@ -11,10 +11,13 @@ use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::strict::CounterFamily;
 use tidegate_counters::counter::{Consistency, CounterName};
 use tidegate_plugin_kit::limiting::selector::CounterSelector;
+use uuid::Uuid;
 
 use crate::budget::policy::{CallNames, Partition, Policy, PolicyLimit, Property};
 
 pub(crate) struct BudgetRules {
+    /// The id of the plugin entity.
+    pub id: Uuid,
     pub scope: Scope,
     /// Selects the counters of `llm_providers` and of policies without conditions. Has the namespace of all.
     pub identifier: CounterSelector,

@@ -158,7 +158,8 @@ impl Draft {
             prices: self.prices(),
             is_translated: self.model.translates(&self.request),
         };
-        budgets.admit(exchange, &call, &mut self.tries)
+        let admission = budgets.admit(exchange, &call, &mut self.tries);
+        admission.map_err(|refusal| Refusal { budget: Some(budgets.rules.id), ..refusal })
     }
 
     /// Returns the models that the body names besides its `model`, and those that the provider's path selects.

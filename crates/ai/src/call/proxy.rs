@@ -340,9 +340,10 @@ impl Tries {
                 Err(refusal) => self = self.refused(refusal),
             }
         }
-        self.refusal
-            .filter(|_| self.sent == 0)
-            .map_or(Step::Continue, |refusal| refusal.respond_to_call(self.format, exchange))
+        match self.refusal {
+            Some(refusal) if self.sent == 0 => refusal.respond_to_call(self.format, exchange),
+            _ => Step::Continue,
+        }
     }
 
     /// Keeps the first refusal, or that of a budget, which says more than that a target has another route type.

@@ -6,9 +6,11 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::chain::responders::RefusedBy;
 use tidegate_core::plugin::limit_headers::state::LimitRefusal;
 use tidegate_core::plugin::limit_reports::report_refusal;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
+use uuid::Uuid;
 
 use crate::chat::event::ModelError;
 
@@ -34,6 +36,8 @@ pub(crate) struct Refusal {
     pub headers: Vec<(HeaderName, HeaderValue)>,
     /// Set if a budget refuses the call. It is reported only with the response, because another target may take the call.
     pub limit: Option<Box<LimitRefusal>>,
+    /// The id of the plugin entity whose budget refuses the call.
+    pub budget: Option<Uuid>,
 }
 
 impl ClientFormat {
@@ -74,7 +78,7 @@ impl ClientFormat {
 
 impl Refusal {
     pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), headers: Vec::new(), limit: None }
+        Self { status, message: message.into(), headers: Vec::new(), limit: None, budget: None }
     }
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
@@ -87,10 +91,13 @@ impl Refusal {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "LLM request failed before proxying")
     }
 
-    /// As `respond`, for a refusal that may be that of a budget.
+    /// As `respond`, for a refusal that may be that of a budget. Such a refusal is recorded under the budget's plugin.
     pub(crate) fn respond_to_call(self, format: ClientFormat, exchange: &mut Exchange<'_>) -> Step {
         if let Some(limit) = &self.limit {
             report_refusal(exchange, **limit);
+        }
+        if let Some(budget) = self.budget {
+            exchange.extensions.insert(RefusedBy(budget));
         }
         self.respond(format)
     }

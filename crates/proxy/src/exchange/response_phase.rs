@@ -16,7 +16,7 @@ use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
-use crate::exchange::steps::{phase_result, wait_for_plugin};
+use crate::exchange::steps::{phase_result, responsible, wait_for_plugin};
 use crate::exchange::whole_response::{is_sent_as_head, receive};
 use crate::exchange::{handover, response_headers};
 use crate::representation;
@@ -135,7 +135,7 @@ async fn run_phase<C: ClientExchange>(
     let step = step?;
     let plugin = || record.plugins.state().run.of_response(next);
     if let Step::Respond(PluginResponse::Exit { .. }) = step {
-        record.cause.plugin_answers(plugin(), &step);
+        record.cause.plugin_answers(responsible(record, plugin()), &step);
     }
     match step {
         Step::Respond(exit @ PluginResponse::Exit { .. }) => Err(replacement(exit.into(), response, record).into()),

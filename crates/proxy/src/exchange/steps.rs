@@ -9,6 +9,7 @@ use tidegate_core::http1::body::Slices;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::chain::Selected;
 use tidegate_core::plugin::chain::blocked::BlockRefusal;
+use tidegate_core::plugin::chain::responders::RefusedBy;
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
@@ -346,6 +347,13 @@ pub(super) fn phase_result(
     }
 }
 
+/// Returns the instance to which a response is attributed: the one that has `responded`, unless that has passed on the
+/// refusal of another one.
+pub(super) fn responsible(record: &ExchangeRecord, responded: Option<Selected>) -> Option<Selected> {
+    let Some(RefusedBy(id)) = record.plugins.take() else { return responded };
+    plan(record).ok().and_then(|plan| plan.chain.selected_with_id(&record.plugins.state().run, id)).or(responded)
+}
+
 #[cold]
 fn plugin_response(step: Step, record: &ExchangeRecord, plugin: Option<Selected>) -> LocalResponse {
     let blocks = record.plugins.snapshot().directory.blocks();
@@ -362,7 +370,7 @@ fn plugin_response(step: Step, record: &ExchangeRecord, plugin: Option<Selected>
                 record.plugins.snapshot().withdraw_from_trial(watched);
             }
         }
-        None => record.cause.plugin_answers(plugin, &step),
+        None => record.cause.plugin_answers(responsible(record, plugin), &step),
     }
     match step {
         Step::Respond(response) => response.into(),

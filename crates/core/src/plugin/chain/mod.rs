@@ -16,7 +16,7 @@ mod later_phases;
 pub mod latest_groups;
 mod limit_rooms;
 mod own_paths;
-mod responders;
+pub mod responders;
 mod roles;
 pub mod scoped_instances;
 pub mod selection;

@@ -1,7 +1,12 @@
 //! Finds the instance that has answered a request, for operators.
 
+use uuid::Uuid;
+
 use crate::plugin::chain::candidates::SelectedScope;
 use crate::plugin::chain::{ChainRun, PluginChain, Selected};
+
+/// In `Exchange::extensions` when an instance responds with the refusal of another one: the id of that other instance.
+pub struct RefusedBy(pub Uuid);
 
 impl Selected {
     /// Returns the instance whose `rewrite` has run last. `next`: as `PluginChain::rewrite` has left it.
@@ -27,6 +32,11 @@ impl PluginChain {
     pub fn diverter(&self, run: &ChainRun) -> Option<Selected> {
         let diverts = |selected: &Selected| self.instance(*selected).is_some_and(|instance| instance.plugin.diverts());
         run.selected.iter().copied().rfind(diverts)
+    }
+
+    /// Returns the selected instance with this id.
+    pub fn selected_with_id(&self, run: &ChainRun, id: Uuid) -> Option<Selected> {
+        run.selected.iter().copied().find(|selected| self.instance(*selected).is_some_and(|instance| instance.id == id))
     }
 
     /// Whether the instances that run depend on the consumer.
