@@ -35,3 +35,4 @@ mod strict_survival;
 mod upgrade;
 pub mod usage;
 mod users;
+mod verdicts;
