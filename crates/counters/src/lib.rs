@@ -7,6 +7,7 @@
 //! | module | job |
 //! |---|---|
 //! | [`counter`] | Counts requests in time windows, and admits or refuses them |
+//! | `burst` | Bounds what a node admits before its peers have confirmed it |
 //! | [`in_flight`] | Tracks what running requests occupy: concurrency slots, and the units that peers hold |
 //! | [`usage`] | Records usage for invoices |
 //! | [`policies`], [`weights`] | Plain values from the configuration |
@@ -49,6 +50,8 @@
 //! - The *persister* writes the lasting counts to the *checkpoint*, their copy on the disk and in PostgreSQL.
 //! - The *escrow* moves permits between nodes.
 
+#[doc(hidden)]
+pub mod burst;
 mod compat;
 pub mod counter;
 pub mod in_flight;

@@ -1,6 +1,7 @@
 //! Rate limits on one node and in a cluster.
 
 mod advanced;
+mod bursts;
 mod clocks;
 pub mod credits;
 mod diagnosis;

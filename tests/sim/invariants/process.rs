@@ -210,12 +210,14 @@ impl LimitCluster {
         let (peer, unix_ms) = (self.world.nodes[from].name.clone(), self.unix_ms(node));
         let rtt_ms = self.world.network.rtt_us(node, from) / 1_000;
         let claim = self.processes[from].as_ref().map(|sender| sender.clock.claim(self.unix_ms(from)));
+        let regions = [node, from].map(|node| self.world.network.region(node));
         let (process, now) = self.enter(node);
         let for_rights = match notice {
             Notice::Connected(_, incarnation) => {
                 process.lost.remove(&from);
                 process.linked_ms.insert(from, process.started_ms + now.mono_ms);
                 process.notify_sync(SyncInput::Connected { peer: peer.clone(), incarnation }, now);
+                process.sync.lock().unwrap().sync.set_regions(&regions[0].to_string(), &peer, &regions[1].to_string());
                 process.notify_sync(SyncInput::Rtt { peer: peer.clone(), rtt_ms }, now);
                 self.notify_escrow(node, EscrowInput::Connected { peer: peer.clone(), incarnation });
                 EscrowInput::Rtt { peer, rtt_ms: rtt_ms as f64 }

@@ -117,7 +117,10 @@ fn restarted_nodes_get_the_previous_window() {
         world.start(0);
         world.run_ms(4_000);
         // Half of the 50 requests of its predecessor count, and half of those of its peer.
-        assert_eq!((0..200).filter(|_| world.decide_request(0, 0)).count(), 150);
+        let key = &world.keys[0];
+        let counters = &world.cluster.process(0).counters;
+        let counts = counters.window_counts(key.subject, Consistency::Cluster, key.period, world.cluster.unix_ms(0));
+        assert_eq!(counts.usage(), 50);
     }
 }
 

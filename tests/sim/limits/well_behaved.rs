@@ -11,7 +11,8 @@ use crate::limits::clients::outcome::CLIENT_TABLE_HEAD;
 use crate::limits::clients::plugin::{LimitPlugin, LimitRule};
 use crate::limits::clients::run::run_clients;
 use crate::limits::clients::scenario::{ClientScenario, Itinerary, Series};
-use crate::limits::clients::table;
+use crate::limits::clients::{bursts, table};
+use crate::network::Delays;
 use crate::random::Seeds;
 
 /// Prints a row for each scenario and seed, and then asserts that all bounds are met.
@@ -59,7 +60,32 @@ fn random_client(seed: u64) -> ClientScenario {
         let spills = rule.plugin == LimitPlugin::Strict && rule.period.length_s() == 1;
         now_ms += rule.window_ms() * if rule.period.is_sliding() || spills { 2 } else { 1 };
     }
-    table::scripted("random", nodes, rule, &format!("seed{seed}"), script)
+    let delays = random.pick(&[Delays::Distant, Delays::Distant, bursts::NEAR, Delays::Grouped { nodes: 2 }]);
+    ClientScenario { delays, ..table::scripted("random", nodes, rule, &format!("seed{seed}"), script) }
+}
+
+/// Returns a client that sends a part of its limit anywhere, and then several times the limit, within one window.
+fn random_burst(seed: u64) -> ClientScenario {
+    let mut random = Random(seed ^ 0x6275_7273);
+    let any_limit = random.between(1, 300);
+    let limit = random.pick(&[1, 6, 25, any_limit]);
+    let rule = random.pick(&bursts::rules(limit));
+    let (nodes, delays, most) = match random.chance(0.5) {
+        true => (random.between(2, 8) as usize, bursts::NEAR, limit + 1),
+        false => (3, random.pick(&[bursts::FAR, Delays::Distant]), bursts::distant_max(limit)),
+    };
+
+    let mut script = Vec::new();
+    let mut from_ms = 0;
+    for count in [random.between(0, limit / 2), random.between(0, limit / 2), 4 * limit] {
+        let away = Itinerary::Away(random.below(nodes));
+        let route = random.pick(&[Itinerary::Home, away, Itinerary::InTurn, Itinerary::AtRandom]);
+        let over_ms = random.pick(&[0, 0, 30, 300, 3_000]);
+        script.push(Series { from_ms, count, over_ms, route });
+        from_ms += over_ms + random.pick(&[0, 50, 200, 1_500]);
+    }
+    let row = table::scripted("burst", nodes, rule, &format!("seed{seed}"), script);
+    ClientScenario { delays, bounds: bursts::admits(limit, most), ..row }
 }
 
 fn random_rule(random: &mut Random) -> LimitRule {
@@ -128,6 +154,49 @@ fn a_client_that_was_refused_in_several_regions_is_served_below_its_limit() {
 fn random_clients_below_their_limit_are_never_refused() {
     check(Seeds::search(0..12), |seed| {
         let client = random_client(seed);
+        if std::env::var_os("SEED").is_some() {
+            println!("{client:?}");
+        }
+        vec![client]
+    });
+}
+
+#[test]
+fn a_burst_at_near_nodes_gets_the_limit_or_one_more() {
+    check_table(bursts::near);
+}
+
+#[test]
+fn a_burst_in_three_regions_gets_little_more_than_the_limit() {
+    check_table(bursts::distant);
+}
+
+#[test]
+fn a_home_gives_a_burst_in_all_regions_little_more_than_the_limit() {
+    check_table(bursts::after_a_warm_up);
+}
+
+#[test]
+#[ignore = "suite sim: simulates 35 nodes"]
+fn a_burst_gets_at_most_a_quarter_of_the_limit_in_each_of_many_regions() {
+    check_table(bursts::in_many_regions);
+}
+
+#[test]
+#[ignore = "suite sim: simulates 35 nodes"]
+fn the_first_page_of_a_new_client_waits_for_no_other_region() {
+    check_table(bursts::first_pages);
+}
+
+#[test]
+fn a_client_that_has_used_one_region_gets_its_whole_rest_without_waiting_for_another() {
+    check_table(bursts::settled);
+}
+
+#[test]
+fn random_bursts_get_the_limit_once() {
+    check(Seeds::search(0..12), |seed| {
+        let client = random_burst(seed);
         if std::env::var_os("SEED").is_some() {
             println!("{client:?}");
         }

@@ -61,6 +61,8 @@ pub enum Delays {
     Regions,
     /// Up to five nodes on different continents, with round trips of 90 to 250 ms.
     Distant,
+    /// Like `Regions`, with this many nodes in each region, 2 ms apart.
+    Grouped { nodes: usize },
     /// All round trips are equal.
     Fixed { rtt_us: u64 },
     /// The mean round trip. Each packet is delayed by a random time up to this.
@@ -147,10 +149,16 @@ impl<M: Clone, T> Network<M, T> {
     pub fn rtt_us(&self, a: usize, b: usize) -> u64 {
         match self.delays {
             Delays::Regions => regions::rtt_us(a, b),
+            Delays::Grouped { .. } => regions::rtt_us(self.region(a), self.region(b)),
             Delays::Distant => regions::DISTANT_RTT_MS[a][b] * 1_000,
             Delays::Fixed { rtt_us } => rtt_us,
             Delays::Random { rtt_ms } => rtt_ms * 1_000,
         }
+    }
+
+    /// Returns the number of a node's region.
+    pub fn region(&self, node: usize) -> usize {
+        if let Delays::Grouped { nodes } = self.delays { node / nodes } else { node }
     }
 
     /// Whether packets from `from` to `to` are dropped.
@@ -173,7 +181,7 @@ impl<M: Clone, T> Network<M, T> {
     fn packet_delay_us(&mut self, from: usize, to: usize) -> u64 {
         match self.delays {
             Delays::Random { rtt_ms } => self.random.between(0, rtt_ms * 1_000),
-            Delays::Regions | Delays::Distant | Delays::Fixed { .. } => {
+            Delays::Regions | Delays::Distant | Delays::Grouped { .. } | Delays::Fixed { .. } => {
                 self.rtt_us(from, to) / 2 + self.random.between(0, JITTER_US)
             }
         }

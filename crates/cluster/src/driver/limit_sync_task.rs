@@ -211,6 +211,8 @@ impl LimitSyncTask {
                 let incarnation = hello.incarnation;
                 self.step_escrow(escrow::EscrowInput::Connected { peer, incarnation });
                 self.step_sync(SyncInput::Connected { peer: hello.node_id.clone(), incarnation: hello.incarnation });
+                self.limit_sync
+                    .with_sync(|sync| sync.set_regions(&self.mesh().hello().region, &hello.node_id, &hello.region));
                 self.report_rtt(&hello.node_id);
             }
             MeshEvent::Closed { peer, .. } => {

@@ -6,7 +6,8 @@
 //!
 //! - A strict budget takes permits for the reservation, and gets the unused ones back (`strict::reservation`).
 //! - Other budgets count a request when it is settled, because a count never shrinks. Until then its reservation is
-//!   subtracted from what is left in the window that admitted it. Near the limit, peers subtract it too.
+//!   subtracted from what is left in the window that admitted it. Near the limit, peers subtract it too. A reservation
+//!   beyond this node's part of a shared budget waits until the peers have confirmed it (`burst`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,10 +16,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::counter::Counters;
 use crate::counter::admission::held::{HeldAmounts, HoldTerm};
+use crate::counter::admission::hit::{CounterHit, Gate, HitKind};
 use crate::counter::calendar::Window;
 use crate::counter::limit::{AnyLimit, Charge};
 use crate::counter::period::Consistency;
 use crate::counter::reserved::hold::{Hold, HoldClaim};
+use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
 /// One limit on an amount, such as tokens per day, for one subject.
@@ -57,7 +60,7 @@ pub struct BudgetBalance {
 pub struct BudgetShortage {
     /// Position of the first claim that its budget does not cover.
     pub position: usize,
-    /// Set if permits for the claim may come soon. The node requests them from its peers while this value exists.
+    /// Set if permits or a confirmation for the claim may come soon. The node asks its peers while this value exists.
     pub wait: Option<ReservationWait>,
 }
 
@@ -74,11 +77,28 @@ impl Counters {
     pub fn reserve(self: &Arc<Self>, claims: &[BudgetClaim], unix_ms: u64) -> Result<Reservation, BudgetShortage> {
         let mut reservation = Reservation::of(Hold::new(self));
         for (position, claim) in claims.iter().enumerate() {
-            let reserved = self.hold_budget(&mut reservation.hold, claim, unix_ms);
+            let reserved = self.hold_budget(&mut reservation.hold, (claim, claims), unix_ms);
             reservation.needs_name |= reserved.map_err(|wait| BudgetShortage { position, wait })?;
         }
         self.estimated.stats.local().increment(|shard| &shard.admitted);
         Ok(reservation)
+    }
+
+    /// Returns a wait if this node must ask its peers before it admits one more unit of a shared limit, and the limit has
+    /// room for that unit. For a caller that compares the usage with its limits itself, and counts later.
+    pub fn await_confirmation(
+        self: &Arc<Self>,
+        subject: u64,
+        limit: AnyLimit,
+        unix_ms: u64,
+    ) -> Option<ReservationWait> {
+        let budget = Budget { subject, family: CounterFamily::UNKNOWN, consistency: Consistency::Cluster, limit };
+        let claim = BudgetClaim { budget, amount: 1, needed: 1 };
+        let shard = self.reservations.of(subject);
+        let free = self.balance_with(&shard.held, &budget, unix_ms).free;
+        let is_within_cap = self.is_within_cap(&shard.held, &claim, free, unix_ms);
+        drop(shard);
+        if is_within_cap { None } else { wait_for_confirmation(self, (&claim, &[]), free) }
     }
 
     /// Records that a request was refused for this claim. For a strict budget, the amount counts as demand for permits.
@@ -115,9 +135,14 @@ impl Counters {
         self.reservations.open.load(Ordering::Relaxed)
     }
 
-    /// Reserves one claim and adds it to `hold`. Returns whether the counter needs a display name. On a shortage, the
-    /// error contains a wait if permits may arrive soon.
-    fn hold_budget(&self, hold: &mut Hold, claim: &BudgetClaim, unix_ms: u64) -> Result<bool, Option<ReservationWait>> {
+    /// Reserves one of the `claims` and adds it to `hold`. Returns whether the counter needs a display name. On a shortage, the
+    /// error contains a wait if the peers may soon end it.
+    fn hold_budget(
+        &self,
+        hold: &mut Hold,
+        (claim, claims): (&BudgetClaim, &[BudgetClaim]),
+        unix_ms: u64,
+    ) -> Result<bool, Option<ReservationWait>> {
         let Budget { subject, family, consistency, limit } = claim.budget;
         let units = HoldClaim { owner: subject, subject, consistency, limit, units: claim.amount };
         let mut shard = self.reservations.of(subject);
@@ -130,9 +155,36 @@ impl Counters {
         if free < claim.needed {
             return Err(None);
         }
+        if !self.is_within_cap(&shard.held, claim, free, unix_ms) {
+            drop(shard);
+            return Err(wait_for_confirmation(&hold.counters, (claim, claims), free));
+        }
+
         let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
         hold.add(&mut shard.held, units, HoldTerm::Window(window), free.saturating_sub(claim.amount));
         Ok(self.charge(subject, consistency, &[limit], Charge::spent(0), unix_ms))
+    }
+
+    /// Whether this node may reserve a claim without asking its peers. If not, makes the counter sync ask them.
+    fn is_within_cap(&self, held: &HeldAmounts, claim: &BudgetClaim, free: u64, unix_ms: u64) -> bool {
+        let Budget { subject, consistency, limit, .. } = claim.budget;
+        let units = claim.amount.min(free);
+        if consistency != Consistency::Cluster || units == 0 {
+            return true;
+        }
+
+        let now_ms = self.cluster_ms(unix_ms);
+        let raised = self.raised(subject, consistency, (limit.period, limit.max_requests()), unix_ms);
+        let hit = CounterHit {
+            amount: 0,
+            units,
+            // The demand of a budget is in its units, so a refusal must not add a hit to it.
+            kind: HitKind::Retry(now_ms),
+            held: self.with_peers(held).of(subject, consistency, limit.period, now_ms),
+            gate: Gate::Closes,
+            ..self.estimated.hit_at(subject, consistency, (limit.period, raised), now_ms)
+        };
+        limit.period.is_brief() || self.estimated.check(&hit).refusal.is_none()
     }
 
     fn balance_with(&self, held: &HeldAmounts, budget: &Budget, unix_ms: u64) -> BudgetBalance {
@@ -149,6 +201,19 @@ impl Counters {
         let held = self.with_peers(held).of(subject, consistency, limit.period, counts.at_ms);
         BudgetBalance { left, free: left.saturating_sub(held.beyond(&counts)), reserved: held.own().beyond(&counts) }
     }
+}
+
+/// Lets a request wait if `free` has room for what one of its `claims` needs, besides the requests that wait already.
+fn wait_for_confirmation(
+    counters: &Arc<Counters>,
+    (claim, claims): (&BudgetClaim, &[BudgetClaim]),
+    free: u64,
+) -> Option<ReservationWait> {
+    let wait = |units| WaitingSlot::take(counters, claim.budget.subject, units, free, WAIT_MAX_MS);
+    let slot =
+        wait(claim.amount.min(free)).or_else(|waiting| wait(free.saturating_sub(waiting).max(claim.needed).max(1)));
+    let subjects = claims.iter().map(|claim| (claim.budget.subject, claim.amount));
+    Some(ReservationWait::for_confirmation(slot.ok()?.also_at(subjects)))
 }
 
 impl Budget {

@@ -5,15 +5,30 @@
 //! wakes the counter sync at once. The counter sync watches the counters that need a forecast. A counter also becomes
 //! watched when it exceeds its *allowance*, the number of hits that may stay unreported (`admission::alert`).
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{RwLockReadGuard, RwLockWriteGuard};
 
+use crate::burst::{BurstRole, RegionLayout};
 use crate::counter::Counters;
+use crate::counter::admission::held::unit_window;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::table::recall::StoredCount;
 use crate::counter::table::received::ReceivedTotals;
 use crate::counter::view::{AdmissionHints, ColdReading, CounterHandle, PeerCounts, ScanCursor};
+
+/// The units of a counter that requests want or hold, and that no count includes yet.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PendingUnits {
+    /// Those of the requests that wait on this node.
+    pub waiting: u64,
+    /// Those that running requests hold on this node, and on its peers as far as they report amounts in flight.
+    pub held: u64,
+    pub held_at_peers: u64,
+}
 
 impl Counters {
     /// Sets how many hits may stay unreported: the remaining room of a limit divided by `divisor`. With 0, only
@@ -27,6 +42,61 @@ impl Counters {
     #[doc(hidden)]
     pub fn set_round_trip_ms(&self, round_trip_ms: u64) {
         self.estimated.parameters.set_round_trip_ms(round_trip_ms);
+        self.in_progress.set_round_trip_ms(round_trip_ms);
+    }
+
+    /// Sets how the nodes are spread over regions, and the ids of the peers in this node's region.
+    #[doc(hidden)]
+    pub fn set_layout<'a>(&self, layout: RegionLayout, neighbours: impl Iterator<Item = &'a str>) {
+        self.estimated.parameters.set_layout(layout);
+        self.in_progress.set_layout(layout, neighbours);
+    }
+
+    /// Like `publish`, for a window of 10 s or more. Also stores this node's role, and the own count that the counter
+    /// sync has read. Without a cap in `update`, the node admits half of its part beyond that count.
+    #[doc(hidden)]
+    pub fn publish_with_role(
+        &self,
+        handle: CounterHandle,
+        update: &PeerCounts<AnyPeriod>,
+        role_and_count: (BurstRole, u64),
+        now_ms: u64,
+    ) {
+        let publish = |counter: &Counter, period| counter.publish_with_role(period, update, role_and_count, now_ms);
+        self.estimated.table.with_period(handle, publish);
+    }
+
+    /// Whether this node is the client's home in `window`, which is 10 s or longer.
+    #[doc(hidden)]
+    pub fn is_home(&self, handle: CounterHandle, window: AnyWindow, now_ms: u64) -> bool {
+        self.estimated.table.with(handle, |counter| counter.is_home(window, now_ms)) == Some(true)
+    }
+
+    /// Lets this node admit the whole room of a window, because the counter sync cannot ask the peers about it.
+    #[doc(hidden)]
+    pub fn lift_cap(&self, handle: CounterHandle, window: AnyWindow) {
+        self.estimated.table.with(handle, |counter| counter.lift_cap(window));
+    }
+
+    /// Returns the units of a window that are not counted yet. A unit that moves on meanwhile, from waiting to held to
+    /// counted, is not missed by a caller that reads the count afterwards.
+    #[doc(hidden)]
+    pub fn pending_units(&self, key: u64, window: AnyWindow) -> PendingUnits {
+        let subject = Self::subject_of(key, window.period);
+        let mut pending = PendingUnits::default();
+        if self.reservations.waiting.load(Relaxed) > 0 {
+            pending.waiting = self.waiting_units(key, window.period);
+        }
+        // The units of a quota are under the lock of its payer, which the key does not tell.
+        if self.in_progress.needs_review() {
+            let held =
+                self.reservations.each().map(|shard| shard.held.of(subject, window.period).without_rights(window));
+            pending.held = held.fold(0, u64::saturating_add);
+        }
+        if self.in_progress.peer_units.may_have(subject) {
+            [_, pending.held_at_peers] = self.in_progress.peer_units.unmerged(unit_window(subject, window));
+        }
+        pending
     }
 
     /// Like `publish`, and also stores the `AdmissionHints`.
@@ -84,7 +154,7 @@ impl Counters {
     /// their own counts as read. `visit` returns `false` to stop; up to 63 further counters may still be visited.
     #[doc(hidden)]
     pub fn take_unsent(&self, now_ms: u64, visit: impl FnMut(&ColdReading) -> bool) {
-        self.estimated.table.take_unsent(now_ms, visit);
+        self.estimated.table.take_unsent(self.estimated.parameters.nodes(), now_ms, visit);
     }
 
     /// Returns the next counters of a pass over the table; `None` after its end. Unlike `scan`, it changes nothing.

@@ -406,6 +406,7 @@ impl EstimatedCounters {
             consistency,
             now_ms,
             amount: 1,
+            units: 1,
             kind: HitKind::ByCounts,
             held: HeldOfCounter::NONE,
             gate: Gate::Ignores,

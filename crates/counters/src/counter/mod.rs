@@ -57,12 +57,13 @@ use std::sync::atomic::AtomicU64;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-pub use crate::counter::admission::alert::unread_max;
+pub use crate::counter::admission::alert::{unread_max, withheld_max};
 pub use crate::counter::admission::check::guest_cap;
 pub use crate::counter::admission::running::RunningAmounts;
 pub use crate::counter::any_period::AnyPeriod;
 pub use crate::counter::calendar::AnyWindow;
 pub use crate::counter::calendar::Window;
+pub use crate::counter::cold::PendingUnits;
 pub use crate::counter::limit::AUXILIARY_LIMIT;
 pub use crate::counter::limit::AnyLimit;
 pub use crate::counter::limit::Charge;
@@ -197,7 +198,7 @@ impl Counters {
         }
         let hit = LimitHit { subject, consistency, charge, is_held: false };
         let mut refusing = RefusingLimits::new();
-        let mut verdict = self.hit_at_once((&hit, HitKind::First), limits, unix_ms, &mut refusing);
+        let mut verdict = self.hit_at_once((&hit, HitKind::Only), limits, unix_ms, &mut refusing);
         if !verdict.admitted {
             self.estimated.refuse(&hit, (&refusing, 0), &mut verdict, unix_ms);
         }

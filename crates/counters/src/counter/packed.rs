@@ -6,6 +6,7 @@
 //! shortened, because full ones need a word of their own, and a count could then be read together with the window of
 //! another count.
 
+use crate::burst::BurstRole;
 use crate::counter::period::Consistency;
 use crate::counter::period::Period;
 use crate::counter::view::{AdmissionHints, AdmissionMode};
@@ -21,8 +22,12 @@ const AHEAD_MAX: u32 = 1 << 10;
 const OPEN_GATE: u8 = 8;
 /// The extra bits of a packed mode: the kind of the `AdmissionMode`, and the `AdmissionHints`.
 const MODE_KIND: u8 = 3;
+/// The kind of `AdmissionMode::Forecast` at a client's home.
+const AT_HOME: u8 = 3;
 const CLAIMS_FIT: u8 = 4;
 const IS_GUEST: u8 = 8;
+/// Shares the bit of `CLAIMS_FIT`, which only windows below 10 s use.
+const FOLLOWS_PARTS: u8 = 4;
 
 /// The low 20 bits of a window's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -250,6 +255,29 @@ pub(crate) fn with_hints(word: u64, hints: AdmissionHints) -> u64 {
     TaggedCount { extra: mode.extra | claims_fit | is_guest, ..mode }.pack()
 }
 
+/// Adds this node's role to a packed mode of a window of 10 s or more, which thereby follows the rule of `burst`. A mode
+/// with a cap has no room for the role `Home`, and needs none.
+pub(crate) fn with_role(word: u64, role: BurstRole) -> u64 {
+    let mode = TaggedCount::unpack(word);
+    let role = match role {
+        BurstRole::Home if mode.extra & MODE_KIND == 0 => AT_HOME,
+        BurstRole::Guest => IS_GUEST,
+        BurstRole::Home | BurstRole::Equal => 0,
+    };
+    TaggedCount { extra: mode.extra | FOLLOWS_PARTS | role, ..mode }.pack()
+}
+
+/// Whether a packed mode of a window of 10 s or more is from `with_role`.
+pub(crate) fn follows_parts(word: u64) -> bool {
+    TaggedCount::unpack(word).extra & FOLLOWS_PARTS != 0
+}
+
+/// Whether a packed mode says that this node is the client's home in the window `tag`.
+pub(crate) fn is_home_in(word: u64, tag: WindowTag) -> bool {
+    let mode = TaggedCount::unpack(word);
+    mode.tag == tag && mode.extra & MODE_KIND == AT_HOME
+}
+
 /// Returns the hints of a packed mode that apply in the window `tag`.
 pub(crate) fn hints_in(word: u64, tag: WindowTag) -> AdmissionHints {
     let mode = TaggedCount::unpack(word);
@@ -272,7 +300,7 @@ pub(crate) fn mode_in(word: u64, tag: WindowTag) -> AdmissionMode {
 #[inline(always)]
 pub(crate) fn noted_in(word: u64, tag: WindowTag) -> u64 {
     let mode = TaggedCount::unpack(word);
-    mode.in_window(tag).filter(|_| mode.extra & MODE_KIND == 0).unwrap_or(0)
+    mode.in_window(tag).filter(|_| matches!(mode.extra & MODE_KIND, 0 | AT_HOME)).unwrap_or(0)
 }
 
 #[cfg(test)]

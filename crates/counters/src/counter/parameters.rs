@@ -8,6 +8,8 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::burst::RegionLayout;
+
 /// Maximum distance in ms between the time of a request and the last `set_time`. Times further away are corrected.
 const PLAUSIBLE_MS: u64 = 5_000;
 
@@ -33,6 +35,9 @@ pub(crate) struct ClusterParameters {
     allowance_divisor: AtomicU64,
     /// Time in which a report reaches every peer, and its answer returns.
     round_trip_ms: AtomicU64,
+    /// A packed `RegionLayout`, and its `safe_divisor`.
+    layout: AtomicU64,
+    safe_divisor: AtomicU64,
 }
 
 impl Default for ClusterParameters {
@@ -46,6 +51,8 @@ impl Default for ClusterParameters {
             boot_ms: AtomicU64::new(0),
             allowance_divisor: AtomicU64::new(u64::MAX),
             round_trip_ms: AtomicU64::new(0),
+            layout: AtomicU64::new(RegionLayout::ALONE.pack()),
+            safe_divisor: AtomicU64::new(0),
         }
     }
 }
@@ -105,6 +112,19 @@ impl ClusterParameters {
 
     pub(crate) fn round_trip_ms(&self) -> u64 {
         self.round_trip_ms.load(Relaxed)
+    }
+
+    pub(crate) fn set_layout(&self, layout: RegionLayout) {
+        self.layout.store(layout.pack(), Relaxed);
+        self.safe_divisor.store(layout.safe_divisor(), Relaxed);
+    }
+
+    pub(crate) fn layout(&self) -> RegionLayout {
+        RegionLayout::unpack(self.layout.load(Relaxed))
+    }
+
+    pub(crate) fn safe_divisor(&self) -> u64 {
+        self.safe_divisor.load(Relaxed)
     }
 
     pub(crate) fn nodes(&self) -> u32 {

@@ -1,5 +1,6 @@
 //! A snapshot of a counter's atomic words, and the decision about a hit that follows from it.
 
+use crate::burst::{BurstRole, RegionLayout};
 use crate::counter::admission::alert::AlertCheck;
 use crate::counter::admission::check::AdmissionCheck;
 use crate::counter::admission::check::CONNECTING_MS;
@@ -7,6 +8,7 @@ use crate::counter::admission::check::RefusalReason;
 use crate::counter::admission::check::cold_start_cap;
 use crate::counter::admission::check::connecting_cap;
 use crate::counter::admission::check::guest_cap;
+use crate::counter::admission::check::part_cap;
 use crate::counter::admission::check::unreported_cap;
 use crate::counter::admission::hit::CounterHit;
 use crate::counter::admission::hit::HitKind;
@@ -17,11 +19,12 @@ use crate::counter::packed::CounterMetadata;
 use crate::counter::packed::PackedRate;
 use crate::counter::packed::TaggedCount;
 use crate::counter::packed::WindowTag;
+use crate::counter::packed::follows_parts;
 use crate::counter::packed::hints_in;
+use crate::counter::packed::is_home_in;
 use crate::counter::packed::mode_in;
 use crate::counter::packed::noted_in;
 use crate::counter::period::Consistency;
-use crate::counter::period::Period;
 use crate::counter::sliding::WindowCounts;
 use crate::counter::view::AdmissionMode;
 
@@ -62,14 +65,47 @@ impl CounterState {
     /// Returns the count of this node and its peers in the previous window. The words `own` and `peers` still have
     /// these counts until they move to the new window; then the counts are in `history` and `next_window`.
     fn previous_count(&self) -> u64 {
+        self.own_previous() + self.peers_previous()
+    }
+
+    fn own_previous(&self) -> u64 {
         let tag = self.tag.previous();
         let history = CounterHistory::unpack(self.history);
         let recorded = (self.own.tag == self.tag && history.tag == tag.low_8()).then_some(history.count.into());
-        let peers = match self.peer_count() {
-            Some(_) => PackedRate::unpack(self.next_window).value.into(),
-            None => self.peers.in_window(tag).unwrap_or(0),
-        };
-        self.own.in_window(tag).or(recorded).unwrap_or(0) + peers
+        self.own.in_window(tag).or(recorded).unwrap_or(0)
+    }
+
+    /// In a fixed window, this is 0 once counts of the current window were published.
+    fn peers_previous(&self) -> u64 {
+        match self.peer_count() {
+            Some(_) if self.window.period.is_sliding() => PackedRate::unpack(self.next_window).value.into(),
+            Some(_) => 0,
+            None => self.peers.in_window(self.tag.previous()).unwrap_or(0),
+        }
+    }
+
+    /// Returns the role of this node for the client, in a window of 10 s or more.
+    fn role(&self, now_ms: u64) -> BurstRole {
+        // A peer may take itself for the home as long as it has no count of this node.
+        let was_only_at_peers = self.peers_previous() > 0 && self.own_previous() == 0;
+        let is_at_peers = self.peer_count().unwrap_or(0) > 0 || was_only_at_peers;
+        if is_home(self.mode, self.window, now_ms) {
+            BurstRole::Home
+        } else if hints_in(self.mode, self.tag).is_guest || is_at_peers && noted_in(self.mode, self.tag) == 0 {
+            BurstRole::Guest
+        } else {
+            BurstRole::Equal
+        }
+    }
+
+    /// Returns the maximum own count that follows from this node's part of the room; `None` without peers. `limit` is
+    /// the limit less what the previous sliding window still uses.
+    fn part_cap(&self, hit: &CounterHit<'_>, limit: u64) -> Option<u64> {
+        let layout = Some(hit.parameters.layout()).filter(|layout| *layout != RegionLayout::ALONE)?;
+        let noted = noted_in(self.mode, self.tag).min(self.own_count());
+        let held_at_peers = hit.held.in_window(self.window) - hit.held.own().in_window(self.window);
+        let room = limit.saturating_sub(noted + self.peer_count().unwrap_or(0)).saturating_sub(held_at_peers);
+        Some(part_cap(layout, self.role(hit.now_ms), (noted, room), hit.units))
     }
 
     /// Whether the limit was raised since the last hit. A cap that was published before does not apply then, because it
@@ -93,7 +129,7 @@ impl CounterState {
             // Strict limits are decided by `StrictCounters`. If one gets here after all, the request is refused.
             (consistency, _) if room == 0 || consistency == Consistency::Strict => Some(RefusalReason::LimitReached),
             _ if held >= room => Some(RefusalReason::Held),
-            (Consistency::Cluster, HitKind::First | HitKind::Retry(_)) => {
+            (Consistency::Cluster, HitKind::First | HitKind::Retry(_) | HitKind::Only) => {
                 self.admission_check(hit, counts.carried(), hit.held.own().beyond(&counts)).refusal()
             }
             _ => None,
@@ -140,29 +176,52 @@ impl CounterState {
         let hints = hints_in(self.mode, self.tag);
         let has_waited =
             matches!(hit.kind, HitKind::Retry(since_ms) if hit.now_ms >= since_ms + parameters.round_trip_ms());
+        let limit = hit.limit.saturating_sub(carried);
+        let period = self.window.period;
+        let is_uncapped = hit.kind == HitKind::Only && !period.is_brief() && follows_parts(self.mode);
+        let mode =
+            if is_uncapped || self.is_raised(hit) { AdmissionMode::Forecast } else { mode_in(self.mode, self.tag) };
         let unreported_cap = match next {
+            _ if !period.is_brief() && hit.kind == HitKind::Only => None,
+            _ if !period.is_brief() => (mode == AdmissionMode::Forecast).then(|| self.part_cap(hit, limit)).flatten(),
             Some(_) if hints.is_guest => Some(guest_cap(hit.limit, parameters.nodes().into())),
-            Some(next) if self.window.period == Period::Second => {
-                Some(unreported_cap(hit.limit, parameters.nodes(), next.value.into()))
-            }
-            _ => None,
+            // A sliding counter has no room to store the cap of its next window.
+            Some(_) if period.is_sliding() && self.peers.extra != 0 => None,
+            Some(next) => Some(unreported_cap(hit.limit, parameters.nodes(), next.value.into())),
+            None => None,
         };
         let is_cold_start = hit.now_ms < parameters.guard_until_ms() && start_ms() < parameters.boot_ms();
         let is_connecting = hit.now_ms < parameters.boot_ms() + CONNECTING_MS && self.window.period.length_s() < 10;
         AdmissionCheck {
-            limit: hit.limit.saturating_sub(carried),
+            limit,
             own: self.own_count() + held,
+            units: if period.is_brief() { 1 } else { hit.units },
             peers: peer_count.unwrap_or(0),
             forecast,
-            mode: if self.is_raised(hit) { AdmissionMode::Forecast } else { mode_in(self.mode, self.tag) },
-            closed_by_forecast: self.metadata.closed_by_forecast && self.was_refused(hit),
+            mode,
+            closed_by_forecast: !is_uncapped && self.metadata.closed_by_forecast && self.was_refused(hit),
             peers_idle: peer_count.unwrap_or(0) == 0 && rate == 0.0,
-            is_cleared: hints.claims_fit && has_waited,
+            is_cleared: period.is_brief() && hints.claims_fit && has_waited,
             unreported_cap,
             cold_start_cap: match is_connecting {
                 true => Some(connecting_cap(hit.limit)),
                 false => is_cold_start.then(|| cold_start_cap(hit.limit, parameters.nodes())),
             },
         }
+    }
+}
+
+/// Whether a packed mode makes this node the client's home in `window`, which is 10 s or longer.
+pub(crate) fn is_home(mode: u64, window: AnyWindow, now_ms: u64) -> bool {
+    let tag = WindowTag::of(window.number);
+    is_home_in(mode, tag) || is_home_in(mode, tag.previous()) && window.continues_home(now_ms)
+}
+
+impl AnyWindow {
+    /// Whether the home of the window before this one is still a home at `now_ms`. It is for as long as the guests keep
+    /// the counts of that window.
+    #[doc(hidden)]
+    pub fn continues_home(self, now_ms: u64) -> bool {
+        !self.period.is_lasting() && now_ms / 1_000 < self.previous().expires_s()
     }
 }

@@ -7,14 +7,18 @@
 //!   can end frees the slot exactly once. A request may wait for a slot in a queue of its node. For limits of the whole
 //!   cluster, each node reports how many slots it holds and wants ([`InProgress::report`]), and computes its own part
 //!   from the reports of its peers (`share`). A reported slot may have been freed since. So a request that is blocked
-//!   only by the slots of other processes waits for their next report, even without a queue.
+//!   only by the slots of other processes waits for their next report, even without a queue. So does a request whose
+//!   slot the peers have yet to confirm (`burst`).
 //! - **Units** that a request holds in the window of a limit until its price is final. The units of this node are in
 //!   `counter::reserved`, and those of peers are here (`units`).
 //!
 //! A subject is in the table only while a node holds or wants something of it, so the number of own subjects is bounded
 //! by the number of open requests.
 
+mod barrier;
 mod draining;
+mod homes;
+mod questions;
 mod share;
 pub(crate) mod signal;
 mod subject;
@@ -38,6 +42,8 @@ pub use crate::in_flight::units::{UnitReport, UnitWindow};
 
 use tidegate_base::lock::Lock;
 
+use crate::burst::answer_timeout_ms;
+use crate::in_flight::barrier::{Barrier, Surroundings};
 use crate::in_flight::draining::DrainSignal;
 use crate::in_flight::share::{Lottery, allowance};
 use crate::in_flight::signal::ReportSignal;
@@ -66,6 +72,8 @@ pub struct InProgress {
     /// Time in ms within which this process sees that another process has freed a slot. With 0, no request waits for
     /// that.
     report_delay_ms: AtomicU64,
+    /// Never locked while a shard is.
+    barrier: Mutex<Barrier>,
 }
 
 /// Maximum number of requests in progress of one subject.
@@ -130,8 +138,7 @@ struct Shard {
     subjects: HashMap<u64, SubjectSlots, FixedState>,
     /// The subjects that the next call of `report` has to check for changes.
     pending: HashSet<u64, FixedState>,
-    /// Decides which nodes get the slots left over from an equal division. `None` until `InProgress::join` is called.
-    lottery: Option<Lottery>,
+    around: Surroundings,
     next_ticket: u64,
     peer_reports: usize,
     refused: u64,
@@ -142,19 +149,20 @@ impl InProgress {
     pub fn take(self: &Arc<Self>, subject: u64, limit: SlotLimit) -> SlotOutcome {
         let mut guard = self.shard(subject);
         let shard = &mut *guard;
-        let is_shared = limit.is_shared && shard.lottery.is_some();
+        let is_shared = limit.is_shared && shard.around.lottery.is_some();
         let slots = shard.subjects.entry(subject).or_default();
         if (slots.limit, slots.is_shared) != (limit.places, is_shared) || slots.free() == 0 {
             slots.limit = limit.places;
             slots.is_shared = is_shared;
-            slots.divide(shard.lottery.unwrap_or_default());
+            slots.divide(subject, &shard.around);
         }
         let slot = |ticket| HeldSlot { table: Arc::clone(self), subject, ticket };
         let is_in_queue = slots.waiting.len() < limit.queue_len;
-        let awaits_reports = slots.has_room_without_others() && self.report_delay_ms.load(Relaxed) > 0;
+        let may_report = self.report_delay_ms.load(Relaxed) > 0 || slots.lacks_confirmation();
+        let awaits_reports = slots.has_room_without_others() && may_report;
         let outcome = if slots.free() > 0 {
             slots.held += 1;
-            SlotOutcome::Taken(slot(None), slots.free())
+            SlotOutcome::Taken(slot(None), slots.spare())
         } else if is_in_queue || awaits_reports {
             let (sender, turn) = oneshot::channel();
             shard.next_ticket += 1;
@@ -207,7 +215,7 @@ impl InProgress {
     /// returns.
     pub fn join(&self, node_id: &str) {
         let lottery = Lottery { me: node_hash(node_id), round: 0 };
-        self.shards.iter().for_each(|shard| shard.locked().lottery = Some(lottery));
+        self.shards.iter().for_each(|shard| shard.locked().around.lottery = Some(lottery));
     }
 
     /// Waits until there may be changes to report to peers.
@@ -237,17 +245,24 @@ impl InProgress {
     /// Returns this node's slot reports that have changed since the last call, by subject. `now_ms` is cluster time.
     pub fn report(&self, now_ms: u64) -> Vec<(u64, SlotReport)> {
         self.signal.lower();
+        let neighbours = Arc::clone(&self.shards[0].locked().around.neighbours);
+        let confirmed = self.barrier.locked().confirmed(&neighbours, now_ms);
         let mut changes = Vec::new();
+        let mut is_question_due = false;
         for shard in &self.shards {
-            let Shard { subjects, pending, lottery: Some(lottery), .. } = &mut *shard.locked() else { continue };
+            let Shard { subjects, pending, around, .. } = &mut *shard.locked();
+            let Some(lottery) = &mut around.lottery else { continue };
             lottery.round = now_ms / LOTTERY_ROUND_MS;
+            around.confirmed = confirmed;
             pending.retain(|subject| {
                 let Some(slots) = subjects.get_mut(subject) else { return false };
-                slots.divide(*lottery);
+                slots.divide(*subject, around);
                 let report = slots.report(now_ms);
+                slots.announce(*subject, report, around, now_ms);
                 if std::mem::replace(&mut slots.reported, report) != report {
                     changes.push((*subject, report));
                 }
+                is_question_due |= !slots.waiting.is_empty() && slots.lacks_confirmation();
                 let stays = slots.changes_with_time();
                 if slots.is_unused() {
                     subjects.remove(subject);
@@ -257,6 +272,13 @@ impl InProgress {
             if !pending.is_empty() {
                 self.signal.raise();
             }
+        }
+
+        let mut barrier = self.barrier.locked();
+        barrier.is_question_due = is_question_due;
+        // A question that came in during this report is answered behind the next one.
+        if !barrier.unanswered.is_empty() {
+            self.signal.raise();
         }
         changes
     }
@@ -275,6 +297,10 @@ impl InProgress {
     /// Returns the receiver for the reports of a peer. There must be at most one for each peer at a time.
     pub fn peer(self: &Arc<Self>, node_id: &str) -> PeerAmounts {
         let peer = node_hash(node_id);
+        self.barrier.locked().answered.insert(peer, None);
+        for shard in &self.shards {
+            shard.locked().around.homes.end_all();
+        }
         PeerAmounts { table: Arc::clone(self), peer, subjects: HashSet::new(), windows: HashSet::new() }
     }
 
@@ -308,7 +334,7 @@ impl InProgress {
         let shard = &mut *guard;
         let slots = shard.subjects.entry(subject).or_default();
         if slots.limit == 0 {
-            slots.is_shared = is_shared && shard.lottery.is_some();
+            slots.is_shared = is_shared && shard.around.lottery.is_some();
         }
         slots.held = slots.held.saturating_sub(before).saturating_add(after);
         slots.inherited = after;
@@ -326,8 +352,11 @@ impl InProgress {
         let is_stored = report.wanted > 0 && shard.peer_reports + slots.peers.len() < PEER_REPORTS_MAX;
         slots.peers.extend(is_stored.then_some((peer, report)));
         shard.peer_reports += slots.peers.len();
+        if report.wanted > 0 {
+            shard.around.homes.on_peer_report(subject, shard.around.neighbours.contains(&peer));
+        }
         let held = slots.held;
-        slots.divide(shard.lottery.unwrap_or_default());
+        slots.divide(subject, &shard.around);
         if slots.held != held || slots.is_unused() {
             self.after_change(shard, subject);
         }
@@ -381,9 +410,16 @@ impl QueuedSlot {
     }
 
     fn time_limit(&self, queue_timeout: Duration) -> Duration {
-        let report_delay_ms = if self.awaits_reports { self.slot.table.report_delay_ms.load(Relaxed) } else { 0 };
-        let report_delay = Duration::from_millis(report_delay_ms);
+        let report_delay = Duration::from_millis(if self.awaits_reports { self.report_delay_ms() } else { 0 });
         if self.is_in_queue { queue_timeout.max(report_delay) } else { report_delay }
+    }
+
+    /// Returns the time within which the reports of peers arrive, and also their confirmation if one is missing.
+    fn report_delay_ms(&self) -> u64 {
+        let HeldSlot { table, subject, .. } = &self.slot;
+        let is_unconfirmed = table.shard(*subject).subjects.get(subject).is_some_and(SubjectSlots::lacks_confirmation);
+        let timeout_ms = if is_unconfirmed { 2 * answer_timeout_ms(table.barrier.locked().round_trip_ms) } else { 0 };
+        table.report_delay_ms.load(Relaxed).max(timeout_ms)
     }
 
     fn refuse(self) {
@@ -461,6 +497,7 @@ impl PeerAmounts {
 
 impl Drop for PeerAmounts {
     fn drop(&mut self) {
+        self.table.barrier.locked().answered.remove(&self.peer);
         for subject in &self.subjects {
             self.table.store(self.peer, *subject, SlotReport::default());
         }

@@ -1,11 +1,10 @@
 //! Divides the slots of one limit among the nodes that want them.
 //!
 //! Every node computes its own part from the latest reports of its peers. The parts are max-min fair: a node that wants
-//! less than an equal part gets what it wants, and the others share the rest equally. So nodes under overload agree on
+//! less than an equal part gets what it wants, one that holds more keeps it, and the others share the rest equally. So nodes under overload agree on
 //! parts that add up to the limit, and none of them takes a slot that another one has just freed and will fill again
 //! before the next report arrives.
 
-use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// What a node reports about one subject.
@@ -27,27 +26,31 @@ pub(crate) struct Lottery {
     pub round: u64,
 }
 
-/// Returns how many requests this node may have in progress. `peers`: the hash of each peer's id, and its report.
+/// Returns how many requests this node may have in progress, assuming that it wants all slots. `peers`: the hash of each
+/// peer's id, and its report.
 pub(crate) fn allowance(limit: u32, peers: &[(u64, SlotReport)], lottery: Lottery) -> u32 {
-    let held = peers.iter().fold(0_u32, |sum, (_, report)| sum.saturating_add(report.held));
-    fair_part(limit, peers, lottery).min(limit.saturating_sub(held))
-}
-
-/// Returns this node's max-min fair part of `limit`, assuming that this node wants all slots.
-fn fair_part(limit: u32, peers: &[(u64, SlotReport)], lottery: Lottery) -> u32 {
-    let mut rivals: SmallVec<[(u32, u64); 8]> = peers.iter().map(|(peer, report)| (report.wanted, *peer)).collect();
-    rivals.sort_unstable_by(|a, b| b.cmp(a));
-    let nodes = |rivals: &[(u32, u64)]| rivals.len() as u32 + 1;
-    let mut left = limit;
-    while let Some(&(wanted, _)) = rivals.last()
-        && wanted <= left / nodes(&rivals)
-    {
-        left -= wanted;
-        rivals.pop();
+    // The slots in use if each node is filled up to `level`. A node keeps what it holds, and takes no more than it wants.
+    let in_use = |level: u32| {
+        let at_peers = peers.iter().map(|(_, report)| u64::from(level.min(report.wanted).max(report.held)));
+        u64::from(level) + at_peers.sum::<u64>()
+    };
+    if peers.is_empty() {
+        return limit;
     }
+
+    // Find the highest level that fits, bit by bit.
+    let mut level = 0;
+    for bit in (0..u32::BITS - limit.leading_zeros()).rev() {
+        if in_use(level | 1 << bit) <= limit.into() {
+            level |= 1 << bit;
+        }
+    }
+
+    let left_over = u64::from(limit).saturating_sub(in_use(level));
     let lot = |node: u64| xxh3_64_with_seed(&node.to_le_bytes(), lottery.round);
-    let ahead = rivals.iter().filter(|(_, peer)| lot(*peer) < lot(lottery.me)).count() as u32;
-    left / nodes(&rivals) + u32::from(ahead < left % nodes(&rivals))
+    let rivals = peers.iter().filter(|(_, report)| (report.held..report.wanted).contains(&level));
+    let ahead = rivals.filter(|(peer, _)| lot(*peer) < lot(lottery.me)).count();
+    level + u32::from((ahead as u64) < left_over)
 }
 
 #[cfg(test)]
@@ -70,6 +73,7 @@ mod tests {
         check(&[(10, 10), (20, 80)], 45);
         check(&[(19, 26); 4], 20);
         check(&[(95, 120)], 5);
+        check(&[(90, 90), (0, 50)], 5);
         check(&[(u32::MAX, u32::MAX); 2], 0);
     }
 

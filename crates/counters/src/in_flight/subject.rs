@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
-use crate::in_flight::share::{Lottery, SlotReport, allowance};
+use crate::burst::{Announcements, BurstRole, RegionLayout};
+use crate::in_flight::barrier::Surroundings;
+use crate::in_flight::share::{SlotReport, allowance};
 
 /// Length in ms of the periods in which refusals are counted. A refusal raises the number of wanted slots for one to
 /// two periods. That is longer than a round trip, so a node keeps its part even if all its requests end at once.
@@ -27,7 +29,11 @@ pub(crate) struct SubjectSlots {
     pub peers: SmallVec<[(u64, SlotReport); 2]>,
     /// The latest report of this node.
     pub reported: SlotReport,
-    /// Maximum of `held`, which follows from `limit` and `peers`.
+    /// The numbers of wanted slots in the reports of this node.
+    claims: Announcements,
+    /// This node's fair part of `limit`, which follows from `peers`.
+    fair: u32,
+    /// Maximum of `held`: `fair`, as far as it is confirmed or needs no confirmation.
     allowance: u32,
     /// The refusals of the current and of the previous period.
     refusals: [Refusals; 2],
@@ -48,16 +54,73 @@ impl SubjectSlots {
         self.allowance.saturating_sub(self.held)
     }
 
+    /// Returns the number of slots that this node may still fill, be it after a confirmation.
+    pub(crate) fn spare(&self) -> u32 {
+        self.fair.saturating_sub(self.held)
+    }
+
+    /// Whether only a confirmation of the peers is missing for another slot.
+    pub(crate) fn lacks_confirmation(&self) -> bool {
+        self.free() == 0 && self.spare() > 0
+    }
+
     /// Whether the limit would have room for one more request if only this process's running and waiting requests
     /// counted.
     pub(crate) fn has_room_without_others(&self) -> bool {
         self.held.saturating_sub(self.inherited) as usize + self.waiting.len() < self.limit as usize
     }
 
-    /// Computes this node's part again, after the limit, a report or the lottery has changed.
-    pub(crate) fn divide(&mut self, lottery: Lottery) {
-        self.allowance = if self.is_shared { allowance(self.limit, &self.peers, lottery) } else { self.limit };
+    /// Computes this node's part again, after the limit, a report or the surroundings have changed.
+    pub(crate) fn divide(&mut self, subject: u64, around: &Surroundings) {
+        self.fair = self.limit;
+        self.allowance = self.limit;
+        if self.is_shared {
+            self.claims.confirm(around.confirmed.by_all_ms);
+            self.fair = allowance(self.limit, &self.peers, around.lottery.unwrap_or_default());
+            self.allowance = self.burst_cap(subject, around).min(self.fair.into()) as u32;
+        }
         self.admit_waiting();
+    }
+
+    /// Records that a report is sent to the peers.
+    pub(crate) fn announce(&mut self, subject: u64, report: SlotReport, around: &mut Surroundings, now_ms: u64) {
+        self.claims.announce(report.wanted.into(), now_ms);
+        if report.wanted > 0 {
+            let is_elsewhere = self.peers.iter().any(|(peer, _)| !around.neighbours.contains(peer));
+            around.homes.on_own_report(subject, (!self.peers.is_empty(), is_elsewhere), now_ms);
+        }
+    }
+
+    /// Returns how many slots this node may hold by the rule of `burst`: its confirmed claim and its part of the rest.
+    fn burst_cap(&self, subject: u64, around: &Surroundings) -> u64 {
+        let Surroundings { layout, neighbours, confirmed: until, homes, .. } = around;
+        let residence = homes.of(subject);
+        if *layout == RegionLayout::ALONE || residence.is_some_and(|it| it.node_ms <= until.by_all_ms) {
+            return self.limit.into();
+        }
+
+        let confirmed = self.claims.confirmed();
+        let wanted = |peer: &(u64, SlotReport)| u64::from(peer.1.wanted);
+        let room = u64::from(self.limit).saturating_sub(confirmed + self.peers.iter().map(wanted).sum::<u64>());
+        let part = match confirmed == 0 && residence.is_some_and(|it| it.may_be_at_peer()) {
+            // The home may be a neighbour, which can be asked at little cost.
+            true if layout.has_neighbours() => 0,
+            true => layout.part(room, BurstRole::Guest),
+            false => layout.part(room, BurstRole::Equal),
+        };
+        if !layout.has_neighbours() || !layout.has_other_regions() {
+            return confirmed + part;
+        }
+
+        // Within the part of the whole region, the answers of the neighbours suffice.
+        let role = match residence {
+            Some(it) if it.region_ms <= until.by_all_ms => BurstRole::Home,
+            Some(it) if confirmed == 0 && it.may_be_elsewhere() => BurstRole::Guest,
+            Some(_) | None => BurstRole::Equal,
+        };
+        let nearby: u64 = self.peers.iter().filter(|(peer, _)| neighbours.contains(peer)).map(wanted).sum();
+        let in_region = confirmed + layout.region_part(room + nearby, role).saturating_sub(nearby);
+        in_region.min(self.claims.as_of(until.by_neighbours_ms)).max(confirmed + part)
     }
 
     /// Gives free slots to the requests that have waited longest.

@@ -8,6 +8,9 @@
 //! 2. the rows that have changed, with a short pause after each report;
 //! 3. while the peer has amounts that do not change, an empty part as a keep-alive.
 //!
+//! While a request waits for the confirmation of its slot, each report ends with a *question*. Every peer puts the answer
+//! behind its next report (`tidegate_counters::burst`).
+//!
 //! A peer's amounts expire a few seconds after its last part, so a node that has crashed or is cut off frees them
 //! without a message. They do not expire when the stream ends, because after a restart the successor reports them
 //! again. A node without amounts has nothing that could expire, and sends no keep-alives.

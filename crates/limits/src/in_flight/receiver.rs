@@ -6,7 +6,7 @@ use tidegate_counters::in_flight::{PeerAmounts, SlotReport, UnitReport, UnitWind
 use tidegate_proto::call::messages::InFlightRow;
 
 use crate::counter::Counters;
-use crate::in_flight::sender::{KEEP_ALIVE_MS, slot_row, unit_row};
+use crate::in_flight::sender::{ANSWER, KEEP_ALIVE_MS, QUESTION, slot_row, unit_row};
 
 /// Time in ms without a message from a peer after which its amounts in flight expire.
 const SILENCE_MAX_MS: u64 = 3 * KEEP_ALIVE_MS;
@@ -38,6 +38,8 @@ impl InFlightReceiver {
                     self.unconfirmed_slots.remove(&subject);
                     self.amounts.receive(subject, SlotReport { held, wanted });
                 }
+                InFlightRow::Units(_, QUESTION, _, _, asked_ms) => self.amounts.receive_question(asked_ms),
+                InFlightRow::Units(asker, ANSWER, _, _, asked_ms) => self.amounts.receive_answer(asker, asked_ms),
                 InFlightRow::Units(subject, period, number, held, counted) => {
                     let window = UnitWindow { subject, period, number };
                     self.unconfirmed_units.remove(&window);

@@ -20,6 +20,10 @@ const ROWS_PER_MS: u64 = 30;
 const REVIEW_MS: u64 = 250;
 /// Maximum number of rows in one message of the stream.
 const PART_LEN: usize = 4_096;
+/// The codes of no period that make a row of units a question or an answer. Such a row holds no units, so earlier
+/// releases ignore it.
+pub(super) const QUESTION: u32 = u32::MAX;
+pub(super) const ANSWER: u32 = u32::MAX - 1;
 
 /// Produces this node's reports of its amounts in flight. All peers receive the same reports. Times are monotonic,
 /// except `unix_ms`.
@@ -42,7 +46,8 @@ impl InFlightSender {
     pub fn first_parts(&self) -> Vec<Vec<InFlightRow>> {
         let slots = self.counters.in_progress().reported().into_iter().map(slot_row);
         let units = self.units.iter().map(|(window, report)| unit_row(*window, *report));
-        let mut parts = split(&Vec::from_iter(slots.chain(units)));
+        // An answer to nobody shows the peer that it can wait for answers.
+        let mut parts = split(&Vec::from_iter(slots.chain(units).chain([answer_row((0, 0))])));
         parts.push(Vec::new());
         parts
     }
@@ -60,9 +65,15 @@ impl InFlightSender {
 
     /// Returns the messages to send now on every stream. `peers` is the number of streams.
     pub fn poll(&mut self, now_ms: u64, unix_ms: u64, peers: usize) -> Vec<Vec<InFlightRow>> {
-        let slots = self.counters.in_progress().report(self.counters.cluster_ms(unix_ms));
-        let mut rows = Vec::from_iter(slots.into_iter().map(slot_row));
+        let in_progress = Arc::clone(self.counters.in_progress());
+        let cluster_ms = self.counters.cluster_ms(unix_ms);
+        let questions = in_progress.take_questions();
+        let mut rows = Vec::from_iter(in_progress.report(cluster_ms).into_iter().map(slot_row));
         rows.extend(self.changed_units(now_ms, unix_ms));
+        rows.extend(questions.into_iter().map(answer_row));
+        if in_progress.is_question_due() {
+            rows.push(InFlightRow::Units(0, QUESTION, 0, 0, cluster_ms));
+        }
 
         let pause_ms = (PAUSE_PER_PEER_MS * peers as u64).max((rows.len() * peers) as u64 / ROWS_PER_MS);
         self.paused_until_ms = now_ms + pause_ms.max(PAUSE_MIN_MS);
@@ -118,6 +129,10 @@ pub(super) fn slot_row((subject, report): (u64, SlotReport)) -> InFlightRow {
 
 pub(super) fn unit_row(window: UnitWindow, report: UnitReport) -> InFlightRow {
     InFlightRow::Units(window.subject, window.period, window.number, report.held, report.counted)
+}
+
+fn answer_row((asker, asked_ms): (u64, u64)) -> InFlightRow {
+    InFlightRow::Units(asker, ANSWER, 0, 0, asked_ms)
 }
 
 fn split(rows: &[InFlightRow]) -> Vec<Vec<InFlightRow>> {

@@ -9,16 +9,28 @@ use crate::counter::{AnyPeriod, AnyWindow, Period};
 
 /// Value of `Counts::complete_periods` with the bits of all six periods set.
 pub const ALL_PERIODS: u8 = 0x3f;
-/// Value of `SlotGroup::limit` that marks a group of claims (counts plus waiting requests). It decodes to no valid
-/// period, so earlier releases ignore the group.
-pub const CLAIMS: u64 = 1 << 63;
+/// Value of `SlotGroup::limit` in a group of the first kind of `Remark`. The other kinds follow it. These values decode
+/// to no valid period, so earlier releases ignore the group.
+const REMARKS: u64 = 1 << 63;
+
+/// A number that a process sends about a counter, besides its slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remark {
+    /// Its count plus its waiting requests.
+    Claim,
+    /// The units that its running requests hold.
+    Held,
+    /// The number of a question, which the receiver repeats in an `Answer` (`confirmation`).
+    Question,
+    Answer,
+}
 
 /// Slots of one frame, grouped by process, window and limit, so that the frame contains these only once per group.
 #[derive(Default)]
 pub struct SlotGroups {
     counts: BTreeMap<GroupKey, Vec<Slot>>,
-    /// The claims of this process, by the number of their window.
-    claims: BTreeMap<u32, Vec<Slot>>,
+    /// The remarks of this process, by their kind and the number of their window.
+    remarks: BTreeMap<(Remark, u32), Vec<Slot>>,
 }
 
 /// The process that counted (`None`: this one), the window, and the limit.
@@ -48,16 +60,27 @@ impl Lane {
     }
 }
 
+impl Remark {
+    /// Returns the kind of a group's remarks; `None` if it has none.
+    pub fn of(group: &SlotGroup) -> Option<Self> {
+        [Self::Claim, Self::Held, Self::Question, Self::Answer].into_iter().find(|remark| remark.limit() == group.limit)
+    }
+
+    fn limit(self) -> u64 {
+        REMARKS + self as u64
+    }
+}
+
 impl SlotGroups {
     pub fn add(&mut self, source: Option<(String, u64)>, window: AnyWindow, limit: u64, slot: Slot) {
         self.counts.entry((source, window, limit)).or_default().push(slot);
     }
 
-    /// Adds this process's claim for a counter: its count plus its waiting requests. The counter's slot must be in the
-    /// same frame.
-    pub(super) fn add_claim(&mut self, key: u64, window: AnyWindow, claim: u64) {
-        let slot = Slot { key, count: claim.min(COUNT_MAX), demand: 0, stopped: false };
-        self.claims.entry(window.number).or_default().push(slot);
+    /// Adds a remark about a counter in the window with this number. Unless it is an answer, the counter's slot must be
+    /// in the same frame.
+    pub(super) fn add_remark(&mut self, remark: Remark, window: u32, key: u64, number: u64) {
+        let slot = Slot { key, count: number.min(COUNT_MAX), demand: 0, stopped: false };
+        self.remarks.entry((remark, window)).or_default().push(slot);
     }
 
     pub fn is_empty(&self) -> bool {
@@ -69,9 +92,15 @@ impl SlotGroups {
             let (period, limit) = window.period.to_wire(limit);
             SlotGroup { source, period, window: window.number, limit, slots }
         };
-        let claims = |(window, slots)| SlotGroup { source: None, period: 0, window, limit: CLAIMS, slots };
-        // Claims come last, because the receiver attaches each claim to a slot that it has already merged.
-        let groups = self.counts.into_iter().map(group).chain(self.claims.into_iter().map(claims));
+        let remarks = |((remark, window), slots): ((Remark, u32), Vec<Slot>)| SlotGroup {
+            source: None,
+            period: 0,
+            window,
+            limit: remark.limit(),
+            slots,
+        };
+        // Remarks come last, because the receiver attaches each to a slot that it has already merged.
+        let groups = self.counts.into_iter().map(group).chain(self.remarks.into_iter().map(remarks));
         Counts { time_ms, complete_periods, groups: groups.collect() }
     }
 }

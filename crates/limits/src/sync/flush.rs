@@ -14,16 +14,14 @@ use std::collections::BTreeMap;
 use tidegate_proto::demand;
 use tidegate_proto::frame::{Counts, Frame, Slot};
 
-use crate::counter::{AnyPeriod, Period, Window};
-use crate::sync::batch::{Lane, SlotGroups};
+use crate::counter::{Period, Window, withheld_max};
+use crate::sync::batch::{Lane, Remark, SlotGroups};
 use crate::sync::peer_slot::PeerSlot;
+use crate::sync::questions::question_number;
 use crate::sync::shared_counter::SharedCounter;
 use crate::sync::sources::{CountSources, FOLDED_NODE_ID, SourceIndex};
 use crate::sync::{ALL_PEERS_MAX, CounterSync, SyncOutput, URGENT_INTERVAL_MS};
 
-/// A counter of a window below an hour is not sent while no peer counts it and its count is below this fraction of the
-/// limit divided by the number of nodes.
-const WITHHELD_FRACTION: f64 = 0.02;
 /// A hub (a node that relays the slots of a key in a large cluster) does so only when at least this fraction of the
 /// limit is used.
 const RELAY_FRACTION: f64 = 0.1;
@@ -58,6 +56,7 @@ impl CounterSync {
         let mut outputs = Vec::new();
         let peers = self.sources.connected_ids();
         self.budget.refill(now_ms);
+        self.answer_questions(now_ms, &mut outputs);
         if !peers.is_empty() && now_ms >= self.last_urgent_ms + URGENT_INTERVAL_MS {
             self.flush_urgent(&peers, now_ms, &mut outputs);
         }
@@ -99,7 +98,13 @@ impl CounterSync {
             let recipients = self.recipients(key, now_ms);
             let Some(counter) = self.shared.get_mut(&key) else { continue };
             counter.sent.latest = counter.current_slot();
-            add_own_slot(key, counter, by_recipients.entry(recipients).or_default());
+            counter.confirmation.on_sent(counter.whole_claim(), now_ms);
+            let groups = by_recipients.entry(recipients).or_default();
+            add_own_slot(key, counter, groups);
+            if counter.confirmation.is_question_due {
+                counter.confirmation.on_asked(now_ms);
+                groups.add_remark(Remark::Question, counter.window.number, key, question_number(now_ms));
+            }
         }
         for (recipients, groups) in by_recipients {
             let peers = self.node_ids(&recipients, peers);
@@ -179,6 +184,7 @@ impl CounterSync {
             }
             counter.sent.batch = counter.current_slot();
             counter.sent.latest = counter.sent.batch;
+            counter.confirmation.on_sent(counter.whole_claim(), now_ms);
             add_own_slot(key, counter, batch.groups(&recipients));
         }
         slots_left
@@ -303,19 +309,16 @@ impl Batch {
     }
 }
 
-/// Returns the count below which a counter that no peer counts is not sent. 0 for windows of an hour or longer, whose
-/// counts must survive the loss of this node.
-pub(super) fn withheld_max(period: AnyPeriod, limit: u64, nodes: u64) -> f64 {
-    if period.is_lasting() { 0.0 } else { WITHHELD_FRACTION * limit as f64 / nodes as f64 }
-}
-
-/// Adds this process's slot of a hot counter to `groups`, and its claim (count plus waiting requests) if it has one.
-fn add_own_slot(key: u64, counter: &SharedCounter, groups: &mut SlotGroups) {
+/// Adds this process's slot of a hot counter to `groups`, with its waiting requests and held units if it has any.
+pub(super) fn add_own_slot(key: u64, counter: &SharedCounter, groups: &mut SlotGroups) {
     let own = &counter.own;
     let slot = Slot { key, count: own.admitted, demand: demand::encode(own.rate.per_ms() * 1e3), stopped: own.stopped };
     groups.add(None, counter.window, counter.limit, slot);
     if let Some(claim) = counter.claim() {
-        groups.add_claim(key, counter.window, claim);
+        groups.add_remark(Remark::Claim, counter.window.number, key, claim);
+    }
+    if counter.pending.held > 0 {
+        groups.add_remark(Remark::Held, counter.window.number, key, counter.pending.held);
     }
 }
 

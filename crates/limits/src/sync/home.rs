@@ -1,4 +1,5 @@
-//! Finds the *home* of a client: the one node at which it sends its bursts.
+//! Finds the *home* of a client in windows below 10 s: the one node at which it sends its bursts. In longer windows, all
+//! counts reach the peers, and the home is where a client has its only counts (`confirmation`).
 //!
 //! A window of a few seconds can be used up before any report arrives, so a node normally admits only an even part of
 //! the limit at once (`caps::BurstCap`). The home may admit the whole limit instead. Its peers, the *guests*, admit
@@ -6,6 +7,8 @@
 //! limit, and loses its home.
 //!
 //! No message is needed. Each node draws the same conclusion from the counts that it receives anyway.
+
+use tidegate_counters::burst::BurstRole;
 
 use crate::counter::guest_cap;
 use crate::sync::caps::even_part;
@@ -21,17 +24,6 @@ const HOME_MS: u64 = 130_000;
 pub(crate) enum Counting {
     Me,
     Peer(SourceIndex),
-}
-
-/// Whether this node is a client's home (the only node at which the client bursts), a guest (a peer is the home), or
-/// neither.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Role {
-    /// The client has no home.
-    #[default]
-    Equal,
-    Home,
-    Guest,
 }
 
 /// The home of one client, as this node infers it from the counts; `None` if the client has none.
@@ -57,7 +49,7 @@ impl Home {
         counts: impl Iterator<Item = (Counting, u64)>,
         limit: u64,
         conditions: &Conditions,
-    ) -> Role {
+    ) -> BurstRole {
         let Conditions { now_ms, nodes, .. } = *conditions;
         let burst = even_part(limit, nodes);
         self.0.take_if(|home| now_ms > home.last_burst_ms + HOME_MS || burst >= limit);
@@ -76,11 +68,11 @@ impl Home {
         }
 
         match self.0 {
-            Some(Residence { process: Counting::Peer(_), .. }) => Role::Guest,
+            Some(Residence { process: Counting::Peer(_), .. }) => BurstRole::Guest,
             // Become the home only a round trip after the first burst. By then, any peer that is busy too has reported
             // it.
-            Some(home) if now_ms >= home.first_burst_ms + conditions.round_interval_ms() => Role::Home,
-            _ => Role::Equal,
+            Some(home) if now_ms >= home.first_burst_ms + conditions.round_interval_ms() => BurstRole::Home,
+            _ => BurstRole::Equal,
         }
     }
 }
@@ -90,7 +82,7 @@ mod tests {
     use super::*;
 
     /// Each step has a time in ms, the counts of this node and of two peers, and the expected role. The limit is 100.
-    fn check(steps: &[(u64, [u64; 3], Role)]) {
+    fn check(steps: &[(u64, [u64; 3], BurstRole)]) {
         let mut home = Home::default();
         for &(now_ms, counts, role) in steps {
             let conditions = Conditions { now_ms, nodes: 3, delay_ms: 100, releases_reserve: true, random: 0.5 };
@@ -102,19 +94,35 @@ mod tests {
     #[test]
     fn a_burst_makes_a_home_after_one_round_trip_and_for_two_minutes() {
         let idle = [0; 3];
-        check(&[(0, [34, 0, 0], Role::Equal), (220, [80, 0, 0], Role::Home), (120_000, idle, Role::Home)]);
-        check(&[(0, [34, 0, 0], Role::Equal), (131_000, idle, Role::Equal)]);
-        check(&[(0, [32, 0, 0], Role::Equal), (1_000, idle, Role::Equal)]);
+        check(&[
+            (0, [34, 0, 0], BurstRole::Equal),
+            (220, [80, 0, 0], BurstRole::Home),
+            (120_000, idle, BurstRole::Home),
+        ]);
+        check(&[(0, [34, 0, 0], BurstRole::Equal), (131_000, idle, BurstRole::Equal)]);
+        check(&[(0, [32, 0, 0], BurstRole::Equal), (1_000, idle, BurstRole::Equal)]);
     }
 
     #[test]
     fn stray_requests_leave_a_home_and_a_second_busy_node_ends_it() {
-        check(&[(0, [80, 0, 0], Role::Equal), (500, [80, 7, 1], Role::Home), (600, [80, 8, 0], Role::Equal)]);
-        check(&[(0, [0, 80, 0], Role::Guest), (5_000, [1, 0, 0], Role::Guest), (9_000, [8, 0, 0], Role::Equal)]);
+        check(&[
+            (0, [80, 0, 0], BurstRole::Equal),
+            (500, [80, 7, 1], BurstRole::Home),
+            (600, [80, 8, 0], BurstRole::Equal),
+        ]);
+        check(&[
+            (0, [0, 80, 0], BurstRole::Guest),
+            (5_000, [1, 0, 0], BurstRole::Guest),
+            (9_000, [8, 0, 0], BurstRole::Equal),
+        ]);
     }
 
     #[test]
     fn the_home_follows_the_client() {
-        check(&[(0, [0, 80, 0], Role::Guest), (5_000, [80, 0, 0], Role::Equal), (6_000, [0; 3], Role::Home)]);
+        check(&[
+            (0, [0, 80, 0], BurstRole::Guest),
+            (5_000, [80, 0, 0], BurstRole::Equal),
+            (6_000, [0; 3], BurstRole::Home),
+        ]);
     }
 }

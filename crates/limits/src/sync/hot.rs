@@ -1,8 +1,13 @@
 //! Reads the hot counters, updates their forecasts, and moves counters between cold and hot (`heat`).
 
-use crate::counter::{AdmissionMode, AnyWindow, ColdReading, Consistency, CounterHandle, PeerCounts, Window};
+use tidegate_counters::burst::BurstRole;
+
+use crate::counter::{
+    AdmissionMode, AnyWindow, ColdReading, Consistency, CounterHandle, PeerCounts, Window, unread_max, withheld_max,
+};
 use crate::sync::batch::Lane;
-use crate::sync::flush::withheld_max;
+use crate::sync::conditions::round_interval_ms;
+use crate::sync::confirmation::Witnesses;
 use crate::sync::rate::Rate;
 use crate::sync::shared_counter::SharedCounter;
 use crate::sync::{CounterSync, FullScan};
@@ -76,7 +81,8 @@ impl CounterSync {
             mode: AdmissionMode::Forecast,
             next_cap: 0,
         };
-        self.counters.publish(counter.handle, &counts, now_ms);
+        let role = if counter.confirmation.is_home { BurstRole::Home } else { BurstRole::Equal };
+        self.counters.publish_with_role(counter.handle, &counts, (role, counter.own.admitted), now_ms);
         self.remove_counter(key);
     }
 
@@ -99,6 +105,10 @@ impl CounterSync {
         let key = reading.counts.key;
         if !self.shared.contains_key(&key) {
             if !self.has_room_to_heat() {
+                // Nobody would confirm the claim of a request that waits.
+                if reading.counts.has_refusals && !reading.counts.window.period.is_brief() {
+                    self.counters.lift_cap(handle, reading.counts.window);
+                }
                 return self.counters.unwatch(handle);
             }
             self.heat(handle, &reading, (reading.counts.window, reading.counts.limit), now_ms);
@@ -127,11 +137,16 @@ impl CounterSync {
         counter.own.skip_refused(counts.refused);
         counter.own.rate = Rate::after_cold();
 
+        let mut confirmed = 0;
         if counts.window == window && counts.consistency == Consistency::Cluster && counts.own > 0 {
             counter.own.raise_admitted(counts.own);
             counter.hit_ms = now_ms;
             if noted as f64 >= withheld_max(window.period, limit, self.node_count()) {
                 counter.sent.latest.count = noted;
+                // The last round may still be on its way, with the hits of one allowance.
+                let is_under_way = now_ms < self.rounds.last_ms + round_interval_ms(self.delay_ms());
+                let allowance = unread_max(limit).min(limit / self.allowance_divisor().max(1));
+                confirmed = if is_under_way { noted.saturating_sub(allowance) } else { noted };
             }
 
             let unread = counts.own - noted;
@@ -150,6 +165,12 @@ impl CounterSync {
 
         self.shared.insert(counts.key, counter);
         self.restore_slots(counts.key, now_ms);
+
+        let is_home = self.counters.is_home(handle, window, now_ms);
+        let is_neighbour = |node_id: &str| self.neighbourhood.is_neighbour(node_id);
+        if let Some(counter) = self.shared.get_mut(&counts.key) {
+            counter.begin_confirmation(confirmed, is_home, &self.sources, is_neighbour);
+        }
     }
 
     /// Reads a hot counter, updates its forecast, publishes the result to the request path, and schedules its report.
@@ -164,8 +185,17 @@ impl CounterSync {
             self.restore_slots(key, now_ms);
         }
 
+        let witnesses = Witnesses {
+            sources: &self.sources,
+            layout: self.neighbourhood.layout(),
+            is_neighbour: &|node_id| self.neighbourhood.is_neighbour(node_id),
+            are_asked: !self.is_sparse(now_ms) && self.sources.connected_count() > 0,
+        };
         let counter = self.shared.get_mut(&key)?;
+        // Read before the count, so that a request that is admitted in between is not missed.
+        let pending = (!current.period.is_brief()).then(|| self.counters.pending_units(key, current));
         let reading = self.counters.read_any(counter.handle, now_ms)?;
+        counter.pending = pending.unwrap_or_default();
         if reading.consistency == Consistency::Cluster {
             counter.add_reading(&reading, now_ms);
         }
@@ -178,8 +208,14 @@ impl CounterSync {
             self.counters.grant_overdue(key, ended, |waiting| counter.overdue_grant(ended, waiting, &conditions));
         }
         counter.updated_ms = now_ms;
-        let usage = counter.peer_counts(&conditions);
-        self.counters.publish_with_hints(counter.handle, (&usage, counter.hints(&conditions)), now_ms);
+        let rule = counter.update_confirmation(&self.me.node_id, &witnesses, &conditions);
+        let usage = counter.peer_counts(rule, &conditions);
+        match rule {
+            Some(rule) => {
+                self.counters.publish_with_role(counter.handle, &usage, (rule.role, counter.own.admitted), now_ms)
+            }
+            None => _ = self.counters.publish_with_hints(counter.handle, (&usage, counter.hints(&conditions)), now_ms),
+        }
         self.counters.publish_previous(counter.handle, counter.window, counter.peers_previous);
 
         let is_contended = counter.is_contended(&conditions);
@@ -204,7 +240,9 @@ impl CounterSync {
         }
 
         let is_idle = now_ms > counter.touched_ms + ACTIVE_MS;
-        if is_idle || !(is_contended || counter.is_urgent(conditions.nodes, conditions.delay_ms)) {
+        if counter.confirmation.is_question_due {
+            self.active.insert(key);
+        } else if is_idle || !(is_contended || counter.is_urgent(conditions.nodes, conditions.delay_ms)) {
             self.active.remove(&key);
         } else if counter.owes_report() {
             self.active.insert(key);

@@ -11,9 +11,10 @@
 //!    (`flush`).
 //! 4. Between two reports of a peer, its count is extrapolated from its demand (`forecast`).
 //! 5. The room that a sliding window gains over time is divided among the nodes that refuse hits (`pace`).
-//! 6. A request that only the forecast refuses waits. It passes after a round trip if the limit has room for all
-//!    waiting requests (`claims`), and otherwise gets a part of the rest (`caps`).
-//! 7. In windows below 10 s, a client that bursts at one node only is admitted there without a wait (`home`).
+//! 6. A node admits only its part of the room before its peers have confirmed it (`tidegate_counters::burst`). A request
+//!    beyond that part waits, and so does one that only the forecast refuses. It passes after a round trip if the limit
+//!    has room for it. Peers confirm by an answer (`confirmation`); in windows below 10 s, time does (`caps`, `claims`).
+//! 7. A client that uses only one region is admitted there without a wait (`confirmation`; below 10 s, `home`).
 //! 8. A client that was refused on several nodes, and waits for the next window, is admitted there only after
 //!    the nodes have asked each other (`returning`).
 //!
@@ -33,7 +34,7 @@
 //!   counter is *contended* while requests are refused, or nodes compete for its room.
 //! - A *round* sends all changed slots, every 1 to 3 s. *Batches* send slots of hot counters between rounds. An
 //!   *urgent* slot is sent at once, by datagram.
-//! - A *claim* is a node's count plus its waiting requests. A *cap* is an upper bound on a node's own count.
+//! - A *claim* is a node's count plus its waiting requests and held units. A *cap* is an upper bound on a node's own count.
 //! - A window is *brief* below 10 s, *short* below an hour, and *long* or *lasting* from an hour on.
 
 mod backlog;
@@ -43,6 +44,8 @@ mod caps;
 mod claims;
 mod clock;
 mod conditions;
+mod confirmation;
+mod contest;
 mod events;
 mod flush;
 mod forecast;
@@ -50,10 +53,12 @@ mod forwarding;
 mod heat;
 mod home;
 mod hot;
+mod neighbours;
 mod own_counts;
 mod pace;
 mod pacing;
 mod peer_slot;
+mod questions;
 mod rate;
 mod receive;
 mod recovery;
@@ -80,6 +85,7 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use tidegate_counters::burst::BurstRole;
 use tidegate_proto::frame::Counts;
 
 use crate::checkpoint::{Checkpoint, CountingProcess, ProcessId, ProcessTable};
@@ -90,7 +96,9 @@ use crate::sync::batch::PendingKeys;
 use crate::sync::budget::SendBudget;
 use crate::sync::conditions::{Conditions, round_interval_ms};
 use crate::sync::forwarding::Forwarding;
+use crate::sync::neighbours::Neighbourhood;
 use crate::sync::pacing::RoundPacer;
+use crate::sync::questions::Unanswered;
 use crate::sync::recovery::{SlotReplies, SlotRequests};
 use crate::sync::shared_counter::SharedCounter;
 use crate::sync::sources::CountSources;
@@ -168,6 +176,9 @@ pub struct CounterSync {
     counters: Arc<Counters>,
     options: SyncOptions,
     sources: CountSources,
+    neighbourhood: Neighbourhood,
+    /// The questions of peers that the next poll answers.
+    unanswered: Unanswered,
     /// The hot counters by key.
     shared: HashMap<u64, SharedCounter, FixedState>,
     /// Keys of the hot counters that are contended: requests are refused, or nodes compete for the rest of the limit.
@@ -230,9 +241,11 @@ pub struct CounterSync {
 impl CounterSync {
     pub fn new(me: SyncIdentity, counters: Arc<Counters>, options: SyncOptions, now_ms: u64) -> Self {
         let random = me.node_id.bytes().fold(me.incarnation, |seed, byte| seed.rotate_left(9) ^ u64::from(byte)) | 1;
-        let sync = Self {
+        let mut sync = Self {
             id: CountingProcess::id_of(&me.node_id, me.incarnation),
             sources: CountSources::default(),
+            neighbourhood: Neighbourhood::default(),
+            unanswered: Unanswered::new(),
             shared: HashMap::with_hasher(FixedState::default()),
             contended: BTreeSet::new(),
             active: BTreeSet::new(),
@@ -282,7 +295,10 @@ impl CounterSync {
                 self.sources.disconnect(&peer);
             }
             SyncInput::Departed { peer } => self.sources.depart(&peer, false, now_ms),
-            SyncInput::Rtt { peer, rtt_ms } => self.sources.set_one_way(&peer, rtt_ms.div_ceil(2)),
+            SyncInput::Rtt { peer, rtt_ms } => {
+                self.sources.set_one_way(&peer, rtt_ms.div_ceil(2));
+                self.neighbourhood.on_round_trip(peer, rtt_ms, now_ms);
+            }
             SyncInput::Counts { peer, counts } => self.receive_counts(&peer, &counts, now_ms),
             SyncInput::CountsPull { peer } => self.slot_replies.request(peer),
             SyncInput::Congested { peer } => {
@@ -338,7 +354,7 @@ impl CounterSync {
         if !self.resync.is_empty() {
             wake_ms = wake_ms.min(self.resync.due_ms.max(self.last_scan_ms + URGENT_INTERVAL_MS));
         }
-        if self.slot_replies.is_due() {
+        if self.slot_replies.is_due() || !self.unanswered.is_empty() {
             wake_ms = wake_ms.min(self.last_scan_ms + URGENT_INTERVAL_MS);
         }
         wake_ms = wake_ms.min(self.forwarding.wake_ms().max(self.last_scan_ms + URGENT_INTERVAL_MS));
@@ -379,7 +395,10 @@ impl CounterSync {
     fn allowance_divisor(&self) -> u64 {
         match self.node_count() {
             1 => 0,
-            nodes @ ..=ALL_PEERS_MAX => nodes * ALLOWANCES_DIVISOR,
+            // In a region with many nodes, a node's part is less than an even one.
+            nodes @ ..=ALL_PEERS_MAX => {
+                nodes.max(self.neighbourhood.layout().divisor(BurstRole::Equal)) * ALLOWANCES_DIVISOR
+            }
             nodes => nodes * SPARSE_ALLOWANCES_DIVISOR,
         }
     }
@@ -400,9 +419,12 @@ impl CounterSync {
         (self.random >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Passes the number of nodes, the end of the startup guard (`GUARD_MS`), the allowance divisor and the round-trip
-    /// time to the request path.
-    fn update_parameters(&self) {
+    /// Passes the nodes and their regions, the end of the startup guard (`GUARD_MS`), the allowance divisor and the
+    /// round-trip time to the request path.
+    fn update_parameters(&mut self) {
+        if self.neighbourhood.update(&self.sources) {
+            self.counters.set_layout(self.neighbourhood.layout(), self.neighbourhood.neighbours());
+        }
         let nodes = u32::try_from(self.node_count()).unwrap_or(u32::MAX);
         self.counters.set_peers(nodes, self.guard_until_ms, self.started_ms);
         self.counters.set_allowance_divisor(self.allowance_divisor());

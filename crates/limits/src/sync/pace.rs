@@ -69,6 +69,11 @@ impl Pace {
         Some(self.admitted_max as u64)
     }
 
+    /// Empties the bucket, because it is not used.
+    pub fn stop(&mut self) {
+        self.updated_ms = 0;
+    }
+
     /// The node may still admit `admitted_max` less its own count. In a new window that count drops from `admitted` to 0,
     /// so the maximum drops by as much.
     pub fn end_window(&mut self, admitted: u64) {

@@ -19,6 +19,8 @@ pub struct PeerSlot {
     pub stopped: bool,
     /// The process's count plus its waiting requests in `window`, as last reported; see `claims`.
     pub claim: Option<u64>,
+    /// The units that the process's running requests hold in `window`, as of its latest report.
+    pub held: u64,
     /// The last value of `claim` in the window of `previous`; 0 if there was none.
     previous_claim: u64,
     /// Cluster time at which the process read these values, Unix ms.
@@ -64,6 +66,7 @@ impl PeerSlot {
             demand_per_ms,
             stopped,
             claim: None,
+            held: 0,
             previous_claim: 0,
             at_ms,
             relayed_window: None,
@@ -89,6 +92,7 @@ impl PeerSlot {
             self.previous_claim = self.claim.take().unwrap_or(0);
             self.window = window;
             self.count = 0;
+            self.held = 0;
             self.stopped = false;
             self.at_ms = 0;
         }
@@ -98,6 +102,7 @@ impl PeerSlot {
         if newer {
             self.demand_per_ms = report.demand_per_ms;
             self.stopped = report.stopped;
+            self.held = 0;
             self.at_ms = report.at_ms;
         }
         if changed { SlotChange::Updated } else { SlotChange::Unchanged }
@@ -108,6 +113,13 @@ impl PeerSlot {
     pub fn merge_claim(&mut self, window: u32, claim: u64, at_ms: u64) {
         if self.window == window && self.at_ms <= at_ms {
             self.claim = Some(claim);
+        }
+    }
+
+    /// Like `merge_claim`, for the units that the peer holds.
+    pub fn merge_held(&mut self, window: u32, held: u64, at_ms: u64) {
+        if self.window == window && self.at_ms <= at_ms {
+            self.held = held;
         }
     }
 

@@ -1,14 +1,17 @@
 //! Merges the counts that peers send into the counters. A slot is the number of hits that one process admitted
 //! for one counter in one window.
 
+use std::collections::BTreeSet;
+
 use tidegate_proto::demand;
 use tidegate_proto::frame::{COUNT_MAX, Counts, Slot, SlotGroup};
 
 use crate::checkpoint::CountingProcess;
 use crate::counter::{AnyPeriod, AnyWindow, Consistency, ReceivedCount, Sender, Window, WindowCounts};
-use crate::sync::batch::{CLAIMS, Lane};
+use crate::sync::batch::{Lane, Remark};
 use crate::sync::heat::is_heavy;
 use crate::sync::peer_slot::{SlotChange, SlotReport};
+use crate::sync::questions::asked_keys;
 use crate::sync::rate::Rate;
 use crate::sync::sources::SourceIndex;
 use crate::sync::{AGE_MAX_MS, CounterSync, SLOTS_UPDATED_AT_ONCE, URGENT_INTERVAL_MS};
@@ -48,15 +51,16 @@ impl CounterSync {
         // window on this node.
         let distance_max = u32::from(counts.time_ms.abs_diff(now_ms) <= CLOCKS_APART_MAX_MS);
         let mut has_foreign = false;
+        let asked = asked_keys(counts);
         for group in &counts.groups {
             let current = AnyPeriod::from_wire(group.period, group.limit).map(|it| Window::at(it.0, now_ms / 1_000));
             if current.is_some_and(|current| current.number.abs_diff(group.window) > distance_max) {
                 self.stats.foreign_windows += group.slots.len() as u64;
                 has_foreign = true;
-            } else if group.limit == CLAIMS {
-                self.merge_claims(index, group, at_ms, &mut changed);
+            } else if let Some(remark) = Remark::of(group) {
+                self.merge_remarks((index, at_ms), (remark, group), now_ms, &mut changed);
             } else {
-                self.merge_group(index, group, at_ms, now_ms, &mut changed);
+                self.merge_group((index, at_ms), (group, &asked), now_ms, &mut changed);
             }
         }
         if has_foreign {
@@ -88,8 +92,15 @@ impl CounterSync {
         self.announce_merged(peer, counts);
     }
 
-    /// Merges one group of slots, and adds the keys of its hot counters to `changed`.
-    fn merge_group(&mut self, peer: SourceIndex, group: &SlotGroup, at_ms: u64, now_ms: u64, changed: &mut Vec<u64>) {
+    /// Merges one group of slots, and adds the keys of its hot counters to `changed`. The counters in `asked` become hot,
+    /// because only a hot counter reserves room for a claim.
+    fn merge_group(
+        &mut self,
+        (peer, at_ms): (SourceIndex, u64),
+        (group, asked): (&SlotGroup, &BTreeSet<u64>),
+        now_ms: u64,
+        changed: &mut Vec<u64>,
+    ) {
         let Some((period, limit)) = AnyPeriod::from_wire(group.period, group.limit) else { return };
         let window = Window { period, number: group.window };
         let current = Window::at(period, now_ms / 1_000);
@@ -119,7 +130,7 @@ impl CounterSync {
         let common = ReceivedGroup { source: index, window, current, limit, is_direct: group.source.is_none(), at_ms };
         self.stats.entries_received += group.slots.len() as u64;
         for slot in group.slots.iter().filter(|slot| slot.key != 0) {
-            if is_folded || self.needs_heat(slot, &common, now_ms) {
+            if is_folded || asked.contains(&slot.key) || self.needs_heat(slot, &common, now_ms) {
                 self.heat_for_peer(slot.key, current.max(window), limit, now_ms);
             }
             let is_hot = self.merge_slot(slot, &common, now_ms).is_some();
@@ -128,20 +139,6 @@ impl CounterSync {
                 changed.push(slot.key);
             } else if is_cold {
                 self.counters.refresh(slot.key, current, now_ms);
-            }
-        }
-    }
-
-    /// Stores received claims (counts plus waiting requests) in the peer slots that were merged before them, and adds
-    /// their keys to `changed`.
-    fn merge_claims(&mut self, peer: SourceIndex, group: &SlotGroup, at_ms: u64, changed: &mut Vec<u64>) {
-        let source =
-            group.source.as_ref().map_or(Some(peer), |(node_id, incarnation)| self.sources.find(node_id, *incarnation));
-        let Some(source) = source else { return };
-        for claim in &group.slots {
-            if let Some(slot) = self.shared.get_mut(&claim.key).and_then(|counter| counter.slot_mut(source)) {
-                slot.merge_claim(group.window, claim.count, at_ms);
-                changed.push(claim.key);
             }
         }
     }

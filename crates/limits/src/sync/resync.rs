@@ -14,7 +14,7 @@ use tidegate_proto::frame::{CountsPull, Frame, Slot};
 
 use crate::counter::{AnyWindow, ScanCursor, StoredCount};
 use crate::sync::backlog::{PART_INTERVAL_MS, TablePass};
-use crate::sync::batch::{ALL_PERIODS, SlotGroups};
+use crate::sync::batch::{ALL_PERIODS, Remark, SlotGroups};
 use crate::sync::recovery::{FIRST_REQUEST_MS, REPLY_MARGIN_MS};
 use crate::sync::round::add_cold_slots;
 use crate::sync::sources::{CountSource, FOLDED_NODE_ID};
@@ -121,6 +121,10 @@ impl CounterSync {
 
         let peers = if is_last { std::mem::take(&mut pass.peers) } else { pass.peers.clone() };
         let complete_periods = if is_last && !is_lasting { ALL_PERIODS } else { 0 };
+        // An answer about no counter shows the peers that they can wait for answers.
+        if complete_periods != 0 {
+            slots.add_remark(Remark::Answer, 0, 0, 0);
+        }
         if !slots.is_empty() || complete_periods != 0 {
             self.send(peers, slots.into_counts(now_ms, complete_periods), false, outputs);
         }

@@ -6,9 +6,9 @@
 
 use tidegate_proto::frame::Slot;
 
-use crate::counter::{AnyWindow, ColdReading, Consistency, ScanCursor};
+use crate::counter::{AnyWindow, ColdReading, Consistency, ScanCursor, withheld_max};
 use crate::sync::batch::{ALL_PERIODS, Lane, SlotGroups};
-use crate::sync::flush::{Batch, withheld_max};
+use crate::sync::flush::Batch;
 use crate::sync::{CounterSync, SyncOutput};
 
 /// Maximum number of cold counters' totals in one round; half of what the send queue of a peer holds.

@@ -1,16 +1,19 @@
 //! A hot counter: the own count, the counts of the peers, and the resulting
 //! decision parameters for the request path.
 
+use tidegate_counters::burst::BurstRole;
+
 use crate::counter::{
-    AdmissionHints, AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, WindowCounts,
-    guest_cap, unread_max,
+    AdmissionHints, AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, PendingUnits,
+    WindowCounts, guest_cap, unread_max,
 };
 use crate::sync::batch::batch_interval_ms;
 use crate::sync::caps::{BurstCap, Quota, even_part};
 use crate::sync::claims::{Claims, overdue_part, waiting_at_peers};
 use crate::sync::conditions::Conditions;
-use crate::sync::forecast::Forecast;
-use crate::sync::home::{Counting, Home, Role};
+use crate::sync::confirmation::{BurstRule, Confirmation};
+use crate::sync::forecast::{Forecast, OVERLOAD_MS};
+use crate::sync::home::{Counting, Home};
 use crate::sync::own_counts::OwnCounts;
 use crate::sync::pace::{PACED_MS, Pace, WindowRoom};
 use crate::sync::peer_slot::{PeerSlot, SlotChange, SlotReport};
@@ -41,6 +44,9 @@ pub struct SharedCounter {
     /// Hits that the limit admits per window; 0: unknown.
     pub limit: u64,
     pub own: OwnCounts,
+    /// The units that are not counted yet. Only read in windows of 10 s or more.
+    pub pending: PendingUnits,
+    pub confirmation: Confirmation,
     /// Counts of the peers, one per process, sorted by `PeerSlot::source`.
     pub slots: Vec<PeerSlot>,
     pub forecast: Forecast,
@@ -56,7 +62,7 @@ pub struct SharedCounter {
     pub home: Home,
     pub expected_return: ExpectedReturn,
     /// The role of this node, as of the last update.
-    role: Role,
+    role: BurstRole,
     claims: Claims,
     /// Number of the last window in which a share of the limit was reserved while a peer with a slot was disconnected.
     reserved_in: Option<u32>,
@@ -97,6 +103,8 @@ impl SharedCounter {
             window,
             limit,
             own: OwnCounts::new(now_ms),
+            pending: PendingUnits::default(),
+            confirmation: Confirmation::default(),
             slots: Vec::new(),
             forecast: Forecast::default(),
             peers_previous: 0,
@@ -106,7 +114,7 @@ impl SharedCounter {
             heat: Heat { is_contended: false, is_watched: false, needed_ms: now_ms },
             home: Home::default(),
             expected_return: ExpectedReturn::default(),
-            role: Role::Equal,
+            role: BurstRole::Equal,
             claims: Claims::default(),
             reserved_in: None,
             burst_cap: BurstCap::default(),
@@ -143,9 +151,13 @@ impl SharedCounter {
             hits += self.own.raise_admitted(reading.own);
             self.own.stopped = reading.has_refusals;
         }
+        let is_refusing = now_ms < self.own.refused_ms + PACED_MS || self.own.stopped && self.pending.waiting > 0;
         if self.window.period.is_sliding() {
-            self.own.stopped = now_ms < self.own.refused_ms + PACED_MS;
+            self.own.stopped = is_refusing;
             self.raise_previous(reading);
+        } else if !self.window.period.is_brief() && self.counted() < self.limit {
+            // A burst may have to wait far below the limit, which must not mark the rest of a long window.
+            self.own.stopped &= is_refusing;
         }
         if hits > 0 {
             self.touched_ms = now_ms;
@@ -188,6 +200,12 @@ impl SharedCounter {
         let ended_window = (self.own.admitted > self.sent.batch.count).then_some(ended);
         self.sent = SentSlots { ended_window, earlier_per_ms: self.sent.told_per_ms(), ..SentSlots::default() };
         let is_paced = self.own.stopped && window.period.is_sliding();
+        let is_still_home = self.confirmation.is_home
+            && self.confirmation.has_announced()
+            && window == self.window.next()
+            && window.continues_home(window.start_s() * 1_000);
+        self.confirmation = Confirmation::new(0, 0, is_still_home);
+        self.pending = PendingUnits::default();
         self.pace.end_window(self.own.admitted);
         self.own.end_window(self.window.number);
         self.own.stopped = is_paced;
@@ -240,9 +258,13 @@ impl SharedCounter {
         }
     }
 
-    /// Updates the claims (waiting requests) of all nodes, and adds those of the peers to the forecast if all fit into
-    /// the limit. Call it after `update_forecast`. `waiting` returns the units that wait on this node.
+    /// Updates the claims (waiting requests) of all nodes. In a window below 10 s, adds those of the peers to the forecast
+    /// if all fit into the limit. Call it after `update_forecast`. `waiting` returns the units that wait on this node.
     pub fn update_claims(&mut self, waiting: impl FnOnce() -> u64, conditions: &Conditions) {
+        if !self.window.period.is_brief() {
+            self.claims.waiting = self.pending.waiting;
+            return;
+        }
         let at_peers = waiting_at_peers(&self.slots, self.window, conditions);
         let room = self.limit.checked_sub(self.counted()).filter(|_| !self.forecast.is_reserving);
         let kept = self.claims.update(self.own.stopped.then(waiting), at_peers, room, conditions.now_ms);
@@ -266,8 +288,7 @@ impl SharedCounter {
         overdue_part(waiting, at_peers, room, conditions)
     }
 
-    /// Updates the client's home: the one node at which it bursts. Only for windows below 10 s, because longer ones
-    /// have no cap on bursts.
+    /// Updates the client's home: the one node at which it bursts. Only for windows below 10 s.
     pub fn update_home(&mut self, conditions: &Conditions) {
         if !self.window.period.is_brief() {
             return;
@@ -306,7 +327,7 @@ impl SharedCounter {
 
     pub fn hints(&self, conditions: &Conditions) -> AdmissionHints {
         // The hint also caps a window that has not been published yet, which is when a client returns.
-        let is_guest = self.role == Role::Guest || self.expected_return.is_pending(conditions.now_ms);
+        let is_guest = self.role == BurstRole::Guest || self.expected_return.is_pending(conditions.now_ms);
         AdmissionHints { claims_fit: self.claims.clears_requests(conditions), is_guest }
     }
 
@@ -315,18 +336,31 @@ impl SharedCounter {
         (self.own.stopped && self.counted() < self.limit).then(|| self.own.admitted + self.claims.waiting)
     }
 
-    /// Returns the parameters by which the request path decides until the next update.
-    pub fn peer_counts(&mut self, conditions: &Conditions) -> PeerCounts<AnyPeriod> {
+    /// Returns the parameters by which the request path decides until the next update. `rule` is `None` in a window
+    /// below 10 s.
+    pub fn peer_counts(&mut self, rule: Option<BurstRule>, conditions: &Conditions) -> PeerCounts<AnyPeriod> {
         let Forecast { reported, unreported, rate_per_ms, next_rate_per_ms, rival_per_ms, .. } = self.forecast;
         let rate_per_ms = if unreported > 0.0 { rate_per_ms.max(unreported / CONSTANT_MS) } else { rate_per_ms };
         // The request path reads a clock in whole ms, which is half a ms late on average.
         let age_ms = if rate_per_ms > 0.0 { (unreported / rate_per_ms + 0.5).round() as u64 } else { 0 };
         let burst_max = if self.window.period.is_brief() { self.burst_max(conditions) } else { 0 };
-        let paced =
-            self.window.period.is_sliding().then(|| WindowRoom { now: self.left(), per_ms: self.freed_per_ms() });
+        // A long window is paced only while its client uses up all the room that it gains.
+        let is_overloaded = self.freed_per_ms() > 0.0 && conditions.now_ms <= self.full_ms + OVERLOAD_MS;
+        let may_pace = self.window.period.is_sliding() && (rule.is_none() || is_overloaded);
+        if !may_pace {
+            self.pace.stop();
+        }
+        let paced = may_pace.then(|| WindowRoom { now: self.left(), per_ms: self.freed_per_ms() });
         let paced = paced.and_then(|room| self.pace.update(&self.own, room, rival_per_ms, conditions));
         let mode = if let Some(admitted_max) = paced {
+            self.confirmation.is_question_due = false;
             AdmissionMode::Quota(admitted_max)
+        } else if let Some(BurstRule { cap, needs_cap, .. }) = rule {
+            match (self.own.stopped, needs_cap) {
+                (true, _) => AdmissionMode::Quota(cap),
+                (false, true) => AdmissionMode::Capped(cap),
+                (false, false) => AdmissionMode::Forecast,
+            }
         } else if self.own.stopped && !self.window.period.is_sliding() {
             let left = self.left();
             let quota = &mut self.quota;
@@ -334,7 +368,7 @@ impl SharedCounter {
         } else if let Some(cap) = self.expected_return.cap(self.limit, conditions) {
             // Also at the home, because its guests have refused the client too.
             AdmissionMode::Capped(cap)
-        } else if !self.window.period.is_brief() || conditions.nodes < 2 || self.role == Role::Home {
+        } else if conditions.nodes < 2 || self.role == BurstRole::Home {
             AdmissionMode::Forecast
         } else {
             AdmissionMode::Capped(self.burst_cap.update(&self.own, burst_max, conditions))
@@ -355,6 +389,9 @@ impl SharedCounter {
     pub fn is_urgent(&self, nodes: u64, delay_ms: u64) -> bool {
         if self.limit == 0 || self.is_exceeded_until_next_batch() {
             return false;
+        }
+        if self.confirmation.is_question_due {
+            return true;
         }
         if self.own.stopped != self.sent.latest.stopped && self.counted() > 0 {
             return true;
@@ -479,9 +516,9 @@ impl SharedCounter {
     fn burst_max(&self, conditions: &Conditions) -> u64 {
         let usual = self.own.rate.baseline_per_ms() * conditions.delay_ms.max(1) as f64;
         match self.role {
-            Role::Home => self.limit,
-            Role::Guest => guest_cap(self.limit, conditions.nodes),
-            Role::Equal => even_part(self.limit, conditions.nodes).max((3.0 * usual) as u64),
+            BurstRole::Home => self.limit,
+            BurstRole::Guest => guest_cap(self.limit, conditions.nodes),
+            BurstRole::Equal => even_part(self.limit, conditions.nodes).max((3.0 * usual) as u64),
         }
     }
 }

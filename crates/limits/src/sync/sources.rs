@@ -38,6 +38,8 @@ pub struct CountSource {
     pub gone_ms: Option<u64>,
     /// Whether the process counts no further hits: it has left, or a later process of its node has connected.
     pub has_ended: bool,
+    /// Whether the process answers questions, which releases before 0.6.0 do not.
+    pub answers: bool,
     /// Network delay to the peer in ms: half of the round trip.
     pub one_way_ms: u64,
     /// Cluster time of the last frame with counts, or of the connection.
@@ -267,6 +269,7 @@ impl CountSource {
             connected: false,
             gone_ms: Some(now_ms),
             has_ended: false,
+            answers: false,
             one_way_ms: 0,
             last_frame_ms: now_ms,
             watermarks: [0; 6],

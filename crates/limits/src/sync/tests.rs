@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::*;
 use crate::checkpoint::{CounterId, Total};
 use crate::counter::{Consistency, CounterOptions, Limit, Period};
+use crate::sync::batch::Remark;
 
 const NOW_MS: u64 = 1_764_000_000_000;
 
@@ -342,7 +343,8 @@ fn a_new_peer_gets_a_large_table_in_parts_that_fit_its_queue() {
         let before = sent.len();
         for SyncOutput::Send { frame, .. } in sync.poll(now_ms) {
             let Frame::Counts(counts) = frame else { continue };
-            sent.extend(counts.groups.iter().flat_map(|group| &group.slots).map(|slot| slot.key));
+            let of_counts = counts.groups.iter().filter(|group| Remark::of(group).is_none());
+            sent.extend(of_counts.flat_map(|group| &group.slots).map(|slot| slot.key));
         }
         assert!(sent.len() - before < 20_000);
     }

@@ -44,6 +44,8 @@ pub struct ClientOutcome {
     wait_max_ms: u64,
     /// The most that any client got in its fullest window, and in its other windows.
     admitted_max: (u64, u64),
+    /// The least that any client got in its fullest window.
+    fullest_min: Option<u64>,
 }
 
 /// A request at the time of its decision.
@@ -100,6 +102,8 @@ impl ClientLedger {
     pub fn close(self, outcome: &mut ClientOutcome) {
         let mut counts = Vec::from_iter(self.admitted.into_values());
         counts.sort_unstable();
+        let own_fullest = counts.last().copied().unwrap_or(0);
+        outcome.fullest_min = Some(outcome.fullest_min.unwrap_or(u64::MAX).min(own_fullest));
         let (fullest, others) = &mut outcome.admitted_max;
         *fullest = counts.pop().unwrap_or(0).max(*fullest);
         *others = counts.pop().unwrap_or(0).max(*others);
@@ -136,6 +140,7 @@ impl ClientOutcome {
     pub fn violations(&self, scenario: &ClientScenario) -> Vec<String> {
         let bounds = scenario.bounds;
         let (fullest, others) = self.admitted_max;
+        let fullest_min = self.fullest_min.unwrap_or(0);
         let exceeds = |count: u64, most: u64| count * 100 > most * scenario.rule.limit;
         let serves_more = |most: u64| self.served * 100 > most * allowed(scenario);
         let (fullest_max, others_max) = bounds.admitted_max.unzip();
@@ -143,6 +148,9 @@ impl ClientOutcome {
             (bounds.is_never_refused && self.refused > 0, format!("{} refused", self.refused)),
             (bounds.is_served_below_limit && self.wrongly_refused > 0, "refused below the limit".to_owned()),
             (bounds.never_waits && self.waited > 0, format!("{} waited", self.waited)),
+            (bounds.wait_max_ms.is_some_and(|most| self.wait_max_ms > most), format!("waited {} ms", self.wait_max_ms)),
+            (bounds.burst.is_some_and(|(least, _)| fullest_min < least), format!("only {fullest_min} admitted")),
+            (bounds.burst.is_some_and(|(_, most)| fullest > most), format!("{fullest} admitted")),
             (self.late_retries > 0, format!("{} sent away for too long", self.late_retries)),
             (bounds.served_min.is_some_and(|least| self.served_percent(scenario) < least), "too few served".to_owned()),
             (bounds.served_max.is_some_and(serves_more), "too many served".to_owned()),

@@ -6,11 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_counters::in_flight::{HeldSlot, SlotLimit};
 use tidegate_limits::counter::attempt::{CountHold, HitAttempt, ReportWait, Ruling};
+use tidegate_limits::counter::budget::{Budget, BudgetClaim, Reservation};
+use tidegate_limits::counter::decision::SlotWait;
 use tidegate_limits::counter::quota::{
     QuotaHold, QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait,
 };
-use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, PermitWait, StrictSubject};
+use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, PermitWait, ReservationWait, StrictSubject};
 use tidegate_limits::counter::{AnyLimit, AnyPeriod, Charge, Consistency, Counters, Limit, LimitHit, Window};
 use uuid::Uuid;
 
@@ -19,6 +22,8 @@ const FAMILY: CounterFamily = CounterFamily(1);
 const PERMIT_WAIT_MS: u64 = 1_000;
 /// Further time in ms for which a request that has its permits waits for the disk.
 const RECORD_WAIT_MS: u64 = 1_000;
+/// Time in ms between two tries of a request that waits for a budget, and between two looks at one that waits for a slot.
+const PAUSE_MS: u64 = 25;
 
 /// One limit of one plugin. Sliding windows have the penalty, which is the default.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +46,14 @@ pub enum LimitPlugin {
     /// A quota whose price is open until the service responds.
     Quota {
         mode: QuotaMode,
+        service_ms: u64,
+    },
+    /// A shared budget, of which each request reserves one unit until the service responds.
+    Budget {
+        service_ms: u64,
+    },
+    /// A shared concurrency limit. The period only groups the results.
+    Slots {
         service_ms: u64,
     },
 }
@@ -69,11 +82,15 @@ pub enum PluginWait {
     Reports(Box<ReportWait>),
     Permit(Box<PermitWait>),
     Quota(Box<QuotaWait>),
+    Budget { _wait: ReservationWait },
+    Slot(Box<SlotWait>),
 }
 
 pub enum OpenUnit {
     Count(Box<CountHold>),
     Quota(Box<QuotaHold>),
+    Budget(Reservation),
+    Slot(HeldSlot),
 }
 
 impl LimitRule {
@@ -86,7 +103,9 @@ impl LimitRule {
         match self.plugin {
             LimitPlugin::Local | LimitPlugin::Shared | LimitPlugin::Strict => 0,
             LimitPlugin::Held { check_ms } => check_ms,
-            LimitPlugin::Quota { service_ms, .. } => service_ms,
+            LimitPlugin::Quota { service_ms, .. }
+            | LimitPlugin::Budget { service_ms }
+            | LimitPlugin::Slots { service_ms } => service_ms,
         }
     }
 
@@ -100,7 +119,11 @@ impl LimitRule {
         match self.plugin {
             LimitPlugin::Local => Consistency::Local,
             LimitPlugin::Strict | LimitPlugin::Quota { mode: QuotaMode::Strict, .. } => Consistency::Strict,
-            LimitPlugin::Shared | LimitPlugin::Held { .. } | LimitPlugin::Quota { .. } => Consistency::Cluster,
+            LimitPlugin::Shared
+            | LimitPlugin::Held { .. }
+            | LimitPlugin::Quota { .. }
+            | LimitPlugin::Budget { .. }
+            | LimitPlugin::Slots { .. } => Consistency::Cluster,
         }
     }
 }
@@ -111,6 +134,7 @@ impl PluginCall<'_> {
         let is_retry = wait.is_some();
         match wait {
             Some(PluginWait::Reports(wait)) => return self.conclude_attempt(wait.retry(self.unix_ms)),
+            Some(PluginWait::Slot(wait)) => return conclude_slot(wait.retry(Duration::from_millis(self.waited_ms))),
             wait => drop(wait),
         }
 
@@ -120,6 +144,24 @@ impl PluginCall<'_> {
             }
             LimitPlugin::Strict => self.take_permit(),
             LimitPlugin::Quota { mode, .. } => self.take_quota(mode, is_retry),
+            LimitPlugin::Budget { .. } => self.reserve(),
+            LimitPlugin::Slots { .. } => {
+                let limit = SlotLimit { places: self.rule.limit as u32, queue_len: 0, is_shared: true };
+                conclude_slot(self.counters.decide_slot(self.subject, limit, Duration::ZERO))
+            }
+        }
+    }
+
+    fn reserve(&self) -> PluginStep {
+        let [limit] = self.limits();
+        let budget = Budget { subject: self.subject, family: FAMILY, consistency: Consistency::Cluster, limit };
+        let has_time = |wait: &ReservationWait| Duration::from_millis(self.waited_ms) < wait.time_limit(Duration::ZERO);
+        match self.counters.reserve(&[BudgetClaim { budget, amount: 1, needed: 1 }], self.unix_ms) {
+            Ok(reservation) => PluginStep::Admit(Some(OpenUnit::Budget(reservation))),
+            Err(shortage) => match shortage.wait.filter(has_time) {
+                Some(wait) => PluginStep::Wait(PAUSE_MS, PluginWait::Budget { _wait: wait }),
+                None => PluginStep::Refuse { retry_after_s: 1 },
+            },
         }
     }
 
@@ -213,7 +255,7 @@ impl PluginWait {
     /// Whether another try may have another result; `None` if the request only sleeps.
     pub fn has_changed(&self) -> Option<bool> {
         match self {
-            Self::Reports(_) => None,
+            Self::Reports(_) | Self::Budget { .. } | Self::Slot(_) => None,
             Self::Permit(wait) => Some(wait.has_changed()),
             Self::Quota(wait) => wait.rights.as_ref().map(|rights| rights.has_changed()),
         }
@@ -226,6 +268,16 @@ impl OpenUnit {
         match self {
             Self::Count(hold) => hold.settle(unix_ms),
             Self::Quota(mut hold) => hold.settle_as_admitted(1, unix_ms),
+            Self::Budget(reservation) => reservation.settle(|_| 1, unix_ms),
+            Self::Slot(slot) => drop(slot),
         }
+    }
+}
+
+fn conclude_slot(attempt: Result<Option<(HeldSlot, u32)>, Box<SlotWait>>) -> PluginStep {
+    match attempt {
+        Ok(Some((slot, _))) => PluginStep::Admit(Some(OpenUnit::Slot(slot))),
+        Ok(None) => PluginStep::Refuse { retry_after_s: 1 },
+        Err(wait) => PluginStep::Wait(PAUSE_MS, PluginWait::Slot(wait)),
     }
 }

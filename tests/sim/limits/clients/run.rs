@@ -1,6 +1,7 @@
-//! Sends the requests of a scenario to a simulated cluster without faults, whose nodes are 90 to 250 ms apart.
+//! Sends the requests of a scenario to a simulated cluster without faults.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use tidegate_base::random::Random;
 use uuid::Uuid;
@@ -10,13 +11,14 @@ use crate::limits::clients::outcome::{ClientLedger, ClientOutcome, DecidedReques
 use crate::limits::clients::plugin::{LimitPlugin, OpenUnit, PluginCall, PluginStep, PluginWait};
 use crate::limits::clients::scenario::{Behaviour, ClientScenario, Itinerary, Series};
 use crate::limits::run::START_MS;
-use crate::network::Delays;
 use crate::network::event_queue::EventQueue;
 
 /// Unix time in ms at which the clients begin: noon, when all windows up to an hour begin.
 const BEGIN_MS: u64 = START_MS + 12 * 3_600_000;
 /// Interval in ms at which a request that waits for a permit looks for a change.
 const WATCH_MS: u64 = 5;
+/// The time for which a request waits for slots that peers may have freed, as a node sets it for round trips of 250 ms.
+const REPORT_DELAY: Duration = Duration::from_millis(800);
 
 #[derive(Clone, Copy)]
 struct ClientRequest {
@@ -79,7 +81,7 @@ fn start_cluster(scenario: &ClientScenario, seed: u64) -> LimitCluster {
     // A single node first waits for peers.
     let start_up_ms = if nodes == 1 { 15_000 } else { 8_000 };
     let mut cluster = LimitCluster::unstarted(nodes, seed ^ 0x636c_6965, true, BEGIN_MS - start_up_ms);
-    cluster.world.network.delays = Delays::Distant;
+    cluster.world.network.delays = scenario.delays;
     cluster.options.corrects_clock = false;
     cluster.options.strict_limits = Some(vec![BTreeSet::from_iter(scenario.rule.strict_limit()); nodes]);
 
@@ -87,6 +89,9 @@ fn start_cluster(scenario: &ClientScenario, seed: u64) -> LimitCluster {
         cluster.start_process(node);
     }
     cluster.run_ms(start_up_ms);
+    for node in 0..nodes {
+        cluster.process(node).counters.in_progress().set_report_delay(REPORT_DELAY);
+    }
     assert!((0..nodes).all(|node| cluster.process(node).is_serving()), "a node does not serve after {start_up_ms} ms");
     cluster
 }
@@ -150,7 +155,11 @@ impl ClientRun<'_> {
         let step = call.decide(wait);
         match rule.plugin {
             LimitPlugin::Local | LimitPlugin::Shared => self.cluster.after_hit(request.node),
-            LimitPlugin::Strict | LimitPlugin::Held { .. } | LimitPlugin::Quota { .. } => {
+            LimitPlugin::Strict
+            | LimitPlugin::Held { .. }
+            | LimitPlugin::Quota { .. }
+            | LimitPlugin::Budget { .. }
+            | LimitPlugin::Slots { .. } => {
                 self.cluster.enter(request.node);
             }
         }

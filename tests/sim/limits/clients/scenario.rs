@@ -1,11 +1,13 @@
 //! Describes a client, its limit, and what it may expect.
 
 use crate::limits::clients::plugin::LimitRule;
+use crate::network::Delays;
 
 #[derive(Clone, Debug)]
 pub struct ClientScenario {
     pub name: String,
     pub nodes: usize,
+    pub delays: Delays,
     pub rule: LimitRule,
     pub behaviour: Behaviour,
     /// Time in ms after which the waits and the served part of the limit are measured.
@@ -50,6 +52,10 @@ pub struct ClientBounds {
     pub is_served_below_limit: bool,
     /// Whether no request may wait after the warm-up.
     pub never_waits: bool,
+    /// The longest wait after the warm-up.
+    pub wait_max_ms: Option<u64>,
+    /// The least and the most that the fullest window of each client admits, in requests.
+    pub burst: Option<(u64, u64)>,
     /// The least and the most that the windows after the warm-up admit on average.
     pub served_min: Option<u64>,
     pub served_max: Option<u64>,
@@ -97,6 +103,8 @@ impl ClientBounds {
             self.is_never_refused.then(|| "no refusal".to_owned()),
             self.is_served_below_limit.then(|| "no refusal below the limit".to_owned()),
             self.never_waits.then(|| "no wait".to_owned()),
+            self.wait_max_ms.map(|most| format!("wait ≤ {most} ms")),
+            self.burst.map(|(least, most)| format!("{least} to {most} admitted")),
             self.served_min.map(|least| format!("served ≥ {least} %")),
             self.served_max.map(|most| format!("served ≤ {most} %")),
             self.admitted_max.map(admitted),

@@ -6,16 +6,20 @@
 use tidegate_limits::counter::quota::QuotaMode;
 use tidegate_limits::counter::{AnyPeriod, Period};
 
-use crate::limits::clients::plugin::LimitPlugin::{Held, Local, Quota, Shared, Strict};
+use crate::limits::clients::bursts;
+use crate::limits::clients::plugin::LimitPlugin::{Budget, Held, Local, Quota, Shared, Slots, Strict};
 use crate::limits::clients::plugin::{LimitPlugin, LimitRule};
 use crate::limits::clients::scenario::Itinerary::{AtRandom, Away, Home, InTurn};
 use crate::limits::clients::scenario::{Behaviour, ClientBounds, ClientScenario, Itinerary, Series};
+use crate::network::Delays;
 
 /// The bounds of every client below its limit.
-const SERVED: ClientBounds = ClientBounds {
+pub const SERVED: ClientBounds = ClientBounds {
     is_never_refused: true,
     is_served_below_limit: false,
     never_waits: false,
+    wait_max_ms: None,
+    burst: None,
     served_min: None,
     served_max: None,
     admitted_max: None,
@@ -26,7 +30,9 @@ const CLUSTERS: [(usize, LimitPlugin); 4] = [(3, Shared), (5, Shared), (3, Stric
 const SETTLED_MS: u64 = 2_000;
 
 pub fn client_scenarios() -> Vec<ClientScenario> {
-    [at_home(), roaming(), bursts(), leaving_home(), slow_services(), threads(), returning(), reformed()].concat()
+    let above = [bursts::near(), bursts::distant(), bursts::after_a_warm_up(), bursts::in_many_regions()].concat();
+    let below = [at_home(), roaming(), bursts(), slow_services(), bursts::first_pages(), bursts::settled()].concat();
+    [above, below, leaving_home(), threads(), returning(), reformed()].concat()
 }
 
 /// Clients that use one region. With a strict limit, they may wait for the permits of the others.
@@ -134,6 +140,7 @@ pub fn threads() -> Vec<ClientScenario> {
     let row = |nodes: usize, rule: LimitRule, count: u64, route: Itinerary| ClientScenario {
         name: name("threads", nodes, rule, &format!("{}-x{count}", route_name(route))),
         nodes,
+        delays: Delays::Distant,
         rule,
         behaviour: Behaviour::Threads {
             count,
@@ -184,6 +191,7 @@ pub fn returning() -> Vec<ClientScenario> {
             rows.push(ClientScenario {
                 name: name("returning", nodes, rule, &format!("x{count}-{turnaround_ms}ms")),
                 nodes,
+                delays: Delays::Distant,
                 rule,
                 behaviour: Behaviour::Threads { count, route: InTurn, windows, turnaround_ms },
                 warm_up_ms: 2 * rule.window_ms(),
@@ -219,14 +227,22 @@ pub fn reformed() -> Vec<ClientScenario> {
 /// Returns the scenario of a client that must be served.
 pub fn scripted(kind: &str, nodes: usize, rule: LimitRule, sending: &str, script: Vec<Series>) -> ClientScenario {
     let name = name(kind, nodes, rule, sending);
-    ClientScenario { name, nodes, rule, behaviour: Behaviour::Script(script), warm_up_ms: 0, bounds: SERVED }
+    ClientScenario {
+        name,
+        nodes,
+        delays: Delays::Distant,
+        rule,
+        behaviour: Behaviour::Script(script),
+        warm_up_ms: 0,
+        bounds: SERVED,
+    }
 }
 
 fn home_bursts(count: u64, bursts: u64) -> Vec<Series> {
     (0..bursts).map(|number| Series::burst(number * SETTLED_MS, count, Home)).collect()
 }
 
-fn rule(plugin: LimitPlugin, limit: u64, period: impl Into<AnyPeriod>) -> LimitRule {
+pub fn rule(plugin: LimitPlugin, limit: u64, period: impl Into<AnyPeriod>) -> LimitRule {
     LimitRule { plugin, period: period.into(), limit }
 }
 
@@ -238,6 +254,8 @@ fn name(kind: &str, nodes: usize, LimitRule { plugin, period, limit }: LimitRule
         Held { .. } => "held",
         Quota { mode: QuotaMode::Strict, .. } => "strictquota",
         Quota { .. } => "quota",
+        Budget { .. } => "budget",
+        Slots { .. } => "slots",
     };
     let window = match period.calendar() {
         Some(period) => period.name().to_owned(),

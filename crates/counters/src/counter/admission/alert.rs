@@ -4,12 +4,16 @@
 //! the allowances of all nodes together use at most half of the room left in the limit. The hit that exceeds the
 //! allowance alerts. The allowance shrinks with the room, so near the limit every hit alerts.
 
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::view::AdmissionMode;
 
 /// At most `limit / LIMIT_DIVISOR` hits stay unreported, however much room is left. This bounds what a crash loses.
 const LIMIT_DIVISOR: u64 = 50;
 /// Lower bound of `unread_max`, so that a small limit does not wake the counter sync at every hit.
 const UNREAD_MIN: u64 = 10;
+/// A counter of a window below an hour is not sent while no peer counts it and its count is below this fraction of the
+/// limit divided by the number of nodes.
+const WITHHELD_FRACTION: f64 = 0.02;
 
 /// The numbers of a counter after a hit, which decide whether the hit wakes the counter sync.
 #[derive(Clone, Copy, Debug)]
@@ -50,4 +54,11 @@ impl AlertCheck {
 #[inline(always)]
 pub fn unread_max(limit: u64) -> u64 {
     (limit / LIMIT_DIVISOR).max(UNREAD_MIN)
+}
+
+/// Returns the count below which a counter that no peer counts is not sent. 0 for windows of an hour or longer, whose
+/// counts must survive the loss of this node.
+#[doc(hidden)]
+pub fn withheld_max(period: AnyPeriod, limit: u64, nodes: u64) -> f64 {
+    if period.is_lasting() { 0.0 } else { WITHHELD_FRACTION * limit as f64 / nodes as f64 }
 }

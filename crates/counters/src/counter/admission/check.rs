@@ -4,9 +4,10 @@
 //! peers have admitted since. When the estimate reaches the limit, the window stays closed on this node even if the
 //! estimate drops again; otherwise the estimate would swing around the limit and all nodes would reopen at the same
 //! time. [`AdmissionMode::Quota`] makes up for requests that were refused too early: it gives each node a share of the
-//! remaining requests. If the limit has room for the waiting requests of all nodes, each waiting request is *cleared*:
-//! after one round trip it is admitted regardless of the forecast.
+//! remaining requests. In windows below 10 s, a waiting request is *cleared* if the limit has room for the waiting
+//! requests of all nodes: after one round trip it is admitted regardless of the forecast.
 
+use crate::burst::{BurstRole, RegionLayout};
 use crate::counter::view::AdmissionMode;
 
 /// Time in ms after the start of a process in which it may not have connected to all peers.
@@ -31,6 +32,8 @@ pub(crate) struct AdmissionCheck {
     pub limit: u64,
     /// Number of requests that this node has admitted.
     pub own: u64,
+    /// What the request would add to `own`.
+    pub units: u64,
     /// Number of admitted requests that peers have reported.
     pub peers: u64,
     /// Estimated number of requests that peers have admitted since their last report.
@@ -43,7 +46,7 @@ pub(crate) struct AdmissionCheck {
     /// Whether the request has waited for a round trip, and the limit has room for the waiting requests of all nodes.
     /// The forecast and the caps of `mode` are then ignored.
     pub is_cleared: bool,
-    /// Maximum own count while no peer has reported anything about this window.
+    /// Maximum own count while the counter sync has published no cap for this window.
     pub unreported_cap: Option<u64>,
     /// Maximum own count just after the process has started, while counts of peers may be missing.
     pub cold_start_cap: Option<u64>,
@@ -54,7 +57,7 @@ impl AdmissionCheck {
     pub(crate) fn refusal(&self) -> Option<RefusalReason> {
         let total = self.own.saturating_add(self.peers);
         let own = self.own;
-        let reached = |max: Option<u64>| max.is_some_and(|max| own >= max);
+        let reached = |max: Option<u64>| max.is_some_and(|max| own.saturating_add(self.units) > max);
         let (cap, is_quota) = match self.mode {
             AdmissionMode::Forecast => (self.unreported_cap, false),
             AdmissionMode::Capped(cap) => (Some(self.unreported_cap.map_or(cap, |other| other.min(cap))), false),
@@ -78,7 +81,16 @@ impl AdmissionCheck {
     }
 }
 
-/// Returns how many requests this node may admit in a one-second window about which no peer has reported yet: its share
+/// Returns the maximum own count of a counter without a published cap, in a window of 10 s or more (`burst`). `noted` is
+/// the own count that the counter sync has read last, and `room` what that count and the peers leave of the limit.
+pub(crate) fn part_cap(layout: RegionLayout, role: BurstRole, (noted, room): (u64, u64), units: u64) -> u64 {
+    let divisor = layout.divisor(role);
+    // Up to half a part of the noted count may still be on its way to the peers.
+    let divisor = if noted > 0 && divisor > 1 { 2 * divisor } else { divisor };
+    noted + (room / divisor).max(layout.part_min() * units)
+}
+
+/// Returns how many requests this node may admit in a window below 10 s about which no peer has reported yet: its share
 /// of the limit, but at least 10 (or the limit, if lower) and at least `next_cap`, which follows from the rate of
 /// previous windows.
 pub(crate) fn unreported_cap(limit: u64, nodes: u32, next_cap: u64) -> u64 {
@@ -112,6 +124,7 @@ mod tests {
     const CHECK: AdmissionCheck = AdmissionCheck {
         limit: 100,
         own: 10,
+        units: 1,
         peers: 50,
         forecast: 0.0,
         mode: AdmissionMode::Forecast,
@@ -136,6 +149,7 @@ mod tests {
             (AdmissionCheck { closed_by_forecast: true, peers_idle: true, peers: 0, ..CHECK }, None),
             (AdmissionCheck { mode: AdmissionMode::Capped(11), ..CHECK }, None),
             (AdmissionCheck { mode: AdmissionMode::Capped(10), ..CHECK }, node_cap),
+            (AdmissionCheck { mode: AdmissionMode::Capped(14), units: 5, ..CHECK }, node_cap),
             (AdmissionCheck { mode: AdmissionMode::Capped(11), forecast: 40.0, ..CHECK }, by_forecast),
             (
                 AdmissionCheck { mode: AdmissionMode::Quota(11), forecast: 900.0, closed_by_forecast: true, ..CHECK },

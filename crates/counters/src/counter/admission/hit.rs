@@ -20,6 +20,8 @@ pub(crate) struct CounterHit<'a> {
     pub now_ms: u64,
     /// Number that is counted if this counter admits the request. 0: only a refusal is recorded.
     pub amount: u64,
+    /// Number that an admitted request takes, be it counted or held. At least 1.
+    pub units: u64,
     pub kind: HitKind,
     pub held: HeldOfCounter<'a>,
     pub gate: Gate,
@@ -48,6 +50,9 @@ pub(crate) enum HitKind {
     First,
     /// Like `First`, for a request that has waited since this cluster time. Its refusal is not counted a second time.
     Retry(u64),
+    /// Like `First`, for a caller that cannot wait. The rule of `burst` does not apply, because only a waiting request
+    /// can get the room beyond this node's part.
+    Only,
     /// Only the known counts and the held units apply; the forecast and the caps do not.
     ByCounts,
     /// The amount was already used, so it is counted even if the limit is reached.

@@ -3,10 +3,14 @@
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
+use crate::burst::BurstRole;
+use crate::counter::admission::alert::withheld_max;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
-use crate::counter::packed::{DIRTY_BIT, TaggedCount, WATCHED_BIT, WindowTag, mode_in, noted_in, pack_mode};
-use crate::counter::view::{AdmissionMode, AnyReading, ColdReading};
+use crate::counter::calendar::AnyWindow;
+use crate::counter::packed::{DIRTY_BIT, TaggedCount, WATCHED_BIT, WindowTag, mode_in, noted_in, pack_mode, with_role};
+use crate::counter::state::is_home;
+use crate::counter::view::{AdmissionMode, ColdReading};
 
 /// What a hit has to do after it has changed the flags of its counter.
 #[derive(Clone, Copy)]
@@ -47,14 +51,34 @@ impl Counter {
         self.metadata.fetch_and(!WATCHED_BIT, SeqCst);
     }
 
-    /// Records the own count that the counter sync has just read, so that unreported hits are counted from there. Does
-    /// nothing if the counter has a cap, which uses the same word. The caller holds the shard's lock.
-    pub(crate) fn set_noted(&self, reading: &AnyReading) {
-        let tag = WindowTag::of(reading.window.number);
+    /// Records the own count that a round is about to send, so that unreported hits are counted from there. The caller
+    /// holds the shard's lock.
+    pub(crate) fn set_noted(&self, reading: &ColdReading, nodes: u32, now_ms: u64) {
+        let ColdReading { counts, noted, peers, is_watched } = *reading;
+        let tag = WindowTag::of(counts.window.number);
         let mode = self.mode.load(Relaxed);
-        if mode_in(mode, TaggedCount::unpack(mode).tag) == AdmissionMode::Forecast {
-            self.mode.store(pack_mode(tag, AdmissionMode::Forecast, reading.own), Relaxed);
+        // A cap uses the same word. A watched counter is about to get one, and a withheld count reaches no peer.
+        let is_withheld =
+            peers == 0 && (counts.own as f64) < withheld_max(counts.window.period, counts.limit, nodes.into());
+        if mode_in(mode, tag) != AdmissionMode::Forecast || is_watched || is_withheld {
+            return;
         }
+
+        // Since an earlier round, the peers have been guests of this client, and none of them has reported a count.
+        let is_home = peers == 0 && (noted > 0 || is_home(mode, counts.window, now_ms));
+        let role = if is_home { BurstRole::Home } else { BurstRole::Equal };
+        self.mode.store(with_role(pack_mode(tag, AdmissionMode::Forecast, counts.own), role), Relaxed);
+    }
+
+    /// Whether this node is the client's home in `window`, which is 10 s or longer.
+    pub(crate) fn is_home(&self, window: AnyWindow, now_ms: u64) -> bool {
+        is_home(self.mode.load(Relaxed), window, now_ms)
+    }
+
+    /// Lets this node admit the whole room of a window, until the next publication. The caller holds the shard's lock.
+    pub(crate) fn lift_cap(&self, window: AnyWindow) {
+        let cap = AdmissionMode::Capped(self.metadata().limit);
+        self.mode.store(pack_mode(WindowTag::of(window.number), cap, 0), Relaxed);
     }
 
     /// Like `read`, and adds the count of peers, the own count at the last read, and the watched flag.

@@ -240,7 +240,8 @@ impl Counter {
             && (metadata.named || own.count + 1 < naming_threshold(hit.limit))
             && usage < hit.limit
             && usage as f64 + PackedRate::unpack(forecast).accumulated(hit.now_ms) < hit.limit as f64
-            && (hit.consistency == Consistency::Local || metadata.is_watched || !alert().is_due());
+            && (hit.consistency == Consistency::Local
+                || (metadata.is_watched || !alert().is_due()) && is_within_part(&alert(), hit));
         is_simple.then_some((word, usage))
     }
 
@@ -454,6 +455,12 @@ impl Counter {
         // Peers may report a counter without its limit.
         if limit == 0 { 0.0 } else { count as f64 / limit as f64 }
     }
+}
+
+/// Whether a hit is certainly within this node's part of the room, whatever the node's role is.
+#[inline(always)]
+fn is_within_part(counts: &AlertCheck, hit: &CounterHit<'_>) -> bool {
+    (counts.own.saturating_sub(counts.noted) + hit.units).saturating_mul(hit.parameters.safe_divisor()) <= counts.room
 }
 
 /// Returns the own count from which on a counter should get a display name: 8, or a tenth of the limit if that is less.

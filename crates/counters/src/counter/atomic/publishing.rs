@@ -3,10 +3,11 @@
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::sync::atomic::fence;
 
+use crate::burst::BurstRole;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::{AnyWindow, Window};
-use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, noted_in, pack_mode, with_hints};
+use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, noted_in, pack_mode, with_hints, with_role};
 use crate::counter::view::{AdmissionHints, AdmissionMode, PeerCounts};
 
 impl Counter {
@@ -25,7 +26,7 @@ impl Counter {
         let usage =
             PeerCounts { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
         let noted = noted_in(self.mode.load(Relaxed), WindowTag::of(window.number));
-        let is_published = self.publish_noting(window.period, (&usage, AdmissionHints::default()), noted, now_ms);
+        let is_published = self.publish_with_role(window.period, &usage, (BurstRole::Equal, noted), now_ms);
         if previous > 0 {
             self.publish_previous(window, previous);
         }
@@ -41,15 +42,30 @@ impl Counter {
         (update, hints): (&PeerCounts<P>, AdmissionHints),
         now_ms: u64,
     ) -> bool {
-        let own = TaggedCount::unpack(self.own.load(Relaxed)).in_window(WindowTag::of(update.window.number));
-        self.publish_noting(period, (update, hints), own.unwrap_or(0), now_ms)
+        let tag = WindowTag::of(update.window.number);
+        let own = TaggedCount::unpack(self.own.load(Relaxed)).in_window(tag);
+        self.publish_packed(period, update, with_hints(pack_mode(tag, update.mode, own.unwrap_or(0)), hints), now_ms)
     }
 
-    fn publish_noting<P: Copy + Into<AnyPeriod>>(
+    /// Like `publish`, with this node's role, and the own count `noted` that the counter sync has read.
+    pub(crate) fn publish_with_role(
         &self,
         period: AnyPeriod,
-        (update, hints): (&PeerCounts<P>, AdmissionHints),
-        noted: u64,
+        update: &PeerCounts<AnyPeriod>,
+        (role, noted): (BurstRole, u64),
+        now_ms: u64,
+    ) -> bool {
+        let mode = pack_mode(WindowTag::of(update.window.number), update.mode, noted);
+        let mode = if period.is_brief() { mode } else { with_role(mode, role) };
+        self.publish_packed(period, update, mode, now_ms)
+    }
+
+    /// `mode` is the new value of `Counter::mode`.
+    fn publish_packed<P: Copy + Into<AnyPeriod>>(
+        &self,
+        period: AnyPeriod,
+        update: &PeerCounts<P>,
+        mode: u64,
         now_ms: u64,
     ) -> bool {
         let old = TaggedCount::unpack(self.peers.load(Relaxed));
@@ -71,7 +87,7 @@ impl Counter {
             (true, false) => 0,
         };
         self.write_published(old, TaggedCount { tag, extra: 0, count: update.admitted.max(before) }, || {
-            self.mode.store(with_hints(pack_mode(tag, update.mode, noted), hints), Relaxed);
+            self.mode.store(mode, Relaxed);
             let forecast = PackedRate { per_ms: update.rate_per_ms, value: update.forecast_from_ms as u32 };
             self.forecast.store(forecast.pack(), Relaxed);
             let value = u32::try_from(value).unwrap_or(u32::MAX);

@@ -21,7 +21,7 @@ use crate::counter::calendar::Window;
 use crate::counter::limit::{AnyLimit, Limit};
 use crate::counter::period::Consistency;
 use crate::counter::reserved::hold::{Hold, HoldClaim};
-use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot};
+use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlot, WaitingSlots};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
 /// Maximum number of limits that the fast path `take_one_unit` handles.
@@ -97,7 +97,7 @@ pub struct QuotaWait {
     /// Time until the next attempt is due. It is due earlier if `rights` signals a change.
     pub pause: Duration,
     pub rights: Option<ReservationWait>,
-    _slot: Option<WaitingSlot>,
+    _slots: WaitingSlots,
 }
 
 /// The units of an admitted request that is not counted yet. Dropping the value gives them back.
@@ -269,6 +269,7 @@ impl Counters {
             let raised = self.raised_quota(limit, unix_ms);
             let hit = CounterHit {
                 amount: 0,
+                units: request.units,
                 kind: if is_soft { HitKind::Spent } else { kind },
                 held: self.held_of_quota(held, limit, now_ms),
                 gate: Gate::Closes,
@@ -340,7 +341,9 @@ impl Counters {
         let left_ms = WAIT_MAX_MS.saturating_sub(waited.unwrap_or_default().as_millis() as u64);
         if !is_shadow && let Ok(slot) = WaitingSlot::take(self, subject, units, room, left_ms) {
             let pause = Duration::from_millis(slot.pause_ms);
-            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _slot: Some(slot) }));
+            let hard = request.limits.iter().filter(|limit| limit.mode == QuotaMode::Hard);
+            let slots = slot.also_at(hard.map(|limit| (limit.subject, units)));
+            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _slots: slots }));
         }
 
         self.estimated.stats.local().increment(|shard| if is_shadow { &shard.admitted } else { &shard.refused });
@@ -364,7 +367,7 @@ impl Counters {
         let time_limit = wait.as_ref().map(|wait| wait.time_limit(request.rights_wait)).unwrap_or_default();
         let pause = time_limit.saturating_sub(request.waited.unwrap_or_default());
         if !pause.is_zero() {
-            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: wait, _slot: None }));
+            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: wait, _slots: WaitingSlots::new() }));
         }
 
         let limit = &request.limits[at];

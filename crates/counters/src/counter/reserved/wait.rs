@@ -8,6 +8,8 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use smallvec::SmallVec;
+
 use crate::counter::Counters;
 
 /// Longest wait of a request in ms: several rounds of reports between the most distant regions.
@@ -30,7 +32,23 @@ pub(crate) struct WaitingSlot {
     units: u64,
 }
 
+/// The slots of a request that waits at the counters of several subjects.
+pub(crate) type WaitingSlots = SmallVec<[WaitingSlot; 1]>;
+
 impl WaitingSlot {
+    /// Lets the request also wait at its other subjects, each given with its units. The peers confirm only what waits, so
+    /// otherwise the confirmation of one limit would lapse while the request waits for that of the next.
+    pub(crate) fn also_at(self, subjects: impl Iterator<Item = (u64, u64)>) -> WaitingSlots {
+        let counters = Arc::clone(&self.counters);
+        let mut slots = WaitingSlots::from_buf([self]);
+        for (subject, units) in subjects {
+            if slots.iter().all(|slot| slot.owner != subject) {
+                slots.extend(Self::take(&counters, subject, units, u64::MAX, WAIT_MAX_MS));
+            }
+        }
+        slots
+    }
+
     /// Registers a request as waiting if `room` suffices for its `units` plus those that already wait under `owner`.
     /// Otherwise returns the units that already wait. `left_ms` is what the request has left of `WAIT_MAX_MS`.
     pub(crate) fn take(counters: &Arc<Counters>, owner: u64, units: u64, room: u64, left_ms: u64) -> Result<Self, u64> {

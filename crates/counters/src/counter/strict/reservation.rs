@@ -18,7 +18,7 @@ use crate::counter::strict::account::ReturnedPermits;
 use crate::counter::strict::decision::{Room, StrictHitOutcome, WAITING_MAX, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::shard::{OpenError, StrictShard};
-use crate::counter::strict::wait::ReservationWait;
+use crate::counter::strict::wait::{AwaitedPermits, ReservationWait};
 
 impl StrictCounters {
     /// Returns the number of permits for which reservations wait; `None` if no request on this node has tried to
@@ -42,7 +42,7 @@ impl StrictCounters {
         let mut reserved = self.shard_of(subject.hash).reserve(&limit, amount, &mut outcome);
         self.report(outcome);
         if let Err(Some(wait)) = &mut reserved {
-            wait.factor = self.wait_factor(unix_ms);
+            wait.prolong(self.wait_factor(unix_ms));
         }
         reserved.map(|needs_name| (limit.window, needs_name))
     }
@@ -124,12 +124,12 @@ impl StrictShard {
             Ok(room) => room,
             Err(OpenError::NotYet) if self.opening.receiver_count() < WAITING_MAX => {
                 outcome.came_early(limit.window.period);
-                return Err(Some(ReservationWait {
+                return Err(Some(ReservationWait::for_permits(AwaitedPermits {
                     change: self.opening.subscribe(),
                     awaited: None,
                     has_permits: false,
                     factor: 1,
-                }));
+                })));
             }
             Err(error) => {
                 self.stats.table_full += u64::from(error == OpenError::Full);
@@ -159,7 +159,7 @@ impl StrictShard {
             permits.awaited.fetch_add(amount, Ordering::Relaxed);
             let awaited = Some((Arc::clone(&permits.awaited), amount));
             let change = counter.waiting.get_or_insert_with(|| watch::Sender::new(())).subscribe();
-            Err(Some(ReservationWait { change, awaited, has_permits, factor: 1 }))
+            Err(Some(ReservationWait::for_permits(AwaitedPermits { change, awaited, has_permits, factor: 1 })))
         } else {
             Err(None)
         };

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use tokio::sync::watch;
 
 use crate::counter::limit::AnyLimit;
+use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlots};
 use crate::counter::strict::family::StrictSubject;
 
 /// Maximum additional time for which a request that has its permits waits until the disk has recorded them.
@@ -64,9 +65,19 @@ impl PermitWait {
     }
 }
 
-/// A request that waits for the permits of its reservation. While this value exists, the node requests them.
+/// A request that waits for the permits of its reservation, or for peers to confirm it. While this value exists, the
+/// node asks its peers.
 #[derive(Debug)]
-pub struct ReservationWait {
+pub struct ReservationWait(AwaitedRoom);
+
+#[derive(Debug)]
+enum AwaitedRoom {
+    Permits(AwaitedPermits),
+    Confirmation(WaitingSlots),
+}
+
+#[derive(Debug)]
+pub(super) struct AwaitedPermits {
     pub(super) change: watch::Receiver<()>,
     /// The counter's total of awaited permits, and this request's part of it, which is subtracted on drop. `None` if
     /// the request waits for its window to open.
@@ -78,26 +89,48 @@ pub struct ReservationWait {
 }
 
 impl ReservationWait {
+    pub(super) fn for_permits(permits: AwaitedPermits) -> Self {
+        Self(AwaitedRoom::Permits(permits))
+    }
+
+    pub(crate) fn for_confirmation(slots: WaitingSlots) -> Self {
+        Self(AwaitedRoom::Confirmation(slots))
+    }
+
+    /// Multiplies the time limit of a wait for permits.
+    pub(super) fn prolong(&mut self, factor: u32) {
+        if let AwaitedRoom::Permits(permits) = &mut self.0 {
+            permits.factor = factor;
+        }
+    }
+
     /// Returns the total time for which the request may wait, given the configured `timeout` for permits.
     pub fn time_limit(&self, timeout: Duration) -> Duration {
-        let timeout = timeout.saturating_mul(self.factor);
-        if self.has_permits { timeout + RECORD_WAIT } else { timeout }
+        let AwaitedRoom::Permits(permits) = &self.0 else { return Duration::from_millis(WAIT_MAX_MS) };
+        let timeout = timeout.saturating_mul(permits.factor);
+        if permits.has_permits { timeout + RECORD_WAIT } else { timeout }
     }
 
     /// Waits until another attempt may have another result.
     pub async fn changed(&mut self) {
-        // A closed channel also is a change: its counter was removed.
-        let _ = self.change.changed().await;
+        match &mut self.0 {
+            // A closed channel also is a change: its counter was removed.
+            AwaitedRoom::Permits(permits) => _ = permits.change.changed().await,
+            AwaitedRoom::Confirmation(slots) => {
+                tokio::time::sleep(Duration::from_millis(slots.first().map_or(0, |slot| slot.pause_ms))).await;
+            }
+        }
     }
 
     /// For simulations: whether another attempt may have another result.
     #[doc(hidden)]
     pub fn has_changed(&self) -> bool {
-        self.change.has_changed().unwrap_or(true)
+        let AwaitedRoom::Permits(permits) = &self.0 else { return true };
+        permits.change.has_changed().unwrap_or(true)
     }
 }
 
-impl Drop for ReservationWait {
+impl Drop for AwaitedPermits {
     fn drop(&mut self) {
         if let Some((awaited, amount)) = &self.awaited {
             awaited.fetch_sub(*amount, Ordering::Relaxed);

@@ -176,7 +176,15 @@ impl CounterTable {
         if found.is_some_and(|(_, counter)| counter.is_hit_in(WindowTag::of(window.number))) {
             return found;
         }
-        self.stored(key, window).and_then(|stored| self.restore(key, window, stored, now_ms)).or(found)
+        if let Some(stored) = self.stored(key, window) {
+            return self.restore(key, window, stored, now_ms).or(found);
+        }
+
+        // A peer that has counted in the previous window may still be the client's home, which makes this node a guest.
+        if found.is_none() && window.continues_home(now_ms) {
+            return self.restore(key, window.previous(), self.stored(key, window.previous())?, now_ms);
+        }
+        found
     }
 
     pub(crate) fn stored(&self, key: u64, window: AnyWindow) -> Option<StoredCount> {

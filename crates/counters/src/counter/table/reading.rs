@@ -34,7 +34,7 @@ impl CounterTable {
 
     /// Visits the changed counters that have to be sent to peers, and marks them as read, until `visit` returns
     /// `false`.
-    pub(crate) fn take_unsent(&self, now_ms: u64, mut visit: impl FnMut(&ColdReading) -> bool) {
+    pub(crate) fn take_unsent(&self, nodes: u32, now_ms: u64, mut visit: impl FnMut(&ColdReading) -> bool) {
         while let Some(reading) = self.feeds.pop_evicted() {
             if !visit(&reading) {
                 return;
@@ -43,7 +43,7 @@ impl CounterTable {
         self.feeds.unsent.take(|position| {
             let reading = self.with_changed(position, |counter, period| {
                 let reading = counter.read_cold(period, now_ms);
-                counter.set_noted(&reading.counts);
+                counter.set_noted(&reading, nodes, now_ms);
                 reading
             });
             reading.is_none_or(|reading| visit(&reading))
