@@ -44,7 +44,10 @@ impl PermitTransfers {
             if before > 0 {
                 account.demand.pause(&permits);
             }
-            account.ordered.clear();
+            // An order that awaits its answer stays. While peers with two limits raise and lower the window in turns, each
+            // of their frames would otherwise cause a new order to every peer.
+            let Account { ordered, requests, .. } = account;
+            ordered.retain(|peer, _| requests.iter().any(|(asked, _)| asked == peer));
             account.spare.clear();
             account.end_exhaustion(id, &self.counters);
             self.watched.insert(id);

@@ -339,7 +339,9 @@ impl PermitTransfers {
         if self.peers.get(peer).is_some_and(|peer| peer.incarnation == grant.donor_incarnation) {
             account.requests.retain(|(other, _)| other != peer);
             account.skipped.remove(peer);
-            if !account.is_outdated(grant) {
+            if account.is_outdated(grant) {
+                account.ordered.remove(peer);
+            } else {
                 account.spare.insert(peer.to_owned(), grant.spare);
             }
             account.spent.extend(spent_in(grant).map(|spent| (peer.to_owned(), spent)));
