@@ -46,10 +46,11 @@
 //! | hold | Units that a request occupies in a counter until its price is known; then they are counted or freed |
 //! | cold, hot | A cold counter is sent to peers every few seconds; a hot one nears its limit, and is sent at once |
 //! | forecast | An estimate of the hits that peers have admitted since their last reports |
-//! | home | The only node at which a client sends bursts; that node may admit the whole limit without waiting |
+//! | claim | What a node has counted or holds of a limit, plus what its waiting requests want; peers *confirm* it |
+//! | home | The only region that a client uses; it may admit the whole limit without a confirmation |
 //! | feed | A set of changed counters, which `sync` or `checkpoint` reads instead of the whole table |
 //! | checkpoint | The totals of all processes in windows of an hour or longer, as they are stored and compared |
-//! | part | In `usage`, the usage of one process on one day; in `in_flight`, one message of a stream |
+//! | part | Of a limit, what a node admits unconfirmed; in `usage`, the usage of one process on one day; in `in_flight`, one message of a stream |
 //! | anchor | What a consumer's billing periods start from: its `created_at`, or its tag `billing-day` |
 //! | permit | The right to admit one request in one window of a strict limit; only one process has it at a time |
 //! | share | A node's fraction of every strict limit: an interval on a cycle of 2^20 *places* |
@@ -87,9 +88,10 @@
 //!
 //! 1. The plugin hashes her id into a *subject*. A subject and a period identify a *counter*, which is one cache line.
 //! 2. `counter` adds the node's own count, the counts that peers have reported, and a forecast of what they have
-//!    admitted since. If the sum is below 1,000, it admits the request. Most requests end here.
-//! 3. If the counts alone have reached 1,000, it refuses the request. If only the forecast is in the way, the request
-//!    waits for about one round trip, until `sync` has the answers of the peers.
+//!    admitted since. If the sum is below 1,000, and the node is within its part, it admits the request. Most requests
+//!    end here.
+//! 3. If the counts alone have reached 1,000, it refuses the request. If only the forecast or the part is in the way, the
+//!    request waits for about one round trip, until `sync` has the answers of the peers.
 //! 4. If the response decides the price, the request *holds* its unit until then. Near the limit, `in_flight` shows the
 //!    held units to the peers.
 //! 5. The price is added to the counter and to `usage`, both in the window that admitted the request.

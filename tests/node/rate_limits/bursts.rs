@@ -16,9 +16,9 @@ use crate::harness::clock::MINUTE;
 use crate::harness::fleet::Fleet;
 use crate::harness::requests;
 
-/// The tokens that each call of the model uses. A call reserves more.
-const TOKENS: u64 = 1_000;
-const QUESTION: &str = r#"{"max_tokens": 1000, "messages": [{"role": "user", "content": "Hi"}]}"#;
+/// The tokens of an answer that each call of the model reserves, and uses.
+const TOKENS: u64 = 100;
+const QUESTION: &str = r#"{"max_tokens": 100, "messages": [{"role": "user", "content": "Hi"}]}"#;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Sending {
@@ -60,7 +60,7 @@ fn limits(limit: u64, url: &str) -> Vec<Limit> {
     let mut budget = one("budget", "ai-proxy", json!({"route_type": "llm/v1/chat", "auth": auth, "model": model}));
     budget.plugins.push((
         "ai-rate-limiting-advanced",
-        json!({"llm_providers": [provider], "strategy": "cluster", "window_type": "fixed"}),
+        json!({"llm_providers": [provider], "strategy": "cluster", "window_type": "fixed", "tokens_count_strategy": "completion_tokens"}),
     ));
     let units = json!({"limits": {"calls": {"minute": limit}}, "policy": "cluster"});
 
@@ -81,7 +81,7 @@ fn limits(limit: u64, url: &str) -> Vec<Limit> {
 impl Stage {
     fn start(nodes: usize, one_way_ms: u64) -> Self {
         let gate = Arc::new(RwLock::new(()));
-        let usage = json!({"prompt_tokens": 1, "completion_tokens": TOKENS - 1, "total_tokens": TOKENS});
+        let usage = json!({"prompt_tokens": 1, "completion_tokens": TOKENS, "total_tokens": TOKENS + 1});
         let answer =
             json!({"choices": [{"index": 0, "message": {"role": "assistant", "content": "Hi"}}], "usage": usage});
         let answer = response(200, "Content-Type: application/json\r\nX-Kong-Limit: calls=1\r\n", &answer.to_string());

@@ -52,6 +52,11 @@ fn one_of_five_nodes_admits_exactly_the_limit() {
     check_scenario(&Scenario { nodes: 5, windows: 3, pattern, ..scenario("one-node") });
 }
 
+#[test]
+fn a_burst_in_three_regions_gets_a_limit_per_minute_once() {
+    check("minute-burst-3", 3);
+}
+
 mod large {
     use super::*;
 
@@ -68,6 +73,7 @@ mod large {
     fn a_limit_per_minute_is_nearly_exact() {
         check("minute-zipf-10x", 1);
         check("minute-zipf-1.1x", 1);
+        check("minute-burst-35", 3);
     }
 
     #[test]

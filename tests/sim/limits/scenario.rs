@@ -22,6 +22,8 @@ const FLASH_WINDOWS: u64 = 3;
 const FLASH_INTERVAL: u64 = 4;
 /// Number of windows before the first flash crowd.
 const WINDOWS_BEFORE_FLASH: u64 = 6;
+/// Time between the starts of two bursts. All begin in the first measured window.
+const BURST_INTERVAL_US: u64 = 3_100_000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum TrafficPattern {
@@ -29,6 +31,8 @@ pub enum TrafficPattern {
     /// The distribution over the nodes changes every two windows.
     Moving(Distribution),
     Flash(Distribution),
+    /// New clients, each of which sends all requests of a window within one second. For limits per minute.
+    Burst(Distribution),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +69,7 @@ pub struct Scenario {
     pub pattern: TrafficPattern,
     pub loss: f64,
     pub disturbance: Disturbance,
-    /// Number of measured windows, or of flash crowds.
+    /// Number of measured windows, or of flash crowds or bursts.
     pub windows: u64,
     pub required: RequiredAccuracy,
 }
@@ -124,6 +128,7 @@ impl Scenario {
         }
         let windows = match self.pattern {
             TrafficPattern::Flash(_) => WINDOWS_BEFORE_FLASH + FLASH_INTERVAL * (self.windows + 1),
+            TrafficPattern::Burst(_) => self.warm_up() + 1,
             _ => self.warm_up() + self.windows,
         };
         for mut phases in self.phases(windows, &mut world) {
@@ -171,6 +176,13 @@ impl Scenario {
                 });
                 crowds.collect()
             }
+            TrafficPattern::Burst(distribution) => {
+                let bursts = (0..self.windows).map(|number| {
+                    let at_us = self.warm_up() * length_us + number * BURST_INTERVAL_US;
+                    flash(0.0, self.factor * self.limit, distribution, at_us, at_us + 1_000_000)
+                });
+                bursts.collect()
+            }
         }
     }
 
@@ -204,7 +216,7 @@ impl Scenario {
 
     fn measure(&self, world: &TrafficRun) -> ScenarioResult {
         let mut result = ScenarioResult::default();
-        let flash = matches!(self.pattern, TrafficPattern::Flash(_));
+        let flash = matches!(self.pattern, TrafficPattern::Flash(_) | TrafficPattern::Burst(_));
         let began = world.first_window(self.period) as u64;
         let ended = u64::from(world.window(0).number);
         for key in 0..world.keys.len() {

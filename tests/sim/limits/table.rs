@@ -2,7 +2,7 @@
 
 use tidegate_limits::counter::Period;
 
-use crate::limits::scenario::TrafficPattern::{Flash, Moving, Steady};
+use crate::limits::scenario::TrafficPattern::{Burst, Flash, Moving, Steady};
 use crate::limits::scenario::{Disturbance, RequiredAccuracy, Scenario};
 use crate::limits::traffic::Distribution::{Even, One, Zipf};
 use crate::network::Delays;
@@ -20,6 +20,7 @@ const USED_UP: RequiredAccuracy = RequiredAccuracy { utilization: Some(0.97), ..
 pub fn scenarios() -> Vec<Scenario> {
     let of = |name, pattern, required| Scenario { required, ..Scenario::regions(name, pattern) };
     let zipf = |name, required| of(name, Steady(Zipf), required);
+    let burst = |name, required| Scenario { period: Period::Minute, windows: 15, ..of(name, Burst(Zipf), required) };
     vec![
         of("even-10x", Steady(Even), NEAR),
         zipf("zipf-10x", NEAR),
@@ -35,6 +36,13 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario { delays: FAR, ..of("far-flash-zipf", Flash(Zipf), ANY) },
         Scenario { period: Period::Minute, windows: 5, ..zipf("minute-zipf-10x", worst(0.002)) },
         Scenario { period: Period::Minute, windows: 5, factor: 1.1, ..zipf("minute-zipf-1.1x", USED_UP) },
+        Scenario {
+            nodes: 3,
+            delays: FAR,
+            ..burst("minute-burst-3", RequiredAccuracy { utilization: Some(1.0), ..worst(0.002) })
+        },
+        // Each region may admit a quarter of the limit.
+        burst("minute-burst-35", worst(35.0 / 4.0 - 1.0)),
         Scenario { disturbance: Disturbance::Restarts, ..zipf("restarts-10x", ANY) },
         Scenario {
             disturbance: Disturbance::Deploy,

@@ -85,7 +85,9 @@ fn random_burst(seed: u64) -> ClientScenario {
         from_ms += over_ms + random.pick(&[0, 50, 200, 1_500]);
     }
     let row = table::scripted("burst", nodes, rule, &format!("seed{seed}"), script);
-    ClientScenario { delays, bounds: bursts::admits(limit, most), ..row }
+    // The penalty of a sliding window may take the last tenth of the limit.
+    let least = if rule.period.is_sliding() { limit - limit / 10 } else { limit };
+    ClientScenario { delays, bounds: bursts::admits(least, most), ..row }
 }
 
 fn random_rule(random: &mut Random) -> LimitRule {
