@@ -20,7 +20,7 @@
 //! | `decide_quota` | a price, taken from several limits at once | `quota` |
 //! | `decide_budgets` | an amount that is known only at the end, such as tokens | the budgets of `tidegate-ai` |
 //! | `decide_slot` | requests in progress | `concurrency-limiting`, `connection-limiting` |
-//! | `read_usage`, then `charge` | an amount that the response reports | `response-ratelimiting` |
+//! | `await_confirmation`, `read_usage`, then `charge` | an amount that the response reports | `response-ratelimiting` |
 //!
 //! `try_hit`, `take_quota` and `reserve` are the steps behind the first three. `hit_any` decides a rate limit for a
 //! caller that cannot wait.

@@ -46,7 +46,8 @@ struct Stage {
     routes: AtomicU64,
 }
 
-fn limits(limit: u64, url: &str) -> Vec<Limit> {
+/// Returns a limit of each kind. `route` is a number that no earlier call had, because quotas of one name count together.
+fn limits(limit: u64, route: u64, url: &str) -> Vec<Limit> {
     let one = |name, plugin, config| Limit {
         name,
         plugins: vec![(plugin, config)],
@@ -68,7 +69,7 @@ fn limits(limit: u64, url: &str) -> Vec<Limit> {
         one("minute", "rate-limiting", json!({"minute": limit, "policy": "cluster"})),
         one("sliding", "rate-limiting-advanced", window("sliding")),
         one("protection", "service-protection", window("fixed")),
-        one("quota", "quota", json!({"limits": [{"limit": limit, "period": "month"}]})),
+        one("quota", "quota", json!({"limits": [{"name": format!("q{route}"), "limit": limit, "period": "month"}]})),
         budget,
         Limit { counts_responses: true, ..one("responses", "response-ratelimiting", units) },
         Limit {
@@ -159,8 +160,8 @@ fn check((nodes, one_way_ms): (usize, u64), sizes: &[u64], ways: &[Sending], mos
     let stage = Stage::start(nodes, one_way_ms);
     let mut wrong = Vec::new();
     for &size in sizes {
-        for limit in limits(size, &stage.backend.url()) {
-            for &sending in ways {
+        for &sending in ways {
+            for limit in limits(size, stage.routes.load(Ordering::Relaxed), &stage.backend.url()) {
                 let is_parallel = sending != Sending::OneAfterAnother;
                 if limit.is_concurrent && !is_parallel || limit.counts_responses && is_parallel {
                     continue;

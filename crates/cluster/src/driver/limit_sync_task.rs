@@ -273,6 +273,9 @@ impl LimitSyncTask {
     }
 
     fn report_rtt(&self, peer: &str) {
+        if let Some(shortest) = self.mesh().shortest_rtt(peer) {
+            self.limit_sync.with_sync(|sync| sync.set_shortest_rtt(peer, shortest));
+        }
         if let Some(rtt) = self.mesh().rtt(peer) {
             let rtt_ms = u64::try_from(rtt.as_millis()).unwrap_or(u64::MAX);
             let exact_ms = rtt.as_secs_f64() * 1000.0;

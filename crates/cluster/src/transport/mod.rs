@@ -211,6 +211,11 @@ impl Mesh {
         self.state.table().link(peer).map(|link| link.connection.rtt())
     }
 
+    /// Returns the shortest round-trip time that QUIC has measured on the connection to `peer`.
+    pub(crate) fn shortest_rtt(&self, peer: &str) -> Option<Duration> {
+        self.state.table().link(peer).map(|link| link.connection.min_rtt())
+    }
+
     /// Closes the connection to a peer that violated the protocol. `reason` becomes a label in the metrics.
     pub fn disconnect(&self, peer: &str, reason: &'static str) {
         let link = self.state.table().link(peer);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use crate::counter::Counters;
 use crate::counter::admission::held::{HeldAmounts, HoldTerm};
@@ -84,21 +85,32 @@ impl Counters {
         Ok(reservation)
     }
 
-    /// Returns a wait if this node must ask its peers before it admits one more unit of a shared limit, and the limit has
-    /// room for that unit. For a caller that compares the usage with its limits itself, and counts later.
+    /// Returns a wait if this node must ask its peers before it admits one more unit of these shared limits, each given
+    /// with its subject. For a caller that compares the usage with its limits itself, and counts later.
     pub fn await_confirmation(
         self: &Arc<Self>,
-        subject: u64,
-        limit: AnyLimit,
+        limits: impl Iterator<Item = (u64, AnyLimit)>,
         unix_ms: u64,
     ) -> Option<ReservationWait> {
-        let budget = Budget { subject, family: CounterFamily::UNKNOWN, consistency: Consistency::Cluster, limit };
-        let claim = BudgetClaim { budget, amount: 1, needed: 1 };
-        let shard = self.reservations.of(subject);
-        let free = self.balance_with(&shard.held, &budget, unix_ms).free;
-        let is_within_cap = self.is_within_cap(&shard.held, &claim, free, unix_ms);
-        drop(shard);
-        if is_within_cap { None } else { wait_for_confirmation(self, (&claim, &[]), free) }
+        // A draining process leaves all decisions to its successor.
+        if self.has_successor() {
+            return None;
+        }
+        let one_unit = |(subject, limit)| {
+            let budget = Budget { subject, family: CounterFamily::UNKNOWN, consistency: Consistency::Cluster, limit };
+            BudgetClaim { budget, amount: 1, needed: 1 }
+        };
+        let claims = SmallVec::<[_; 2]>::from_iter(limits.map(one_unit));
+
+        for claim in &claims {
+            let shard = self.reservations.of(claim.budget.subject);
+            let free = self.balance_with(&shard.held, &claim.budget, unix_ms).free;
+            if !self.is_within_cap(&shard.held, claim, free, unix_ms) {
+                drop(shard);
+                return wait_for_confirmation(self, (claim, &claims), free);
+            }
+        }
+        None
     }
 
     /// Records that a request was refused for this claim. For a strict budget, the amount counts as demand for permits.

@@ -9,11 +9,12 @@ use tidegate_counters::burst::RegionLayout;
 
 use crate::sync::sources::CountSources;
 
-/// Longest round trip in ms to a peer that is near.
+/// A peer is near if its shortest round trip is at most this many ms. Not the usual round trip, because load makes that
+/// longer, and must not change the rules in the middle of a burst.
 const NEAR_MS: u64 = 20;
-/// Time in ms for which a peer stays near after its last short round trip. Load makes round trips longer, and must not
-/// change the rules in the middle of a burst.
-const NEAR_FOR_MS: u64 = 30_000;
+/// A peer is no longer near once its usual round trip has exceeded `SLOW_MS` for `SLOW_FOR_MS`, as after a change of route.
+const SLOW_MS: u64 = 80;
+const SLOW_FOR_MS: u64 = 10_000;
 
 /// The regions of this node and of its peers.
 #[derive(Debug, Default)]
@@ -30,7 +31,8 @@ pub(crate) struct Neighbourhood {
 #[derive(Debug, Default)]
 struct PeerPlace {
     region: String,
-    /// Time of the last short round trip; `None` if the peer is not near.
+    shortest_ms: Option<u64>,
+    /// The last time at which the peer was near and not slow; `None` if it is not near.
     near_ms: Option<u64>,
 }
 
@@ -53,13 +55,19 @@ impl Neighbourhood {
         self.members = None;
     }
 
+    pub(crate) fn set_shortest_rtt(&mut self, peer: &str, rtt_ms: u64) {
+        if let Some(place) = self.peers.get_mut(peer) {
+            place.shortest_ms = Some(rtt_ms);
+        }
+    }
+
     pub(crate) fn on_round_trip(&mut self, peer: String, rtt_ms: u64, now_ms: u64) {
         let place = self.peers.entry(peer).or_default();
         let was_near = place.near_ms.is_some();
-        if rtt_ms <= NEAR_MS {
+        if place.shortest_ms.unwrap_or(rtt_ms) <= NEAR_MS && rtt_ms <= SLOW_MS {
             place.near_ms = Some(now_ms);
         }
-        place.near_ms.take_if(|near_ms| now_ms.abs_diff(*near_ms) > NEAR_FOR_MS);
+        place.near_ms.take_if(|near_ms| now_ms.abs_diff(*near_ms) > SLOW_FOR_MS);
         if place.near_ms.is_some() != was_near {
             self.members = None;
         }
@@ -126,11 +134,13 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_moment_keeps_a_neighbour() {
+    fn a_busy_neighbour_stays_one_until_it_has_been_slow_for_long() {
         let mut sources = CountSources::default();
         sources.connect("a", 1, 0);
         let mut neighbourhood = Neighbourhood::default();
-        for (rtt_ms, now_ms, is_neighbour) in [(2, 0, true), (80, 1_000, true), (80, 31_000, false)] {
+        neighbourhood.set_regions("fra", "a", "fra");
+        neighbourhood.set_shortest_rtt("a", 2);
+        for (rtt_ms, now_ms, is_neighbour) in [(50, 0, true), (200, 1_000, true), (200, 11_000, false)] {
             neighbourhood.on_round_trip("a".to_owned(), rtt_ms, now_ms);
             neighbourhood.update(&sources);
             assert_eq!(neighbourhood.is_neighbour("a"), is_neighbour, "at {now_ms} ms");

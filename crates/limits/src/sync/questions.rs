@@ -1,6 +1,7 @@
 //! Sends and answers the questions by which nodes confirm their claims (`confirmation`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use tidegate_proto::frame::{COUNT_MAX, Counts, SlotGroup};
 
@@ -21,6 +22,12 @@ impl CounterSync {
     pub fn set_regions(&mut self, own: &str, peer: &str, region: &str) {
         self.neighbourhood.set_regions(own, peer, region);
         self.update_parameters();
+    }
+
+    /// Sets the shortest round trip that was ever measured to a connected peer. Without this call, the usual one counts.
+    #[doc(hidden)]
+    pub fn set_shortest_rtt(&mut self, peer: &str, rtt: Duration) {
+        self.neighbourhood.set_shortest_rtt(peer, rtt.as_millis() as u64);
     }
 
     /// Applies a group of remarks to the slots that were merged before it, and adds their keys to `changed`.

@@ -10,6 +10,7 @@
 pub(crate) mod facts;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
@@ -237,7 +238,7 @@ impl Plugin for ResponseRateLimiting {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        self.0.read_usage(exchange, Vec::new())
+        self.0.await_peers(exchange, (exchange.now_ms, Instant::now()))
     }
 
     fn report_room(&self, exchange: &mut Exchange<'_>) {
@@ -287,6 +288,28 @@ impl Plugin for ResponseRateLimiting {
 }
 
 impl UnitRules {
+    /// Decides a request, after a wait if this node has used up its part of a shared limit. `arrival` is the time of the
+    /// first try, in Unix ms and on the monotonic clock.
+    fn await_peers(self: &Arc<Self>, exchange: &mut Exchange<'_>, arrival: (u64, Instant)) -> Step {
+        if self.consistency != Consistency::Cluster {
+            return self.read_usage(exchange, Vec::new());
+        }
+        let limits = self.limits.iter().flat_map(|unit| {
+            let subject = self.subject(exchange, &unit.unit);
+            unit.limits.iter().map(move |limit| (subject, limit.any()))
+        });
+        let wait = exchange.counters.await_confirmation(limits, exchange.now_ms);
+        let Some(mut wait) = wait.filter(|wait| arrival.1.elapsed() < wait.time_limit(Duration::ZERO)) else {
+            return self.read_usage(exchange, Vec::new());
+        };
+
+        let rules = Arc::clone(self);
+        wait_then(async move { wait.changed().await }, move |exchange, ()| {
+            exchange.now_ms = arrival.0 + arrival.1.elapsed().as_millis() as u64;
+            rules.await_peers(exchange, arrival)
+        })
+    }
+
     /// Reads the usage of each unit that `usages` lacks, and then decides the request.
     fn read_usage(self: &Arc<Self>, exchange: &mut Exchange<'_>, mut usages: Vec<SmallVec<[u64; 6]>>) -> Step {
         while let Some(unit) = self.limits.get(usages.len()) {
