@@ -194,7 +194,7 @@ impl InProgress {
     pub(crate) fn free(&self, subject: u64, limit: u32, is_shared: bool) -> u32 {
         let shard = self.shard(subject);
         let Some(slots) = shard.subjects.get(&subject) else { return limit };
-        let lottery = shard.lottery.filter(|_| is_shared);
+        let lottery = shard.around.lottery.filter(|_| is_shared);
         lottery.map_or(limit, |lottery| allowance(limit, &slots.peers, lottery)).saturating_sub(slots.held)
     }
 
