@@ -57,7 +57,6 @@ pub(crate) struct PlannedCall<'a> {
     pub is_translated: bool,
 }
 
-#[expect(clippy::large_enum_variant, reason = "only returned, and a box would cost each call an allocation")]
 pub(crate) enum BudgetAdmission {
     /// No limit applies.
     Unlimited,

@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -224,8 +225,10 @@ fn wait_for_confirmation(
     let wait = |units| WaitingSlot::take(counters, claim.budget.subject, units, free, WAIT_MAX_MS);
     let slot =
         wait(claim.amount.min(free)).or_else(|waiting| wait(free.saturating_sub(waiting).max(claim.needed).max(1)));
-    let subjects = claims.iter().map(|claim| (claim.budget.subject, claim.amount));
-    Some(ReservationWait::for_confirmation(slot.ok()?.also_at(subjects)))
+    let slot = slot.ok()?;
+    let pause = Duration::from_millis(slot.pause_ms);
+    let slots = slot.also_at(claims.iter().map(|claim| (claim.budget.subject, claim.amount)));
+    Some(ReservationWait::for_confirmation(pause, Duration::from_millis(WAIT_MAX_MS), Box::new(slots)))
 }
 
 impl Budget {

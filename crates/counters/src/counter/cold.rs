@@ -16,19 +16,7 @@ use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::table::recall::StoredCount;
 use crate::counter::table::received::ReceivedTotals;
-use crate::counter::view::{AdmissionHints, ColdReading, CounterHandle, PeerCounts, ScanCursor};
-
-/// The units of a counter that requests want or hold, and that no count includes yet.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct PendingUnits {
-    /// Those of the requests that wait on this node.
-    pub waiting: u64,
-    /// Those that running requests hold on this node, and on its peers as far as they report amounts in flight.
-    pub held: u64,
-    pub held_at_peers: u64,
-}
+use crate::counter::view::{AdmissionHints, ColdReading, CounterHandle, PeerCounts, PendingUnits, ScanCursor};
 
 impl Counters {
     /// Sets how many hits may stay unreported: the remaining room of a limit divided by `divisor`. With 0, only

@@ -63,7 +63,6 @@ pub use crate::counter::admission::running::RunningAmounts;
 pub use crate::counter::any_period::AnyPeriod;
 pub use crate::counter::calendar::AnyWindow;
 pub use crate::counter::calendar::Window;
-pub use crate::counter::cold::PendingUnits;
 pub use crate::counter::limit::AUXILIARY_LIMIT;
 pub use crate::counter::limit::AnyLimit;
 pub use crate::counter::limit::Charge;
@@ -85,6 +84,8 @@ pub use crate::counter::view::CounterReading;
 pub use crate::counter::view::CounterStats;
 pub use crate::counter::view::DrainStatus;
 pub use crate::counter::view::PeerCounts;
+#[doc(hidden)]
+pub use crate::counter::view::PendingUnits;
 pub use crate::counter::view::ScanCursor;
 pub use crate::counter::view::{AdmissionHints, AdmissionMode};
 

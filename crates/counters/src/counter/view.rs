@@ -113,6 +113,18 @@ pub struct AdmissionHints {
     pub is_guest: bool,
 }
 
+/// The units of a counter that requests want or hold, and that no count includes yet.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PendingUnits {
+    /// Those of the requests that wait on this node.
+    pub waiting: u64,
+    /// Those that running requests hold on this node, and on its peers as far as they report amounts in flight.
+    pub held: u64,
+    pub held_at_peers: u64,
+}
+
 /// Position in the table at which the next call of `scan` or `expire` continues. Use a separate one for each.
 #[derive(Clone, Copy, Debug)]
 pub struct ScanCursor {

@@ -19,6 +19,7 @@ mod barrier;
 mod draining;
 mod homes;
 mod questions;
+mod queued;
 mod share;
 pub(crate) mod signal;
 mod subject;
@@ -33,7 +34,6 @@ use std::time::Duration;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use crate::in_flight::share::SlotReport;
@@ -42,7 +42,6 @@ pub use crate::in_flight::units::{UnitReport, UnitWindow};
 
 use tidegate_base::lock::Lock;
 
-use crate::burst::answer_timeout_ms;
 use crate::in_flight::barrier::{Barrier, Surroundings};
 use crate::in_flight::draining::DrainSignal;
 use crate::in_flight::share::{Lottery, allowance};
@@ -376,54 +375,6 @@ impl InProgress {
 
     fn shard(&self, subject: u64) -> MutexGuard<'_, Shard> {
         self.shards[subject as usize % SHARDS].locked()
-    }
-}
-
-impl QueuedSlot {
-    /// Waits for a slot. `None` if there is none within `queue_timeout`, nor after the next reports of other processes.
-    pub async fn wait(mut self, queue_timeout: Duration) -> Option<HeldSlot> {
-        let began = Instant::now();
-        // The time limit grows if the reports of a peer are interrupted meanwhile.
-        loop {
-            let left = self.time_limit(queue_timeout).saturating_sub(began.elapsed());
-            match tokio::time::timeout(left, &mut self.turn).await {
-                Ok(Ok(())) => return Some(self.slot),
-                Err(_) if !left.is_zero() => {}
-                Ok(Err(_)) | Err(_) => break,
-            }
-        }
-        self.refuse();
-        None
-    }
-
-    /// Non-blocking form of `wait`, for a caller with its own clock. Returns `Err(self)` if the request must keep
-    /// waiting.
-    pub(crate) fn try_finish(mut self, queue_timeout: Duration, waited: Duration) -> Result<Option<HeldSlot>, Self> {
-        if self.turn.try_recv().is_ok() {
-            return Ok(Some(self.slot));
-        }
-        if waited < self.time_limit(queue_timeout) {
-            return Err(self);
-        }
-        self.refuse();
-        Ok(None)
-    }
-
-    fn time_limit(&self, queue_timeout: Duration) -> Duration {
-        let report_delay = Duration::from_millis(if self.awaits_reports { self.report_delay_ms() } else { 0 });
-        if self.is_in_queue { queue_timeout.max(report_delay) } else { report_delay }
-    }
-
-    /// Returns the time within which the reports of peers arrive, and also their confirmation if one is missing.
-    fn report_delay_ms(&self) -> u64 {
-        let HeldSlot { table, subject, .. } = &self.slot;
-        let is_unconfirmed = table.shard(*subject).subjects.get(subject).is_some_and(SubjectSlots::lacks_confirmation);
-        let timeout_ms = if is_unconfirmed { 2 * answer_timeout_ms(table.barrier.locked().round_trip_ms) } else { 0 };
-        table.report_delay_ms.load(Relaxed).max(timeout_ms)
-    }
-
-    fn refuse(self) {
-        self.slot.table.shard(self.slot.subject).refused += 1;
     }
 }
 

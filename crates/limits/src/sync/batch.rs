@@ -110,3 +110,13 @@ impl SlotGroups {
 pub fn batch_interval_ms(class: usize) -> u64 {
     (Period::ALL[class].length_s() * 20).clamp(20, 4_000)
 }
+
+/// Returns the number that identifies a question on the wire: the low bits of its time.
+pub fn question_number(now_ms: u64) -> u64 {
+    now_ms & COUNT_MAX
+}
+
+/// The inverse of `question_number`, for a question that was sent before `now_ms`.
+pub fn question_ms(number: u64, now_ms: u64) -> u64 {
+    now_ms.saturating_sub(now_ms.wrapping_sub(number) & COUNT_MAX)
+}

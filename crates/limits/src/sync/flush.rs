@@ -15,10 +15,8 @@ use tidegate_proto::demand;
 use tidegate_proto::frame::{Counts, Frame, Slot};
 
 use crate::counter::{Period, Window, withheld_max};
-use crate::sync::batch::{Lane, Remark, SlotGroups};
+use crate::sync::batch::{Lane, Remark, SlotGroups, question_number};
 use crate::sync::peer_slot::PeerSlot;
-use crate::sync::questions::question_number;
-use crate::sync::shared_counter::SharedCounter;
 use crate::sync::sources::{CountSources, FOLDED_NODE_ID, SourceIndex};
 use crate::sync::{ALL_PEERS_MAX, CounterSync, SyncOutput, URGENT_INTERVAL_MS};
 
@@ -100,7 +98,7 @@ impl CounterSync {
             counter.sent.latest = counter.current_slot();
             counter.confirmation.on_sent(counter.whole_claim(), now_ms);
             let groups = by_recipients.entry(recipients).or_default();
-            add_own_slot(key, counter, groups);
+            counter.add_own_slot(key, groups);
             if counter.confirmation.is_question_due {
                 counter.confirmation.on_asked(now_ms);
                 groups.add_remark(Remark::Question, counter.window.number, key, question_number(now_ms));
@@ -185,7 +183,7 @@ impl CounterSync {
             counter.sent.batch = counter.current_slot();
             counter.sent.latest = counter.sent.batch;
             counter.confirmation.on_sent(counter.whole_claim(), now_ms);
-            add_own_slot(key, counter, batch.groups(&recipients));
+            counter.add_own_slot(key, batch.groups(&recipients));
         }
         slots_left
     }
@@ -250,7 +248,7 @@ impl CounterSync {
                 all.add(None, previous, counter.limit, Slot { key: *key, count, demand: 0, stopped: true });
             }
             if counter.own.admitted > 0 {
-                add_own_slot(*key, counter, &mut all);
+                counter.add_own_slot(*key, &mut all);
             }
         }
         all
@@ -306,19 +304,6 @@ impl Batch {
             Recipients::All => &mut self.to_all,
             Recipients::Some(_) => self.to_some.entry(recipients.clone()).or_default(),
         }
-    }
-}
-
-/// Adds this process's slot of a hot counter to `groups`, with its waiting requests and held units if it has any.
-pub(super) fn add_own_slot(key: u64, counter: &SharedCounter, groups: &mut SlotGroups) {
-    let own = &counter.own;
-    let slot = Slot { key, count: own.admitted, demand: demand::encode(own.rate.per_ms() * 1e3), stopped: own.stopped };
-    groups.add(None, counter.window, counter.limit, slot);
-    if let Some(claim) = counter.claim() {
-        groups.add_remark(Remark::Claim, counter.window.number, key, claim);
-    }
-    if counter.pending.held > 0 {
-        groups.add_remark(Remark::Held, counter.window.number, key, counter.pending.held);
     }
 }
 

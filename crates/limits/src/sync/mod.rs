@@ -63,6 +63,7 @@ mod rate;
 mod receive;
 mod recovery;
 mod report;
+mod reporting;
 mod resync;
 mod returning;
 mod round;
@@ -80,7 +81,7 @@ mod tests;
 pub use crate::process::SyncIdentity;
 pub use crate::sync::events::{SyncInput, SyncOutput};
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
@@ -98,10 +99,9 @@ use crate::sync::conditions::{Conditions, round_interval_ms};
 use crate::sync::forwarding::Forwarding;
 use crate::sync::neighbours::Neighbourhood;
 use crate::sync::pacing::RoundPacer;
-use crate::sync::questions::Unanswered;
 use crate::sync::recovery::{SlotReplies, SlotRequests};
 use crate::sync::shared_counter::SharedCounter;
-use crate::sync::sources::CountSources;
+use crate::sync::sources::{CountSources, SourceIndex};
 
 #[doc(hidden)]
 pub use crate::sync::{
@@ -177,8 +177,8 @@ pub struct CounterSync {
     options: SyncOptions,
     sources: CountSources,
     neighbourhood: Neighbourhood,
-    /// The questions of peers that the next poll answers.
-    unanswered: Unanswered,
+    /// The questions that the next poll answers: by peer and key, the number of the window and that of the question.
+    unanswered: BTreeMap<(SourceIndex, u64), (u32, u64)>,
     /// The hot counters by key.
     shared: HashMap<u64, SharedCounter, FixedState>,
     /// Keys of the hot counters that are contended: requests are refused, or nodes compete for the rest of the limit.
@@ -245,7 +245,7 @@ impl CounterSync {
             id: CountingProcess::id_of(&me.node_id, me.incarnation),
             sources: CountSources::default(),
             neighbourhood: Neighbourhood::default(),
-            unanswered: Unanswered::new(),
+            unanswered: BTreeMap::new(),
             shared: HashMap::with_hasher(FixedState::default()),
             contended: BTreeSet::new(),
             active: BTreeSet::new(),

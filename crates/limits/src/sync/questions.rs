@@ -3,18 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidegate_proto::frame::{COUNT_MAX, Counts, SlotGroup};
+use tidegate_proto::frame::{Counts, SlotGroup};
 
-use crate::sync::batch::{Remark, SlotGroups};
-use crate::sync::flush::add_own_slot;
+use crate::sync::batch::{Remark, SlotGroups, question_ms};
 use crate::sync::sources::SourceIndex;
 use crate::sync::{CounterSync, SyncOutput};
 
 /// Maximum number of questions that wait for their answer. Further ones stay unanswered, and time out at their sender.
 const UNANSWERED_MAX: usize = 1 << 16;
-
-/// The last question of each peer about each key, with the number of its window.
-pub(super) type Unanswered = BTreeMap<(SourceIndex, u64), (u32, u64)>;
 
 impl CounterSync {
     /// Names the regions of this node and of a connected peer. Without this call, all nodes have the same name.
@@ -76,7 +72,7 @@ impl CounterSync {
         for ((peer, key), (window, question)) in std::mem::take(&mut self.unanswered) {
             let groups = by_peer.entry(peer).or_default();
             if let Some(counter) = self.shared.get(&key).filter(|counter| counter.has_claimed()) {
-                add_own_slot(key, counter, groups);
+                counter.add_own_slot(key, groups);
             }
             groups.add_remark(Remark::Answer, window, key, question);
         }
@@ -92,14 +88,4 @@ impl CounterSync {
 pub(super) fn asked_keys(counts: &Counts) -> BTreeSet<u64> {
     let is_question = |group: &&SlotGroup| group.source.is_none() && Remark::of(group) == Some(Remark::Question);
     counts.groups.iter().filter(is_question).flat_map(|group| &group.slots).map(|slot| slot.key).collect()
-}
-
-/// Returns the number that identifies a question on the wire: the low bits of its time.
-pub(super) fn question_number(now_ms: u64) -> u64 {
-    now_ms & COUNT_MAX
-}
-
-/// The inverse of `question_number`, for a question that was sent before `now_ms`.
-fn question_ms(number: u64, now_ms: u64) -> u64 {
-    now_ms.saturating_sub(now_ms.wrapping_sub(number) & COUNT_MAX)
 }

@@ -92,7 +92,7 @@ fn run_batch(seeds: std::ops::Range<u64>) -> BTreeSet<&'static str> {
 
     let checks: usize = shops.iter().map(|shop| shop.checks).sum();
     let refusals: usize = shops.iter().map(|shop| shop.refusing.len()).sum();
-    eprintln!("{checks} requests were as the diagnosis said, of which {refusals} were refused");
+    println!("{checks} requests were as the diagnosis said, of which {refusals} were refused");
     shops.into_iter().flat_map(|shop| shop.refusing).collect()
 }
 

@@ -1,5 +1,6 @@
 //! Requests that wait for a permit, because a peer may have one or because their window is about to open.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,7 +9,6 @@ use smallvec::SmallVec;
 use tokio::sync::watch;
 
 use crate::counter::limit::AnyLimit;
-use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingSlots};
 use crate::counter::strict::family::StrictSubject;
 
 /// Maximum additional time for which a request that has its permits waits until the disk has recorded them.
@@ -73,7 +73,12 @@ pub struct ReservationWait(AwaitedRoom);
 #[derive(Debug)]
 enum AwaitedRoom {
     Permits(AwaitedPermits),
-    Confirmation(WaitingSlots),
+    /// The request tries again after each `pause`. It is registered as waiting until `_slots` is dropped.
+    Confirmation {
+        pause: Duration,
+        time_limit: Duration,
+        _slots: Box<dyn Debug + Send + Sync>,
+    },
 }
 
 #[derive(Debug)]
@@ -93,8 +98,8 @@ impl ReservationWait {
         Self(AwaitedRoom::Permits(permits))
     }
 
-    pub(crate) fn for_confirmation(slots: WaitingSlots) -> Self {
-        Self(AwaitedRoom::Confirmation(slots))
+    pub(crate) fn for_confirmation(pause: Duration, time_limit: Duration, slots: Box<dyn Debug + Send + Sync>) -> Self {
+        Self(AwaitedRoom::Confirmation { pause, time_limit, _slots: slots })
     }
 
     /// Multiplies the time limit of a wait for permits.
@@ -106,7 +111,10 @@ impl ReservationWait {
 
     /// Returns the total time for which the request may wait, given the configured `timeout` for permits.
     pub fn time_limit(&self, timeout: Duration) -> Duration {
-        let AwaitedRoom::Permits(permits) = &self.0 else { return Duration::from_millis(WAIT_MAX_MS) };
+        let permits = match &self.0 {
+            AwaitedRoom::Permits(permits) => permits,
+            AwaitedRoom::Confirmation { time_limit, .. } => return *time_limit,
+        };
         let timeout = timeout.saturating_mul(permits.factor);
         if permits.has_permits { timeout + RECORD_WAIT } else { timeout }
     }
@@ -116,9 +124,7 @@ impl ReservationWait {
         match &mut self.0 {
             // A closed channel also is a change: its counter was removed.
             AwaitedRoom::Permits(permits) => _ = permits.change.changed().await,
-            AwaitedRoom::Confirmation(slots) => {
-                tokio::time::sleep(Duration::from_millis(slots.first().map_or(0, |slot| slot.pause_ms))).await;
-            }
+            AwaitedRoom::Confirmation { pause, .. } => tokio::time::sleep(*pause).await,
         }
     }
 
