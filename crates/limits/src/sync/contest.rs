@@ -83,7 +83,8 @@ impl SharedCounter {
             contest.peers.add(&claim);
             if witnesses.layout.has_neighbours() && (witnesses.is_neighbour)(&source.node_id) {
                 contest.neighbours.add(&claim);
-            } else {
+            } else if source.gone_ms.is_none() {
+                // A process that is gone prevents no home: its successor begins as a guest.
                 let has_claim = claim.counted + claim.held + claim.waiting > 0;
                 contest.is_elsewhere |= has_claim;
                 contest.was_elsewhere |= slot.count_in(self.window.previous().number) > 0;

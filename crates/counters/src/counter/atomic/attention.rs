@@ -65,7 +65,8 @@ impl Counter {
         }
 
         // Since an earlier round, the peers have been guests of this client, and none of them has reported a count.
-        let is_home = peers == 0 && (noted > 0 || is_home(mode, counts.window, now_ms));
+        let becomes_home = peers == 0 && noted > 0;
+        let is_home = becomes_home || is_home(mode, counts.window, now_ms);
         let role = if is_home { BurstRole::Home } else { BurstRole::Equal };
         self.mode.store(with_role(pack_mode(tag, AdmissionMode::Forecast, counts.own), role), Relaxed);
     }
