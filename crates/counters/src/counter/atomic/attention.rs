@@ -64,10 +64,14 @@ impl Counter {
             return;
         }
 
-        // Since an earlier round, the peers have been guests of this client, and none of them has reported a count.
-        let becomes_home = peers == 0 && noted > 0;
-        let is_home = becomes_home || is_home(mode, counts.window, now_ms);
-        let role = if is_home { BurstRole::Home } else { BurstRole::Equal };
+        let role = match (noted > 0, peers > 0) {
+            _ if is_home(mode, counts.window, now_ms) => BurstRole::Home,
+            // Since an earlier round, the peers have been guests of this client, and none of them has reported a count.
+            (true, false) => BurstRole::Home,
+            // A peer stays the home until this first count has reached it.
+            (false, true) => BurstRole::Guest,
+            (true, true) | (false, false) => BurstRole::Equal,
+        };
         self.mode.store(with_role(pack_mode(tag, AdmissionMode::Forecast, counts.own), role), Relaxed);
     }
 

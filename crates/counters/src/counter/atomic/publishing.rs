@@ -7,7 +7,9 @@ use crate::burst::BurstRole;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::{AnyWindow, Window};
-use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, noted_in, pack_mode, with_hints, with_role};
+use crate::counter::packed::{
+    PackedRate, TaggedCount, WindowTag, hints_in, noted_in, pack_mode, with_hints, with_role,
+};
 use crate::counter::view::{AdmissionHints, AdmissionMode, PeerCounts};
 
 impl Counter {
@@ -25,8 +27,11 @@ impl Counter {
         let mode = AdmissionMode::Forecast;
         let usage =
             PeerCounts { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
-        let noted = noted_in(self.mode.load(Relaxed), WindowTag::of(window.number));
-        let is_published = self.publish_with_role(window.period, &usage, (BurstRole::Equal, noted), now_ms);
+        let before = self.mode.load(Relaxed);
+        let tag = WindowTag::of(window.number);
+        // A count of a peer ends a home, but not the time as a guest.
+        let role = if hints_in(before, tag).is_guest { BurstRole::Guest } else { BurstRole::Equal };
+        let is_published = self.publish_with_role(window.period, &usage, (role, noted_in(before, tag)), now_ms);
         if previous > 0 {
             self.publish_previous(window, previous);
         }
