@@ -196,6 +196,11 @@ fn a_client_that_has_used_one_region_gets_its_whole_rest_without_waiting_for_ano
 }
 
 #[test]
+fn new_requests_do_not_overtake_one_that_waits() {
+    check_table(bursts::last_in_a_stream);
+}
+
+#[test]
 fn random_bursts_get_the_limit_once() {
     check(Seeds::search(0..12), |seed| {
         let client = random_burst(seed);

@@ -191,8 +191,9 @@ impl Counters {
         let hit = CounterHit {
             amount: 0,
             units,
-            // The demand of a budget is in its units, so a refusal must not add a hit to it.
-            kind: HitKind::Retry(now_ms),
+            // The demand of a budget is in its units, so a refusal must not add a hit to it. The age of the request is not
+            // known here, so it yields to no other.
+            kind: HitKind::Retry(0),
             held: self.with_peers(held).of(subject, consistency, limit.period, now_ms),
             gate: Gate::Closes,
             ..self.estimated.hit_at(subject, consistency, (limit.period, raised), now_ms)

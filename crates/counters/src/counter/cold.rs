@@ -54,10 +54,10 @@ impl Counters {
         self.estimated.table.with_period(handle, publish);
     }
 
-    /// Whether this node is the client's home in `window`, which is 10 s or longer.
+    /// Whether this region is the client's home in `window`, which is 10 s or longer, unless another region has a count.
     #[doc(hidden)]
-    pub fn is_home(&self, handle: CounterHandle, window: AnyWindow, now_ms: u64) -> bool {
-        self.estimated.table.with(handle, |counter| counter.is_home(window, now_ms)) == Some(true)
+    pub fn may_be_home(&self, handle: CounterHandle, window: AnyWindow, now_ms: u64) -> bool {
+        self.estimated.table.with(handle, |counter| counter.may_be_home(window, now_ms)) == Some(true)
     }
 
     /// Lets this node admit the whole room of a window, because the counter sync cannot ask the peers about it.

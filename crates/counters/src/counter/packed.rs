@@ -28,6 +28,8 @@ const CLAIMS_FIT: u8 = 4;
 const IS_GUEST: u8 = 8;
 /// Shares the bit of `CLAIMS_FIT`, which only windows below 10 s use.
 const FOLLOWS_PARTS: u8 = 4;
+/// A home is never a guest, so both marks together can mean something else; see `as_settled`.
+const SETTLED: u8 = AT_HOME | IS_GUEST;
 
 /// The low 20 bits of a window's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -267,6 +269,19 @@ pub(crate) fn with_role(word: u64, role: BurstRole) -> u64 {
     TaggedCount { extra: mode.extra | FOLLOWS_PARTS | role, ..mode }.pack()
 }
 
+/// Marks a packed `AdmissionMode::Forecast` as that of a *settled* client: two rounds have sent its count, but peers count
+/// it too. The request path takes this for `BurstRole::Equal`. If those peers are neighbours, this region is the home.
+pub(crate) fn as_settled(word: u64) -> u64 {
+    let mode = TaggedCount::unpack(word);
+    TaggedCount { extra: FOLLOWS_PARTS | SETTLED, ..mode }.pack()
+}
+
+/// Whether a packed mode says that the client is at home or settled in the window `tag`.
+pub(crate) fn is_settled_in(word: u64, tag: WindowTag) -> bool {
+    let mode = TaggedCount::unpack(word);
+    mode.tag == tag && mode.extra & MODE_KIND == AT_HOME
+}
+
 /// Whether a packed mode of a window of 10 s or more is from `with_role`.
 pub(crate) fn follows_parts(word: u64) -> bool {
     TaggedCount::unpack(word).extra & FOLLOWS_PARTS != 0
@@ -274,14 +289,14 @@ pub(crate) fn follows_parts(word: u64) -> bool {
 
 /// Whether a packed mode says that this node is the client's home in the window `tag`.
 pub(crate) fn is_home_in(word: u64, tag: WindowTag) -> bool {
-    let mode = TaggedCount::unpack(word);
-    mode.tag == tag && mode.extra & MODE_KIND == AT_HOME
+    is_settled_in(word, tag) && TaggedCount::unpack(word).extra & SETTLED != SETTLED
 }
 
 /// Returns the hints of a packed mode that apply in the window `tag`.
 pub(crate) fn hints_in(word: u64, tag: WindowTag) -> AdmissionHints {
     let mode = TaggedCount::unpack(word);
-    AdmissionHints { claims_fit: mode.tag == tag && mode.extra & CLAIMS_FIT != 0, is_guest: mode.extra & IS_GUEST != 0 }
+    let is_guest = mode.extra & IS_GUEST != 0 && mode.extra & SETTLED != SETTLED;
+    AdmissionHints { claims_fit: mode.tag == tag && mode.extra & CLAIMS_FIT != 0, is_guest }
 }
 
 /// Returns the admission mode in the window `tag`. It is `Forecast` if the packed mode belongs to another window.

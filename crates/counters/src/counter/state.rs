@@ -181,6 +181,10 @@ impl CounterState {
         let is_uncapped = hit.kind == HitKind::Only && !period.is_brief() && follows_parts(self.mode);
         let mode =
             if is_uncapped || self.is_raised(hit) { AdmissionMode::Forecast } else { mode_in(self.mode, self.tag) };
+        // While more requests wait than the cap admits, it is for those whose claim has had time for its confirmation.
+        // Otherwise a stream of new requests could keep one of them waiting until it is refused.
+        let yields = !period.is_brief() && hints.is_guest && !has_waited;
+        let mode = if yields && matches!(mode, AdmissionMode::Quota(_)) { AdmissionMode::Quota(0) } else { mode };
         let unreported_cap = match next {
             _ if !period.is_brief() && hit.kind == HitKind::Only => None,
             _ if !period.is_brief() => (mode == AdmissionMode::Forecast).then(|| self.part_cap(hit, limit)).flatten(),

@@ -2,6 +2,7 @@
 
 use tidegate_counters::burst::BurstRole;
 
+use crate::counter::AdmissionMode;
 use crate::sync::conditions::Conditions;
 use crate::sync::confirmation::{BurstRule, Confirmation, Contest, Rivals, Witnesses};
 use crate::sync::peer_slot::PeerSlot;
@@ -44,6 +45,22 @@ impl SharedCounter {
         }
         let contest = self.contest(me, witnesses, conditions);
         Some(self.confirmation.update(&contest, witnesses, conditions))
+    }
+
+    /// Returns the role for the request path. With `AdmissionMode::Quota`, the role `Guest` makes a new request yield to
+    /// those that have waited for a round trip.
+    pub(super) fn published_role(&self, rule: BurstRule, mode: AdmissionMode) -> BurstRole {
+        let AdmissionMode::Quota(cap) = mode else { return rule.role };
+        let is_paced = cap != rule.cap;
+        if is_paced {
+            BurstRole::Equal
+        } else if self.pending.waiting == 0 {
+            rule.role
+        } else if cap < self.whole_claim() {
+            BurstRole::Guest
+        } else {
+            BurstRole::Equal
+        }
     }
 
     /// Returns this node's claim: what it has counted, what its requests hold, and what they wait for.

@@ -166,7 +166,7 @@ impl CounterSync {
         self.shared.insert(counts.key, counter);
         self.restore_slots(counts.key, now_ms);
 
-        let is_home = self.counters.is_home(handle, window, now_ms);
+        let is_home = self.counters.may_be_home(handle, window, now_ms);
         let is_neighbour = |node_id: &str| self.neighbourhood.is_neighbour(node_id);
         if let Some(counter) = self.shared.get_mut(&counts.key) {
             counter.begin_confirmation(confirmed, is_home, &self.sources, is_neighbour);
@@ -212,7 +212,8 @@ impl CounterSync {
         let usage = counter.peer_counts(rule, &conditions);
         match rule {
             Some(rule) => {
-                self.counters.publish_with_role(counter.handle, &usage, (rule.role, counter.own.admitted), now_ms)
+                let role = counter.published_role(rule, usage.mode);
+                self.counters.publish_with_role(counter.handle, &usage, (role, counter.own.admitted), now_ms);
             }
             None => _ = self.counters.publish_with_hints(counter.handle, (&usage, counter.hints(&conditions)), now_ms),
         }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::checkpoint::{CounterId, Total};
-use crate::counter::{AnyWindow, Consistency, CounterOptions, Limit, Period};
+use crate::counter::{Consistency, CounterOptions, Limit, Period};
 use crate::sync::batch::Remark;
 
 const NOW_MS: u64 = 1_764_000_000_000;
@@ -100,9 +100,7 @@ fn only_a_process_that_still_runs_in_another_region_prevents_a_home() {
 
         assert_eq!(admitted_of(&mut pair, 0, 20, 1), 20);
         pair.run(1_000, |_| {});
-        let counters = &pair.nodes[0].1;
-        let handle = counters.find(Counters::key(5, Period::Month)).unwrap();
-        counters.is_home(handle, AnyWindow::at(Period::Month.into(), pair.now_ms / 1_000), pair.now_ms)
+        pair.nodes[0].0.shared[&Counters::key(5, Period::Month)].confirmation.is_home
     };
     assert_eq!([is_home_after(false), is_home_after(true)], [false, true]);
 }

@@ -5,7 +5,7 @@ use tidegate_limits::counter::{AnyPeriod, Period};
 
 use crate::limits::clients::plugin::LimitPlugin::{Budget, Held, Quota, Shared, Slots};
 use crate::limits::clients::plugin::LimitRule;
-use crate::limits::clients::scenario::Itinerary::{Home, InTurn};
+use crate::limits::clients::scenario::Itinerary::{Home, InRegion, InTurn};
 use crate::limits::clients::scenario::{ClientBounds, ClientScenario, Series};
 use crate::limits::clients::table::{SERVED, rule, scripted};
 use crate::network::Delays;
@@ -72,10 +72,25 @@ pub fn settled() -> Vec<ClientScenario> {
         for rule in rules(60) {
             add(rule, "same-window", Series::paced(0, 6, 1, Home), Series::burst(7_000, 54, Home));
         }
+        for rule in rules(60).into_iter().filter(|_| nodes == 6) {
+            add(rule, "two-nodes", Series::paced(0, 10, 1, InRegion), Series::burst(12_000, 50, InRegion));
+        }
         let minute = rule(Shared, 60, Period::Minute);
         add(minute, "next-window", Series::paced(0, 6, 1, Home), Series::burst(70_000, 60, Home));
     }
     rows
+}
+
+/// A client whose last requests arrive as a steady stream, while each of them needs a confirmation.
+pub fn last_in_a_stream() -> Vec<ClientScenario> {
+    let script = vec![
+        Series { from_ms: 0, count: 571, over_ms: 1_000, route: InTurn },
+        Series { from_ms: 1_050, count: 314, over_ms: 100, route: InTurn },
+        Series { from_ms: 1_350, count: 115, over_ms: 3_000, route: Home },
+    ];
+    let quota = rule(Quota { mode: QuotaMode::Hard, service_ms: 5_000 }, 1_000, Period::Month);
+    let row = scripted("stream", 5, quota, "last", script);
+    vec![ClientScenario { delays: Delays::Grouped { nodes: 2 }, bounds: served_within(750), ..row }]
 }
 
 /// Returns a limit of each kind, with windows of 10 s and more.

@@ -114,6 +114,7 @@ impl ClientRun<'_> {
                 let places = match route {
                     Itinerary::Home => 0,
                     Itinerary::Away(places) => places,
+                    Itinerary::InRegion => (home ^ (number as usize % 2)) + scenario.nodes - home,
                     Itinerary::InTurn => number as usize,
                     Itinerary::AtRandom => self.random.below(scenario.nodes),
                 };

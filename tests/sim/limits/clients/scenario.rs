@@ -40,6 +40,8 @@ pub enum Itinerary {
     Home,
     /// The node that is this many places after the home.
     Away(usize),
+    /// The home and the node next to it, in turn. In `Delays::Grouped` with two nodes, these are one region.
+    InRegion,
     InTurn,
     AtRandom,
 }

@@ -9,7 +9,7 @@ use tidegate_limits::counter::{AnyPeriod, Period};
 use crate::limits::clients::bursts;
 use crate::limits::clients::plugin::LimitPlugin::{Budget, Held, Local, Quota, Shared, Slots, Strict};
 use crate::limits::clients::plugin::{LimitPlugin, LimitRule};
-use crate::limits::clients::scenario::Itinerary::{AtRandom, Away, Home, InTurn};
+use crate::limits::clients::scenario::Itinerary::{AtRandom, Away, Home, InRegion, InTurn};
 use crate::limits::clients::scenario::{Behaviour, ClientBounds, ClientScenario, Itinerary, Series};
 use crate::network::Delays;
 
@@ -269,6 +269,7 @@ fn route_name(route: Itinerary) -> &'static str {
     match route {
         Home => "home",
         Away(_) => "away",
+        InRegion => "region",
         InTurn => "turn",
         AtRandom => "any",
     }

@@ -8,7 +8,9 @@ use crate::counter::admission::alert::withheld_max;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
-use crate::counter::packed::{DIRTY_BIT, TaggedCount, WATCHED_BIT, WindowTag, mode_in, noted_in, pack_mode, with_role};
+use crate::counter::packed::{
+    DIRTY_BIT, TaggedCount, WATCHED_BIT, WindowTag, as_settled, is_settled_in, mode_in, noted_in, pack_mode, with_role,
+};
 use crate::counter::state::is_home;
 use crate::counter::view::{AdmissionMode, ColdReading};
 
@@ -64,20 +66,23 @@ impl Counter {
             return;
         }
 
-        let role = match (noted > 0, peers > 0) {
-            _ if is_home(mode, counts.window, now_ms) => BurstRole::Home,
+        let noting = pack_mode(tag, AdmissionMode::Forecast, counts.own);
+        let noting = match (noted > 0, peers > 0) {
+            _ if is_home(mode, counts.window, now_ms) => with_role(noting, BurstRole::Home),
             // Since an earlier round, the peers have been guests of this client, and none of them has reported a count.
-            (true, false) => BurstRole::Home,
+            (true, false) => with_role(noting, BurstRole::Home),
+            (true, true) => as_settled(noting),
             // A peer stays the home until this first count has reached it.
-            (false, true) => BurstRole::Guest,
-            (true, true) | (false, false) => BurstRole::Equal,
+            (false, true) => with_role(noting, BurstRole::Guest),
+            (false, false) => with_role(noting, BurstRole::Equal),
         };
-        self.mode.store(with_role(pack_mode(tag, AdmissionMode::Forecast, counts.own), role), Relaxed);
+        self.mode.store(noting, Relaxed);
     }
 
-    /// Whether this node is the client's home in `window`, which is 10 s or longer.
-    pub(crate) fn is_home(&self, window: AnyWindow, now_ms: u64) -> bool {
-        is_home(self.mode.load(Relaxed), window, now_ms)
+    /// Whether this region is the client's home in `window`, which is 10 s or longer, unless another region has a count.
+    pub(crate) fn may_be_home(&self, window: AnyWindow, now_ms: u64) -> bool {
+        let mode = self.mode.load(Relaxed);
+        is_home(mode, window, now_ms) || is_settled_in(mode, WindowTag::of(window.number))
     }
 
     /// Lets this node admit the whole room of a window, until the next publication. The caller holds the shard's lock.

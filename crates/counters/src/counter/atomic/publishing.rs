@@ -8,7 +8,7 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::packed::{
-    PackedRate, TaggedCount, WindowTag, hints_in, noted_in, pack_mode, with_hints, with_role,
+    PackedRate, TaggedCount, WindowTag, as_settled, hints_in, is_settled_in, noted_in, pack_mode, with_hints, with_role,
 };
 use crate::counter::view::{AdmissionHints, AdmissionMode, PeerCounts};
 
@@ -29,9 +29,15 @@ impl Counter {
             PeerCounts { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
         let before = self.mode.load(Relaxed);
         let tag = WindowTag::of(window.number);
-        // A count of a peer ends a home, but not the time as a guest.
-        let role = if hints_in(before, tag).is_guest { BurstRole::Guest } else { BurstRole::Equal };
-        let is_published = self.publish_with_role(window.period, &usage, (role, noted_in(before, tag)), now_ms);
+        let mode = pack_mode(tag, mode, noted_in(before, tag));
+        // A count of a peer ends the home of this node, but not its time as a guest.
+        let mode = match (is_settled_in(before, tag), hints_in(before, tag).is_guest) {
+            _ if window.period.is_brief() => mode,
+            (true, _) => as_settled(mode),
+            (false, true) => with_role(mode, BurstRole::Guest),
+            (false, false) => with_role(mode, BurstRole::Equal),
+        };
+        let is_published = self.publish_packed(window.period, &usage, mode, now_ms);
         if previous > 0 {
             self.publish_previous(window, previous);
         }

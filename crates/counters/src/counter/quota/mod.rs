@@ -339,15 +339,28 @@ impl Counters {
     ) -> QuotaOutcome {
         let QuotaRequest { units, is_shadow, waited, .. } = *request;
         let left_ms = WAIT_MAX_MS.saturating_sub(waited.unwrap_or_default().as_millis() as u64);
-        if !is_shadow && let Ok(slot) = WaitingSlot::take(self, subject, units, room, left_ms) {
-            let pause = Duration::from_millis(slot.pause_ms);
-            let hard = request.limits.iter().filter(|limit| limit.mode == QuotaMode::Hard);
-            let slots = slot.also_at(hard.map(|limit| (limit.subject, units)));
-            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _slots: slots }));
+        let slot = if is_shadow { Err(0) } else { WaitingSlot::take(self, subject, units, room, left_ms) };
+        let waiting = match slot {
+            Ok(slot) => {
+                let pause = Duration::from_millis(slot.pause_ms);
+                let hard = request.limits.iter().filter(|limit| limit.mode == QuotaMode::Hard);
+                let slots = slot.also_at(hard.map(|limit| (limit.subject, units)));
+                return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _slots: slots }));
+            }
+            Err(waiting) => waiting,
+        };
+
+        // If no request holds units that it may give back, the waiting requests will use up the room.
+        let tightest = request.limits.iter().position(|limit| limit.subject == subject);
+        let filled = tightest.filter(|at| uses[*at].remaining == room && room < waiting + units);
+        let room = if filled.is_some() { room.saturating_sub(waiting) } else { room };
+        let is_provisional = refusal_is_provisional(request, uses, room);
+        if let Some(at) = filled {
+            uses[at].remaining = room;
+            uses[at].refuses = true;
         }
 
         self.estimated.stats.local().increment(|shard| if is_shadow { &shard.admitted } else { &shard.refused });
-        let is_provisional = refusal_is_provisional(request, uses, room);
         if is_provisional && !is_shadow {
             self.estimated.stats.local().increment(|shard| &shard.forecast_refused);
         }
@@ -375,7 +388,7 @@ impl Counters {
 
         let [_, free, _] = self.strict_balance(held, limit.strict_subject(), limit.any(), unix_ms);
         let is_provisional = refusal_is_provisional(request, uses, u64::MAX);
-        uses[at].refuses = true;
+        uses[at].refuses |= is_provisional;
         if uses[at].remaining >= request.units {
             uses[at].remaining = free.min(request.units.saturating_sub(1));
         }
@@ -399,13 +412,18 @@ impl Counters {
     }
 }
 
-/// Marks the strict limits that are used up as refusing. Returns whether the counts of all limits have room for the
-/// request; `room` is what the other limits leave.
-fn refusal_is_provisional(request: &QuotaRequest<'_>, uses: &mut [QuotaUse], mut room: u64) -> bool {
-    for (limit, state) in request.limits.iter().zip(uses).filter(|(limit, _)| limit.is_strict()) {
-        let left = limit.limit.saturating_sub(state.used).max(state.remaining);
-        state.refuses |= left < request.units;
-        room = room.min(left);
+/// Returns whether the counts of all limits have room for the request; `room` is what those that are not strict leave. If
+/// not, marks exactly the limits that are used up as refusing, because the others would pass it in a moment.
+fn refusal_is_provisional(request: &QuotaRequest<'_>, uses: &mut [QuotaUse], room: u64) -> bool {
+    let is_used_up = |limit: &QuotaLimit, state: &QuotaUse| {
+        limit.mode != QuotaMode::Soft && limit.limit.saturating_sub(state.used).max(state.remaining) < request.units
+    };
+    let mut strict = request.limits.iter().zip(&*uses).filter(|(limit, _)| limit.is_strict());
+    let is_provisional = room >= request.units && !strict.any(|(limit, state)| is_used_up(limit, state));
+    if !is_provisional {
+        for (limit, state) in request.limits.iter().zip(uses) {
+            state.refuses = is_used_up(limit, state);
+        }
     }
-    room >= request.units
+    is_provisional
 }

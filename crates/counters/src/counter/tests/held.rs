@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
+use crate::burst::RegionLayout;
 use crate::counter::attempt::{CountHold, Ruling};
 use crate::counter::budget::{Budget, BudgetClaim};
 use crate::counter::period::Consistency::{self, Cluster, Local, Strict};
+use crate::counter::period::Period;
 use crate::counter::quota::{QuotaHold, QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse};
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{CounterFamily, ShareSchedule, StrictSubject};
@@ -316,4 +318,34 @@ fn peers_get_reports_only_near_the_limit() {
 
     drop(holds);
     assert!(reports(true).is_empty() && !sender.counters.in_progress().needs_review());
+}
+
+#[test]
+fn a_final_refusal_of_a_quota_names_only_the_limits_that_are_used_up() {
+    let counters = Arc::<Counters>::default();
+    counters.set_layout(RegionLayout::new(3, 3, 1), std::iter::empty());
+    let limit = |subject, period: Period, limit| QuotaLimit {
+        subject,
+        family: CounterFamily::UNKNOWN,
+        period: period.into(),
+        limit,
+        mode: QuotaMode::Hard,
+    };
+    let limits = [limit(1, Period::Minute, 6), limit(2, Period::Month, 8)];
+    let request = QuotaRequest {
+        payer: 1,
+        limits: &limits,
+        units: 1,
+        is_held: false,
+        is_shadow: false,
+        waited: None,
+        rights_wait: Duration::ZERO,
+    };
+    let mut uses = [QuotaUse::default(); 2];
+
+    // The node admits its part of both limits. Four more requests wait for the peers, and fill the minute.
+    let outcomes = [(); 7].map(|()| counters.take_quota(&request, &mut uses, 1_800_000_000_000));
+    assert_eq!(outcomes.iter().filter(|outcome| matches!(outcome, QuotaOutcome::Waits(_))).count(), 4);
+    assert!(matches!(outcomes[6], QuotaOutcome::Refused { is_provisional: false }));
+    assert_eq!(uses.map(|state| (state.refuses, state.remaining)), [(true, 0), (false, 6)]);
 }

@@ -73,7 +73,7 @@ pub(super) fn refusal(
     report(exchange, &plan.labels, &|at| {
         let limit = &limits[at];
         let state = &uses[at];
-        let is_brief = is_provisional && lacks_room(limit, state, cost);
+        let is_brief = (is_provisional || !state.refuses) && lacks_room(limit, state, cost);
         room(limit, state, cost, if is_brief { 1 } else { reset_s(limit, now_s) })
     });
 
