@@ -267,9 +267,12 @@ impl RestartRun {
                 let is_held = self.random.chance(0.5);
                 let hit = LimitHit { subject: client.subject(&counters), consistency, charge: Charge::ONE, is_held };
                 let attempt = counters.decide_rate(&hit, &[client.limit()], (client.family(), PERMIT_WAIT), unix_ms);
-                self.on_rate(request, attempt)
+                self.on_rate(request, attempt, None)
             }
-            (Stage::Rate(wait), _) => self.on_rate(request, wait.retry(unix_ms)),
+            (Stage::Rate(wait), _) => {
+                let ended = wait.ended_window(unix_ms);
+                self.on_rate(request, wait.retry(unix_ms), ended)
+            }
             (Stage::Undecided, Client::Queued | Client::Roaming) => {
                 let limit = if client == Client::Queued { QUEUE } else { WORKERS };
                 let attempt = counters.decide_slot(client.subject(&counters), limit, Duration::from_secs(600));
@@ -305,13 +308,15 @@ impl RestartRun {
         }
     }
 
-    fn on_rate(&mut self, mut request: Request, attempt: RateAttempt) -> Option<Request> {
+    /// `ended` is the window in which the request arrived, if it is decided in that window after its end.
+    fn on_rate(&mut self, mut request: Request, attempt: RateAttempt, ended: Option<AnyWindow>) -> Option<Request> {
         let ruling = match attempt {
             Ok(ruling) => ruling,
             Err(wait) => return Some(Request { stage: Stage::Rate(wait), ..request }),
         };
         if ruling.verdict.admitted {
-            return Some(self.admit(request, Held::Count(ruling.hold), ruling.verdict.at_ms));
+            let at_ms = ended.map_or(ruling.verdict.at_ms, |window| window.start_s() * 1_000);
+            return Some(self.admit(request, Held::Count(ruling.hold), at_ms));
         }
         if request.client == Client::Uploading {
             return self.refuse(&request);

@@ -282,3 +282,16 @@ fn a_node_that_restarts_in_a_cut_with_an_old_disk_loses_no_count() {
         [reloads(false), disk(DiskFault::Backup), reloads(false), cut, disk(DiskFault::Old), reloads(true)],
     );
 }
+
+#[test]
+fn a_plan_that_changes_right_before_a_downtime_is_in_the_daily_statement() {
+    let (customer, plan) = (Customer::Large, Plan { limit: 600, consistency: Consistency::Local });
+    breaks_no_invariant(
+        10_136,
+        [
+            (Action::Requests { customer, region: None, count: 5, over_ms: 0 }, 0),
+            (Action::Plan { customer, plan }, 0),
+            (Action::Downtime { ending: Ending::Stop, hours: 0 }, 0),
+        ],
+    );
+}

@@ -62,10 +62,20 @@ pub(crate) async fn check(handles: &AdminHandles) -> Reply {
         let report = report_without_notes(handles, &node_status::attendance(handles));
         let Some(pause) = report.pause_of_check(began.elapsed()) else {
             let status = if report.passes_check() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-            return reply::json(status, &ClusterCheck { message: report.summary(), problems: report.problems });
+            return reply::json(
+                status,
+                &ClusterCheck { message: message_of_check(&report), problems: report.problems },
+            );
         };
         tokio::time::sleep(pause).await;
     }
+}
+
+/// Returns the summary, and names the nodes that are not alive. No problem names a node that is only suspect.
+fn message_of_check(report: &ClusterReport) -> String {
+    let is_absent = |node: &&ShownMember| node.state == MemberState::Suspect || node.state == MemberState::Dead;
+    let absent = report.nodes.iter().filter(is_absent);
+    absent.fold(report.summary(), |message, node| format!("{message}; {} is {}", node.node_id, node.state.as_str()))
 }
 
 /// Returns the report without the rollout and the limits per node, which are no problems.

@@ -23,7 +23,11 @@ async fn the_check_fails_unless_each_member_is_alive_or_has_left() {
     for (state, status, expected) in [
         (MemberState::Alive, 200, json!({"message": "2 nodes, converged, revision 0.0", "problems": []})),
         (MemberState::Left, 200, json!({"message": "1 node, converged, revision 0.0", "problems": []})),
-        (MemberState::Suspect, 503, json!({"message": "1 of 2 alive, converged, revision 0.0", "problems": []})),
+        (
+            MemberState::Suspect,
+            503,
+            json!({"message": "1 of 2 alive, converged, revision 0.0; node-2 is suspect", "problems": []}),
+        ),
         (MemberState::Dead, 503, json!({"problems": [{"code": "nodes_dead", "nodes": ["node-1"]}]})),
     ] {
         *node.cluster.peers.lock().unwrap() = vec![member("node-2", state)];

@@ -228,7 +228,9 @@ impl Confirmation {
         let mut until_ms = if witnesses.sources.disconnected_count() > 0 { by_time_ms } else { now_ms };
         for (index, peer) in witnesses.sources.connected_sources().filter(|(_, peer)| selects(&peer.node_id)) {
             let answered_ms = self.answered_ms.get(usize::from(index)).copied().unwrap_or(0);
-            until_ms = until_ms.min(if peer.answers { answered_ms } else { by_time_ms });
+            // A silent peer counts as disconnected, so that only the first requests wait for the timeout.
+            let is_silent = peer.unanswered_ms.is_some_and(|since_ms| since_ms <= timed_out_ms);
+            until_ms = until_ms.min(if peer.answers && !is_silent { answered_ms } else { by_time_ms });
             if until_ms <= timed_out_ms {
                 return timed_out_ms;
             }

@@ -92,6 +92,7 @@ impl CounterSync {
         }
         self.last_urgent_ms = now_ms;
         let mut by_recipients: BTreeMap<Recipients, SlotGroups> = BTreeMap::new();
+        let mut has_asked = false;
         for key in urgent {
             let recipients = self.recipients(key, now_ms);
             let Some(counter) = self.shared.get_mut(&key) else { continue };
@@ -100,9 +101,13 @@ impl CounterSync {
             let groups = by_recipients.entry(recipients).or_default();
             counter.add_own_slot(key, groups);
             if counter.confirmation.is_question_due {
+                has_asked = true;
                 counter.confirmation.on_asked(now_ms);
                 groups.add_remark(Remark::Question, counter.window.number, key, question_number(now_ms));
             }
+        }
+        if has_asked {
+            self.sources.on_asked(now_ms);
         }
         for (recipients, groups) in by_recipients {
             let peers = self.node_ids(&recipients, peers);

@@ -68,6 +68,7 @@ impl CounterSync {
         }
         if let Some(source) = self.sources.source_mut(index) {
             source.last_frame_ms = now_ms;
+            source.unanswered_ms = None;
             for period in 0..6 {
                 if counts.complete_periods & (1 << period) != 0 {
                     source.watermarks[period] = source.watermarks[period].max(at_ms);

@@ -40,6 +40,8 @@ pub struct CountSource {
     pub has_ended: bool,
     /// Whether the process answers questions, which releases before 0.6.0 do not.
     pub answers: bool,
+    /// Cluster time of the first question that this node has asked since the last frame of the process.
+    pub unanswered_ms: Option<u64>,
     /// Network delay to the peer in ms: half of the round trip.
     pub one_way_ms: u64,
     /// Cluster time of the last frame with counts, or of the connection.
@@ -93,6 +95,7 @@ impl CountSources {
             source.gone_ms = None;
             source.has_ended = false;
             source.last_frame_ms = now_ms;
+            source.unanswered_ms = None;
         });
         self.latest.insert(node_id.to_owned(), index);
         Some(index)
@@ -134,7 +137,16 @@ impl CountSources {
     /// Returns all cluster times in the table, so that they can be shifted when the clock jumps.
     pub fn times_mut(&mut self) -> impl Iterator<Item = &mut u64> {
         let sources = self.all.iter_mut().flatten();
-        sources.flat_map(|it| it.watermarks.iter_mut().chain(&mut it.gone_ms).chain([&mut it.last_frame_ms]))
+        sources.flat_map(|it| {
+            it.watermarks.iter_mut().chain(&mut it.gone_ms).chain(&mut it.unanswered_ms).chain([&mut it.last_frame_ms])
+        })
+    }
+
+    /// Records that a question is sent to all connected peers.
+    pub fn on_asked(&mut self, now_ms: u64) {
+        for source in self.all.iter_mut().flatten().filter(|source| source.connected) {
+            source.unanswered_ms.get_or_insert(now_ms);
+        }
     }
 
     pub fn find(&self, node_id: &str, incarnation: u64) -> Option<SourceIndex> {
@@ -270,6 +282,7 @@ impl CountSource {
             gone_ms: Some(now_ms),
             has_ended: false,
             answers: false,
+            unanswered_ms: None,
             one_way_ms: 0,
             last_frame_ms: now_ms,
             watermarks: [0; 6],

@@ -20,7 +20,8 @@ use foldhash::quality::FixedState;
 use tidegate_base::sorted_index::SortedIndex;
 use uuid::Uuid;
 
-use crate::counter::Counters;
+use crate::counter::strict::StrictCounters;
+use crate::counter::{AnyPeriod, Consistency, Counters};
 use crate::usage::erasures::ErasedCustomers;
 pub use tidegate_counters::usage::context::PlanCustomer;
 use tidegate_counters::usage::context::{LimitPeriod, LimitTerms, UsageContext};
@@ -327,8 +328,10 @@ impl TermsReview<'_> {
             return Comparison::Postponed;
         }
         let Some(window) = terms.period.window_at(self.at_s) else { return Comparison::Recorded };
+        let id = customer.id;
+        let key_of = |name: &str| Counters::key(self.source.subject(self.counters, id, name), window.period);
         if self.counters.credits().exist() {
-            let key = Counters::key(self.source.subject(self.counters, customer.id, &terms.period.name), window.period);
+            let key = key_of(&terms.period.name);
             terms.credited = self.counters.credits().in_window(key, window).on_node(None).min(TOTAL_MAX);
         }
         // After a suspension, the reviewed window may have expired and its credits may be deleted. Keep the recorded
@@ -352,10 +355,11 @@ impl TermsReview<'_> {
             return Comparison::Postponed;
         }
 
-        // Skip the first note of a daily limit without credits. One note for each idle customer on each day would
-        // outgrow the usage, and the lines of requests record their terms anyway.
+        // Skip the first note of an unused daily limit without credits. One note for each idle customer on each day would
+        // outgrow the usage, and the lines of later requests record their terms. Earlier requests may have had others.
         let is_first = latest.digest == UNKNOWN && latest.as_of_ms() == 0;
-        if is_first && window.period.length_s() == DAY_S && terms.credited == 0 && !terms.is_unlisted {
+        let is_plain_day = window.period.length_s() == DAY_S && terms.credited == 0 && !terms.is_unlisted;
+        if is_first && is_plain_day && !self.is_used(key_of(&terms.period.name), window.period) {
             latest.digest = digest;
             return Comparison::Recorded;
         }
@@ -374,6 +378,13 @@ impl TermsReview<'_> {
         let context = Arc::new(UsageContext::new(None, None, vec![terms]));
         write(UsageLine::new(key, Some(context), UsageNames { username, custom_id, service: None }, latest.as_of_ms()));
         Comparison::Recorded
+    }
+
+    /// Whether this node knows of a request in the reviewed window of a counter, be it strict or not.
+    fn is_used(&self, key: u64, period: AnyPeriod) -> bool {
+        let subjects = [key, StrictCounters::twin_of(key)].map(|key| Counters::subject_of(key, period));
+        let counts = |subject| self.counters.window_counts(subject, Consistency::Cluster, period, self.at_s * 1_000);
+        subjects.into_iter().any(|subject| counts(subject).current > 0)
     }
 }
 

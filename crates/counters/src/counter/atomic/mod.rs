@@ -240,8 +240,7 @@ impl Counter {
             && (metadata.named || own.count + 1 < naming_threshold(hit.limit))
             && usage < hit.limit
             && usage as f64 + PackedRate::unpack(forecast).accumulated(hit.now_ms) < hit.limit as f64
-            && (hit.consistency == Consistency::Local
-                || (metadata.is_watched || !alert().is_due()) && is_within_part(&alert(), hit));
+            && (hit.consistency == Consistency::Local || may_stay_unreported(&alert(), metadata.is_watched, hit));
         is_simple.then_some((word, usage))
     }
 
@@ -457,10 +456,11 @@ impl Counter {
     }
 }
 
-/// Whether a hit is certainly within this node's part of the room, whatever the node's role is.
+/// Whether a hit need not wake the counter sync, and is within this node's part of the room in any role.
 #[inline(always)]
-fn is_within_part(counts: &AlertCheck, hit: &CounterHit<'_>) -> bool {
-    (counts.own.saturating_sub(counts.noted) + hit.units).saturating_mul(hit.parameters.safe_divisor()) <= counts.room
+fn may_stay_unreported(counts: &AlertCheck, is_watched: bool, hit: &CounterHit<'_>) -> bool {
+    let unreported = counts.own.saturating_sub(counts.noted) + hit.units;
+    (is_watched || !counts.is_due()) && unreported.saturating_mul(hit.parameters.safe_divisor()) <= counts.room
 }
 
 /// Returns the own count from which on a counter should get a display name: 8, or a tenth of the limit if that is less.

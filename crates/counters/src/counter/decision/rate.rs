@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::counter::Counters;
 use crate::counter::attempt::{CountHold, ReportWait, Ruling};
+use crate::counter::calendar::AnyWindow;
 use crate::counter::decision::asking::{Grant, SuccessorWait};
 use crate::counter::decision::message::Question;
 use crate::counter::limit::{AnyLimit, LimitHit, Verdict};
@@ -78,6 +79,13 @@ impl Counters {
 }
 
 impl RateWait {
+    /// See [`ReportWait::ended_window`].
+    #[doc(hidden)]
+    pub fn ended_window(&self, unix_ms: u64) -> Option<AnyWindow> {
+        let Awaited::Reports(wait) = &self.awaited else { return None };
+        wait.ended_window(unix_ms)
+    }
+
     /// Waits until the request is decided.
     pub async fn finish(mut self: Box<Self>) -> Ruling {
         let began = Instant::now();

@@ -1,5 +1,7 @@
 //! Two nodes with a simulated network between them.
 
+mod bursts;
+
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -81,28 +83,6 @@ fn hits_admitted_by_one_node_count_on_the_other() {
     pair.run(1_400, |_| {});
     let admitted = (0..20).filter(|_| pair.hit(1, Period::Minute, 10.0)).count();
     assert_eq!(admitted, 3);
-}
-
-#[test]
-fn only_a_process_that_still_runs_in_another_region_prevents_a_home() {
-    let is_home_after = |has_restarted: bool| {
-        let mut pair = Pair::new();
-        for (at, peer) in [(0, "b"), (1, "a")] {
-            pair.nodes[at].0.set_regions(&at.to_string(), peer, "far");
-            pair.nodes[at].0.on(SyncInput::Rtt { peer: peer.to_owned(), rtt_ms: 200 }, NOW_MS + 20_000);
-        }
-        pair.run(1_500, |_| {});
-        assert_eq!(admitted_of(&mut pair, 1, 3, 10), 3);
-        pair.run(2_000, |_| {});
-        if has_restarted {
-            pair.nodes[0].0.on(SyncInput::Connected { peer: "b".to_owned(), incarnation: 2 }, pair.now_ms);
-        }
-
-        assert_eq!(admitted_of(&mut pair, 0, 20, 1), 20);
-        pair.run(1_000, |_| {});
-        pair.nodes[0].0.shared[&Counters::key(5, Period::Month)].confirmation.is_home
-    };
-    assert_eq!([is_home_after(false), is_home_after(true)], [false, true]);
 }
 
 #[test]
