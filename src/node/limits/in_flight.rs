@@ -429,7 +429,8 @@ mod tests {
     async fn an_idle_node_sends_keep_alives_only_to_earlier_releases() {
         let idle = feed("idle");
         let time = KEEP_ALIVE * 7 / 2;
-        assert_eq!(idle.subscribe().take_until(sleep(time)).count().await, 1);
+        // The first report, and the empty message that ends it.
+        assert_eq!(idle.subscribe().take_until(sleep(time)).count().await, 2);
         assert_eq!(idle.subscribe_to_slots().take_until(sleep(time)).count().await, 4);
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{NOW_MS, Pair, admitted_of};
+use super::{NOW_MS, Pair, admitted_of, process};
 use crate::counter::strict::CounterFamily;
 use crate::counter::{Charge, Consistency, Counters, Limit, LimitHit, Period};
 use crate::sync::SyncInput;
@@ -41,6 +41,8 @@ fn only_a_process_that_still_runs_in_another_region_prevents_a_home() {
         assert_eq!(admitted_of(&mut pair, 1, 3, 10), 3);
         pair.run(2_000, |_| {});
         if has_restarted {
+            pair.nodes[1] = process("b", 2);
+            pair.nodes[1].0.on(SyncInput::Connected { peer: "a".to_owned(), incarnation: 1 }, pair.now_ms);
             pair.nodes[0].0.on(SyncInput::Connected { peer: "b".to_owned(), incarnation: 2 }, pair.now_ms);
         }
 

@@ -24,15 +24,16 @@ struct Pair {
     now_ms: u64,
 }
 
+fn process(node_id: &str, incarnation: u64) -> (CounterSync, Arc<Counters>) {
+    let counters = Arc::new(Counters::new(CounterOptions { capacity: 1_000, key: [7; 16] }));
+    let me = SyncIdentity { node_id: node_id.to_owned(), incarnation };
+    let options = SyncOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
+    (CounterSync::new(me, counters.clone(), options, NOW_MS), counters)
+}
+
 impl Pair {
     fn new() -> Self {
-        let node = |name: &str| {
-            let counters = Arc::new(Counters::new(CounterOptions { capacity: 1_000, key: [7; 16] }));
-            let me = SyncIdentity { node_id: name.to_owned(), incarnation: 1 };
-            let options = SyncOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
-            (CounterSync::new(me, counters.clone(), options, NOW_MS), counters)
-        };
-        let mut pair = Self { nodes: vec![node("a"), node("b")], in_flight: Vec::new(), now_ms: NOW_MS };
+        let mut pair = Self { nodes: vec![process("a", 1), process("b", 1)], in_flight: Vec::new(), now_ms: NOW_MS };
         for (at, peer) in [(0, "b"), (1, "a")] {
             let peer = peer.to_owned();
             pair.nodes[at].0.on(SyncInput::Connected { peer: peer.clone(), incarnation: 1 }, NOW_MS);
