@@ -56,9 +56,10 @@ fn random_client(seed: u64) -> ClientScenario {
             now_ms += over_ms + random.pick(&[0, 0, 50, 200, 1_500]);
             left -= count;
         }
-        // A strict limit counts a request when it has its permit, which may be in the next second.
-        let spills = rule.plugin == LimitPlugin::Strict && rule.period.length_s() == 1;
-        now_ms += rule.window_ms() * if rule.period.is_sliding() || spills { 2 } else { 1 };
+        // Strict limits and sliding windows count a request when its wait ends, which may be in the next second.
+        let is_sliding = rule.period.is_sliding();
+        let spills = (rule.plugin == LimitPlugin::Strict || is_sliding) && rule.period.length_s() == 1;
+        now_ms += rule.window_ms() * (1 + u64::from(is_sliding) + u64::from(spills));
     }
     let delays = random.pick(&[Delays::Distant, Delays::Distant, bursts::NEAR, Delays::Grouped { nodes: 2 }]);
     ClientScenario { delays, ..table::scripted("random", nodes, rule, &format!("seed{seed}"), script) }

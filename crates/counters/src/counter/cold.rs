@@ -75,6 +75,11 @@ impl Counters {
         if self.reservations.waiting.load(Relaxed) > 0 {
             pending.waiting = self.waiting_units(key, window.period);
         }
+        // Held units are part of a claim only in windows of 10 s or more.
+        if window.period.is_brief() {
+            return pending;
+        }
+
         // The units of a quota are under the lock of its payer, which the key does not tell.
         if self.in_progress.needs_review() {
             let held =

@@ -193,9 +193,9 @@ impl CounterSync {
         };
         let counter = self.shared.get_mut(&key)?;
         // Read before the count, so that a request that is admitted in between is not missed.
-        let pending = (!current.period.is_brief()).then(|| self.counters.pending_units(key, current));
+        let pending = self.counters.pending_units(key, current);
         let reading = self.counters.read_any(counter.handle, now_ms)?;
-        counter.pending = pending.unwrap_or_default();
+        counter.pending = pending;
         if reading.consistency == Consistency::Cluster {
             counter.add_reading(&reading, now_ms);
         }

@@ -35,7 +35,7 @@ pub struct SharedCounter {
     /// Hits that the limit admits per window; 0: unknown.
     pub limit: u64,
     pub own: OwnCounts,
-    /// The units that are not counted yet. Only read in windows of 10 s or more.
+    /// The units that are not counted yet.
     pub pending: PendingUnits,
     pub confirmation: Confirmation,
     /// Counts of the peers, one per process, sorted by `PeerSlot::source`.

@@ -97,6 +97,13 @@ pub fn bursts() -> Vec<ClientScenario> {
             rows.push(scripted("burst", nodes, rule(plugin, limit, period), route_name(route), script));
         }
     }
+
+    // The requests begin to wait while their counter is cold, and must be claimed all the same.
+    for nodes in [2, 3, 5] {
+        let sliding = rule(Shared, 1_000, AnyPeriod::sliding(5).unwrap());
+        let row = scripted("burst", nodes, sliding, route_name(AtRandom), vec![Series::burst(0, 1_000, AtRandom)]);
+        rows.push(ClientScenario { bounds: ClientBounds { wait_max_ms: Some(750), ..SERVED }, ..row });
+    }
     rows
 }
 
