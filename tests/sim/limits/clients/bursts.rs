@@ -5,7 +5,7 @@ use tidegate_limits::counter::{AnyPeriod, Period};
 
 use crate::limits::clients::plugin::LimitPlugin::{Budget, Held, Quota, Shared, Slots};
 use crate::limits::clients::plugin::LimitRule;
-use crate::limits::clients::scenario::Itinerary::{Home, InRegion, InTurn};
+use crate::limits::clients::scenario::Itinerary::{Away, Home, InRegion, InTurn};
 use crate::limits::clients::scenario::{ClientBounds, ClientScenario, Series};
 use crate::limits::clients::table::{SERVED, rule, scripted};
 use crate::network::Delays;
@@ -81,7 +81,7 @@ pub fn settled() -> Vec<ClientScenario> {
     rows
 }
 
-/// A client whose last requests arrive as a steady stream, while each of them needs a confirmation.
+/// A client whose last requests arrive as a steady stream, while each of them needs a confirmation or a distant permit.
 pub fn last_in_a_stream() -> Vec<ClientScenario> {
     let script = vec![
         Series { from_ms: 0, count: 571, over_ms: 1_000, route: InTurn },
@@ -90,7 +90,14 @@ pub fn last_in_a_stream() -> Vec<ClientScenario> {
     ];
     let quota = rule(Quota { mode: QuotaMode::Hard, service_ms: 5_000 }, 1_000, Period::Month);
     let row = scripted("stream", 5, quota, "last", script);
-    vec![ClientScenario { delays: Delays::Grouped { nodes: 2 }, bounds: served_within(750), ..row }]
+    let confirmed = ClientScenario { delays: Delays::Grouped { nodes: 2 }, bounds: served_within(750), ..row };
+
+    // The burst takes the permits of all nodes to the home.
+    let script =
+        vec![Series::burst(0, 100, Home), Series { from_ms: 1_500, count: 80, over_ms: 6_000, route: Away(2) }];
+    let strict = rule(Quota { mode: QuotaMode::Strict, service_ms: 5_000 }, 180, Period::Month);
+    let row = scripted("stream", 5, strict, "last", script);
+    vec![confirmed, ClientScenario { delays: FAR, ..row }]
 }
 
 /// Returns a limit of each kind, with windows of 10 s and more.

@@ -6,6 +6,8 @@ use crate::process::Now;
 
 /// Time constant in ms of the average that measures demand.
 const DEMAND_MS: f64 = 1_000.0;
+/// A node asks for enough permits to cover its demand for this many round trips.
+pub const REQUEST_ROUND_TRIPS: f64 = 3.0;
 
 /// Rate of hits at this node, admitted and refused.
 #[derive(Clone, Copy, Default)]
@@ -27,6 +29,11 @@ impl Demand {
     /// Returns the average rate at the last measurement.
     pub fn per_ms(&self) -> f64 {
         self.per_ms
+    }
+
+    /// Returns the number of permits that cover this demand for `REQUEST_ROUND_TRIPS` round trips to a peer.
+    pub fn to_request(self, rtt_ms: f64) -> u64 {
+        (self.per_ms * rtt_ms * REQUEST_ROUND_TRIPS).ceil() as u64
     }
 
     /// Makes `update` return 0 until the counter is hit again.

@@ -8,6 +8,7 @@ use tidegate_proto::frame::{Frame, RightsRequest};
 use crate::counter::AnyPeriod;
 use crate::counter::strict::STRICT_LIMIT_MAX;
 use crate::escrow::events::EscrowOutput;
+use crate::escrow::transfer::demand::REQUEST_ROUND_TRIPS;
 use crate::escrow::transfer::{
     Account, AccountId, DEBT, PermitTransfers, REQUEST_MIN_DIVISOR, WAITING, family_field, period_field,
 };
@@ -17,8 +18,6 @@ use crate::process::Now;
 const REQUESTS_MAX: usize = 4;
 /// The node asks for more permits when, at its current demand, it would run out within this many round trips.
 const LOW_ROUND_TRIPS: f64 = 1.5;
-/// The node then asks for enough permits to cover its demand for this many round trips.
-const REQUEST_ROUND_TRIPS: f64 = 3.0;
 
 impl PermitTransfers {
     /// Requests permits for the windows of a counter that was hit, if they are low.
@@ -83,8 +82,7 @@ impl PermitTransfers {
             return None;
         }
         let until_end = (demand * left_ms as f64).ceil() as u64;
-        let wanted = (demand * rtt_ms * REQUEST_ROUND_TRIPS).ceil() as u64;
-        let wanted = wanted.max(permits.limit / REQUEST_MIN_DIVISOR).min(until_end);
+        let wanted = account.demand.to_request(rtt_ms).max(permits.limit / REQUEST_MIN_DIVISOR).min(until_end);
         let more = wanted.saturating_sub(permits.spare()).max(1);
         self.request(id, donor, (permits.limit, more), false, now)
     }

@@ -43,7 +43,8 @@ impl PermitTransfers {
         let Some(account) = self.accounts.get(&id) else { return Vec::new() };
         let donors = self.donors_for(account, lacking, permits.limit, now);
         let is_due = |(name, peer): &(&String, &Peer)| account.is_order_due(name, peer, lacking);
-        let order = |(name, _): (&String, &Peer)| (name.clone(), account.order_size(name, lacking, permits.limit));
+        let order =
+            |(name, peer): (&String, &Peer)| (name.clone(), account.order_size(name, peer, lacking, permits.limit));
         let orders: Vec<_> = donors.into_iter().filter(is_due).map(order).collect();
         orders
             .into_iter()
@@ -126,12 +127,15 @@ impl Account {
     }
 
     /// Returns the number of permits to order from a peer.
-    fn order_size(&self, name: &str, lacking: u64, limit: u64) -> u64 {
+    fn order_size(&self, name: &str, peer: &Peer, lacking: u64, limit: u64) -> u64 {
         match self.spare.get(name) {
             Some(0) => lacking,
-            // Order twice the shortfall: hits that arrive during the round trip take permits too, and could otherwise
-            // starve the waiting hits.
-            Some(_) => (2 * lacking).max(limit / REQUEST_MIN_DIVISOR),
+            // Hits that arrive during the round trip take permits too, and could starve the waiting hits. A peer with an
+            // open order gets no request for them, so the order includes as much as that request would get.
+            Some(spare) => {
+                let expected = self.demand.to_request(peer.rtt_ms).min(spare / 2);
+                (lacking + lacking.max(expected)).max(limit / REQUEST_MIN_DIVISOR)
+            }
             None => lacking.max(limit / REQUEST_MIN_DIVISOR),
         }
     }
