@@ -223,7 +223,19 @@ impl Counter {
         let is_restricted = is_unreported
             || mode_in(mode, hit.tag) != AdmissionMode::Forecast
             || hit.now_ms < hit.parameters.guard_until_ms().max(hit.parameters.boot_ms() + CONNECTING_MS);
-        let alert = || AlertCheck {
+        let is_simple = self.key.load(Acquire) == hit.key
+            && !is_restricted
+            && hit.gate.is_open_after(own.is_open()) == own.is_open()
+            && metadata.unchanged_by(hit.limit, hit.consistency)
+            && !metadata.refused_in(hit.tag)
+            && (metadata.named || own.count + 1 < naming_threshold(hit.limit))
+            && usage < hit.limit
+            && usage as f64 + PackedRate::unpack(forecast).accumulated(hit.now_ms) < hit.limit as f64;
+        if !is_simple || hit.consistency == Consistency::Local {
+            return is_simple.then_some((word, usage));
+        }
+
+        let counts = AlertCheck {
             limit: hit.limit,
             room: hit.limit - usage - 1,
             own: own.count + 1,
@@ -232,16 +244,7 @@ impl Counter {
             is_brief: hit.window.period.is_brief(),
             divisor: hit.parameters.allowance_divisor(),
         };
-        let is_simple = self.key.load(Acquire) == hit.key
-            && !is_restricted
-            && hit.gate.is_open_after(own.is_open()) == own.is_open()
-            && metadata.unchanged_by(hit.limit, hit.consistency)
-            && !metadata.refused_in(hit.tag)
-            && (metadata.named || own.count + 1 < naming_threshold(hit.limit))
-            && usage < hit.limit
-            && usage as f64 + PackedRate::unpack(forecast).accumulated(hit.now_ms) < hit.limit as f64
-            && (hit.consistency == Consistency::Local || may_stay_unreported(&alert(), metadata.is_watched, hit));
-        is_simple.then_some((word, usage))
+        may_stay_unreported(&counts, metadata.is_watched, hit).then_some((word, usage))
     }
 
     /// Decides and counts a hit that `hit_fast` left undecided, and updates metadata and history. Returns `None` in the
