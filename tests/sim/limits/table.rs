@@ -42,7 +42,7 @@ pub fn scenarios() -> Vec<Scenario> {
             ..burst("minute-burst-3", RequiredAccuracy { utilization: Some(1.0), ..worst(0.002) })
         },
         // Each region may admit a quarter of the limit.
-        burst("minute-burst-35", worst(35.0 / 4.0 - 1.0)),
+        burst("minute-burst-35", RequiredAccuracy { utilization: Some(1.0), ..worst(35.0 / 4.0 - 1.0) }),
         Scenario { disturbance: Disturbance::Restarts, ..zipf("restarts-10x", ANY) },
         Scenario {
             disturbance: Disturbance::Deploy,

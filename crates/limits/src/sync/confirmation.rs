@@ -2,8 +2,8 @@
 //!
 //! A node whose requests wait, or that has used half of its part, sends its claim with a *question*. Each peer first
 //! reserves room for that claim, and then answers with its own. So of two nodes that want the same room, at least one
-//! sees the other before it admits anything. If the claims exceed the room, the node with the lower count goes first.
-//! Every node knows that order, so the rest of a limit is given out exactly, in one round trip.
+//! sees the other before it admits anything. If the claims exceed the room, the nodes with low counts go first
+//! (`contest::rank`). Every node knows that order, so the rest of a limit is given out exactly.
 //!
 //! A window below 10 s may end before that round trip does. There, time confirms a count instead (`caps::BurstCap`).
 

@@ -92,8 +92,8 @@ impl SharedCounter {
                 claim.held = slot.held;
                 claim.waiting = if slot.stopped { slot.waiting_in(number) } else { 0 };
             }
-            // A count only grows, so two nodes never both find that they go first. An earlier release knows no order.
-            if !source.answers || (claim.counted, source.node_id.as_str()) < (self.own.admitted, me) {
+            // An earlier release knows no order.
+            if !source.answers || rank(claim.counted, &source.node_id) < rank(self.own.admitted, me) {
                 claim.ahead = claim.waiting;
             }
 
@@ -115,6 +115,14 @@ impl SharedCounter {
         contest.room = self.limit.saturating_sub(self.carried + self.forecast.reported + held + reserved);
         contest
     }
+}
+
+/// Returns the place of a node with this count among those that want more than the room; the lowest goes first.
+///
+/// A count only grows, so two nodes never both find that they go first. A node keeps its place up to the next power
+/// of two. If each request changed the order, the nodes would take turns for single requests, a round trip apart.
+fn rank(count: u64, node_id: &str) -> (Option<u32>, &str) {
+    (count.checked_ilog2(), node_id)
 }
 
 impl Rivals {
