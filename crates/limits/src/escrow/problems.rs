@@ -133,10 +133,12 @@ impl StrictCondition {
         let held = |period: AnyPeriod| -> u64 {
             all.iter().filter_map(|facts| facts.held.get(&period.code())).map(|places| u64::from(*places)).sum()
         };
-        let short = self.periods.iter().copied().filter(|period| held(*period) < u64::from(self.assigned));
-        let period = short.max_by_key(|period| period.length_s())?;
-        let percent = held(period) * 100 / u64::from(SHARE_PLACES);
-        let part = format!("strict limits per {period} admit only {percent} % of their requests");
+        let is_short = |period: &AnyPeriod| held(*period) < u64::from(self.assigned);
+        let mut short: Vec<AnyPeriod> = self.periods.iter().copied().filter(is_short).collect();
+        short.sort_by_key(|period| period.length_s());
+        let period = *short.last()?;
+        let part = shortage(&short, |period| held(period) * 100 / u64::from(SHARE_PLACES));
+
         let is_absent = |node: &&String| *node != around.me && !around.peers.contains_key(*node);
         let (distant, absent): (Vec<&String>, Vec<&String>) =
             self.listed.iter().filter(is_absent).partition(|node| running.contains(node));
@@ -158,6 +160,7 @@ impl StrictCondition {
             Ok(Ok(end)) if period.length_s() >= 60 => format!("until {}", end.strftime("%Y-%m-%d %H:%M:%S UTC")),
             _ => "for a few seconds".to_owned(),
         };
+        let until = if short.len() > 1 { format!("{until} at most") } else { until };
         let way_out = match (period.is_lasting(), self.is_automatic) {
             (false, _) => "",
             (true, true) => ". Start a node with that disk, or else run 'tidegate limits reclaim'",
@@ -177,6 +180,15 @@ impl StrictCondition {
         let commands = nodes.iter().take(NAMED_MAX).map(|node| format!("'tidegate cluster remove {node}'"));
         format!("run {}", commands.collect::<Vec<_>>().join(", "))
     }
+}
+
+/// Returns "strict limits per day and per month admit only 50 to 75 % of their requests".
+fn shortage(periods: &[AnyPeriod], percent_of: impl Fn(AnyPeriod) -> u64) -> String {
+    let percents = periods.iter().copied().map(percent_of);
+    let (least, most) = percents.fold((u64::MAX, 0), |(least, most), percent| (percent.min(least), percent.max(most)));
+    let percent = if least == most { least.to_string() } else { format!("{least} to {most}") };
+    let periods: Vec<String> = periods.iter().map(|period| format!("per {period}")).collect();
+    format!("strict limits {} admit only {percent} % of their requests", periods.join(" and "))
 }
 
 /// Returns "the node a has" or "the nodes a, b have".
@@ -202,5 +214,21 @@ fn names<'a>(nodes: impl ExactSizeIterator<Item = &'a String>) -> String {
     match count {
         ..=NAMED_MAX => names,
         _ => format!("{names} and {} more", count - NAMED_MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::counter::Period;
+
+    #[test]
+    fn a_shortage_names_every_period_that_it_concerns() {
+        let [day, month] = [Period::Day, Period::Month].map(AnyPeriod::from);
+        assert_eq!(shortage(&[day], |_| 75), "strict limits per day admit only 75 % of their requests");
+        assert_eq!(
+            shortage(&[day, month], |period| if period == day { 75 } else { 50 }),
+            "strict limits per day and per month admit only 50 to 75 % of their requests"
+        );
     }
 }
