@@ -16,7 +16,7 @@ use crate::network::Delays;
 use crate::random::Seeds;
 
 /// Prints a row for each scenario and seed, and then asserts that all bounds are met.
-fn check(seeds: Seeds, scenarios: impl Fn(u64) -> Vec<ClientScenario>) {
+fn check(seeds: impl IntoIterator<Item = u64>, scenarios: impl Fn(u64) -> Vec<ClientScenario>) {
     let selected = std::env::var("ROW").unwrap_or_default();
     let mut failures = Vec::new();
     println!("\n{CLIENT_TABLE_HEAD}");
@@ -76,6 +76,26 @@ fn random_burst(seed: u64) -> ClientScenario {
         false => (3, random.pick(&[bursts::FAR, Delays::Distant]), bursts::distant_max(limit)),
     };
 
+    let row = table::scripted("burst", nodes, rule, &format!("seed{seed}"), burst_script(&mut random, limit, nodes));
+    // The penalty of a sliding window may take the last tenth of the limit.
+    let least = if rule.period.is_sliding() { limit - limit / 10 } else { limit };
+    ClientScenario { delays, bounds: bursts::admits(least, most), ..row }
+}
+
+/// Like `random_burst`, in windows below 10 s, of which the client uses several.
+fn random_brief_burst(seed: u64) -> ClientScenario {
+    let mut random = Random(seed ^ 0x6272_6965);
+    let nodes = random.between(2, 4) as usize;
+    let limit = random.between(10 * nodes as u64, 400);
+    let window = random.pick(&[AnyPeriod::fixed, AnyPeriod::sliding]);
+    let rule = table::rule(LimitPlugin::Shared, limit, window(random.pick(&[1, 1, 2, 5, 9])).unwrap());
+    let delays = random.pick(&[bursts::NEAR, bursts::FAR, Delays::Distant]);
+
+    let row = table::scripted("brief", nodes, rule, &format!("seed{seed}"), burst_script(&mut random, limit, nodes));
+    ClientScenario { delays, bounds: bursts::admits(0, 2 * limit), ..row }
+}
+
+fn burst_script(random: &mut Random, limit: u64, nodes: usize) -> Vec<Series> {
     let mut script = Vec::new();
     let mut from_ms = 0;
     for count in [random.between(0, limit / 2), random.between(0, limit / 2), 4 * limit] {
@@ -85,10 +105,7 @@ fn random_burst(seed: u64) -> ClientScenario {
         script.push(Series { from_ms, count, over_ms, route });
         from_ms += over_ms + random.pick(&[0, 50, 200, 1_500]);
     }
-    let row = table::scripted("burst", nodes, rule, &format!("seed{seed}"), script);
-    // The penalty of a sliding window may take the last tenth of the limit.
-    let least = if rule.period.is_sliding() { limit - limit / 10 } else { limit };
-    ClientScenario { delays, bounds: bursts::admits(least, most), ..row }
+    script
 }
 
 fn random_rule(random: &mut Random) -> LimitRule {
@@ -175,6 +192,17 @@ fn a_burst_in_three_regions_gets_little_more_than_the_limit() {
 }
 
 #[test]
+fn a_burst_in_a_brief_window_gets_little_more_than_the_limit() {
+    check_table(bursts::in_brief_windows);
+}
+
+#[test]
+fn a_later_burst_in_a_brief_window_gets_at_most_twice_the_limit() {
+    // As a sliding window begins, and after requests have waited on every node and the client has paused.
+    check([25, 249, 2_495, 2_790], |seed| vec![random_brief_burst(seed)]);
+}
+
+#[test]
 fn a_home_gives_a_burst_in_all_regions_little_more_than_the_limit() {
     check_table(bursts::after_a_warm_up);
 }
@@ -205,6 +233,17 @@ fn new_requests_do_not_overtake_one_that_waits() {
 fn random_bursts_get_the_limit_once() {
     check(Seeds::search(0..12), |seed| {
         let client = random_burst(seed);
+        if std::env::var_os("SEED").is_some() {
+            println!("{client:?}");
+        }
+        vec![client]
+    });
+}
+
+#[test]
+fn random_bursts_in_brief_windows_get_at_most_twice_the_limit() {
+    check(Seeds::search(0..12), |seed| {
+        let client = random_brief_burst(seed);
         if std::env::var_os("SEED").is_some() {
             println!("{client:?}");
         }

@@ -83,11 +83,11 @@ impl BurstCap {
 
 impl Quota {
     /// Returns the own count up to which the node may admit now. `left`: hits that nobody has used, as far as known.
-    /// `peer_demand`: hits per ms that the peers receive.
+    /// `burst_max`: as in `BurstCap`. `peer_demand`: hits per ms that the peers receive.
     pub fn update(
         &mut self,
         own: &OwnCounts,
-        left: f64,
+        (left, burst_max): (f64, u64),
         peer_demand: f64,
         window: AnyWindow,
         conditions: &Conditions,
@@ -112,7 +112,8 @@ impl Quota {
             let portion =
                 if peer_demand > 0.0 && conditions.rounds_left(window) >= ROUNDS_FOR_HALVES { 0.5 } else { 1.0 };
             let part = portion * left * own_demand / (own_demand + peer_demand);
-            self.admitted_max += conditions.round_by_chance(part);
+            // While the client pauses, each node finds its peers idle, and would keep the whole rest for the next burst.
+            self.admitted_max += conditions.round_by_chance(part).min(burst_max);
         }
         self.admitted_max
     }

@@ -1,7 +1,7 @@
 //! A hot counter: the own count, the counts of the peers, and the resulting
 //! decision parameters for the request path.
 
-use tidegate_counters::burst::BurstRole;
+use tidegate_counters::burst::{Announcements, BurstRole};
 
 use crate::counter::{
     AdmissionHints, AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, PendingUnits,
@@ -57,6 +57,8 @@ pub struct SharedCounter {
     pub claims: Claims,
     /// Number of the last window in which a share of the limit was reserved while a peer with a slot was disconnected.
     reserved_in: Option<u32>,
+    /// The bursts that this node's usual demand has allowed over time; see `burst_max`.
+    usual_bursts: Announcements,
     burst_cap: BurstCap,
     quota: Quota,
     pace: Pace,
@@ -108,6 +110,7 @@ impl SharedCounter {
             role: BurstRole::Equal,
             claims: Claims::default(),
             reserved_in: None,
+            usual_bursts: Announcements::default(),
             burst_cap: BurstCap::default(),
             quota: Quota::default(),
             pace: Pace::default(),
@@ -355,7 +358,7 @@ impl SharedCounter {
         } else if self.own.stopped && !self.window.period.is_sliding() {
             let left = self.left();
             let quota = &mut self.quota;
-            AdmissionMode::Quota(quota.update(&self.own, left, rival_per_ms, self.window, conditions))
+            AdmissionMode::Quota(quota.update(&self.own, (left, burst_max), rival_per_ms, self.window, conditions))
         } else if let Some(cap) = self.expected_return.cap(self.limit, conditions) {
             // Also at the home, because its guests have refused the client too.
             AdmissionMode::Capped(cap)
@@ -418,12 +421,16 @@ impl SharedCounter {
     /// Returns how many hits this node may admit before reports of its peers can arrive. That is the whole limit at the
     /// client's home (see `home`), and a few hits at the other nodes. Without a home, it is an even part of the limit,
     /// or three times the usual demand during one network delay if that is more.
-    fn burst_max(&self, conditions: &Conditions) -> u64 {
+    fn burst_max(&mut self, conditions: &Conditions) -> u64 {
+        // Only the demand that the peers forecast already counts. Otherwise a burst would raise its own cap.
         let usual = self.own.rate.baseline_per_ms() * conditions.delay_ms.max(1) as f64;
+        self.usual_bursts.announce((3.0 * usual) as u64, conditions.now_ms);
+        self.usual_bursts.confirm(conditions.now_ms.saturating_sub(conditions.round_interval_ms()));
+
         match self.role {
             BurstRole::Home => self.limit,
             BurstRole::Guest => guest_cap(self.limit, conditions.nodes),
-            BurstRole::Equal => even_part(self.limit, conditions.nodes).max((3.0 * usual) as u64),
+            BurstRole::Equal => even_part(self.limit, conditions.nodes).max(self.usual_bursts.confirmed()),
         }
     }
 }

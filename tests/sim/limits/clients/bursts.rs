@@ -32,6 +32,30 @@ pub fn after_a_warm_up() -> Vec<ClientScenario> {
     near.into_iter().chain(distant).filter(|row| row.name.ends_with("at-once")).collect()
 }
 
+/// In a window below 10 s, each node admits an even part of the limit, and then knows the parts of the others.
+pub fn in_brief_windows() -> Vec<ClientScenario> {
+    let fixed = [1, 2, 9].map(|seconds| AnyPeriod::fixed(seconds).unwrap());
+    let sliding = [1, 2, 5, 9].map(|seconds| AnyPeriod::sliding(seconds).unwrap());
+    let mut rows = Vec::new();
+    for (kind, nodes, delays) in [("near", 3, NEAR), ("far", 3, FAR), ("far", 4, FAR), ("regions", 4, Delays::Distant)]
+    {
+        for period in fixed.into_iter().chain(sliding) {
+            for over_ms in [0, 30, 150, 400] {
+                let script = vec![Series { from_ms: 0, count: 500, over_ms, route: InTurn }];
+                let row = scripted(
+                    &format!("brief-{kind}"),
+                    nodes,
+                    rule(Shared, 100, period),
+                    &format!("{over_ms}ms"),
+                    script,
+                );
+                rows.push(ClientScenario { delays, bounds: admits(0, distant_max(100)), ..row });
+            }
+        }
+    }
+    rows
+}
+
 /// With more than four regions, each admits at most a quarter of the limit, however many nodes it has.
 pub fn in_many_regions() -> Vec<ClientScenario> {
     let row = |(nodes, delays, regions): (usize, Delays, u64)| {
@@ -77,6 +101,14 @@ pub fn settled() -> Vec<ClientScenario> {
         }
         let minute = rule(Shared, 60, Period::Minute);
         add(minute, "next-window", Series::paced(0, 6, 1, Home), Series::burst(70_000, 60, Home));
+    }
+
+    // The home is published for each window, which may take until the request's next try.
+    for (seconds, pause_ms) in [(1, 2_500), (1, 3_000), (5, 11_000), (5, 40_000)] {
+        let script = vec![Series::burst(0, 90, Home), Series::burst(pause_ms, 90, Home)];
+        let sliding = rule(Shared, 100, AnyPeriod::sliding(seconds).unwrap());
+        let row = scripted("settled", 3, sliding, &format!("after-{pause_ms}ms"), script);
+        rows.push(ClientScenario { delays: FAR, warm_up_ms: pause_ms, bounds: served_within(LOCAL_WAIT_MS), ..row });
     }
     rows
 }

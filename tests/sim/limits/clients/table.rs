@@ -32,7 +32,7 @@ const SETTLED_MS: u64 = 2_000;
 pub fn client_scenarios() -> Vec<ClientScenario> {
     let above = [bursts::near(), bursts::distant(), bursts::after_a_warm_up(), bursts::in_many_regions()].concat();
     let below = [at_home(), roaming(), bursts(), slow_services(), bursts::first_pages(), bursts::settled()].concat();
-    [above, below, leaving_home(), threads(), returning(), reformed()].concat()
+    [above, bursts::in_brief_windows(), below, leaving_home(), threads(), returning(), reformed()].concat()
 }
 
 /// Clients that use one region. With a strict limit, they may wait for the permits of the others.
