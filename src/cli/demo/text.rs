@@ -15,8 +15,8 @@ const UPSTREAM: &str = "name=hello&tags=locality:nearest\
     &healthchecks.active.unhealthy.interval=1&healthchecks.active.unhealthy.tcp_failures=1\
     &healthchecks.active.unhealthy.timeouts=3";
 
-/// The limit of the route `search`: 6 requests of an address within any 10 s.
-const SLIDING_LIMIT: &str = "name=rate-limiting-advanced&config.limit[]=6&config.window_size[]=10\
+/// The limit of the route `search`: 10 requests of an address within any 10 s.
+const SLIDING_LIMIT: &str = "name=rate-limiting-advanced&config.limit[]=10&config.window_size[]=10\
     &config.identifier=ip&config.strategy=cluster&config.sync_rate=0&config.disable_penalty=true";
 /// The limit of the route `login`: never more than 5 requests of an address in an hour.
 const STRICT_LIMIT: &str =
@@ -113,10 +113,10 @@ Ann may send 10 requests per minute to all regions together. Run these commands 
 
     curl -so /dev/null -w '%{{http_code}}\\n' -X PATCH 'http://{admin}/plugins/ann-limit?wait=all' -d config.minute=100
 
-5. /search has a sliding limit of 6 requests in 10 s. After the first six, the status is 429. When the next 10 s begin,
-   requests pass one by one as the earlier ones fade out, and not six at once.
+5. /search has a sliding limit of 10 requests in 10 s. After the first ten, the status is 429. When the next 10 s begin,
+   requests pass one by one as the earlier ones fade out, and not ten at once.
 
-    for i in 1 2 3 4 5 6 7 8; do for at in {proxies}; do curl -so /dev/null -w '%{{http_code}} ' http://$at/search; sleep 0.5; done; done
+    for i in $(seq 12); do for at in {proxies}; do curl -so /dev/null -w '%{{http_code}} ' http://$at/search; sleep 0.5; done; done
 
 6. /login has a strict limit of 5 requests per hour. Send 30 requests to all regions at once: never more than 5 pass.
 

@@ -255,7 +255,7 @@ fn the_printed_commands_work() {
     let row = usage["data"].as_array().unwrap().iter().find(|row| row["plugin"]["instance_name"] == "ann-limit");
     assert_eq!(row.map(|row| (&row["used"], &row["remaining"])), Some((&0.into(), &10.into())), "{usage}");
 
-    // Without its pauses, the command sends 24 requests within a few windows.
+    // Without its pauses, the command sends 36 requests within a few windows.
     let statuses = run_shell(&sliding.replace("sleep 0.5", "true"));
     assert!(statuses.starts_with("200 ") && statuses.contains("429"), "{statuses}");
     let statuses = run_shell(strict);
