@@ -148,7 +148,11 @@ fn a_node_that_wakes_alone_waits_for_no_peer_that_has_left_or_was_removed() {
     // The only seed is the first node, as with a name that lists the running nodes.
     let mut shop = Shop::open(Fleet::new(3, |_| settings_of(&database)), QUOTA);
     (0..3).for_each(|node| shop.call(node, 10));
-    shop.assert_exact();
+    // A crash loses the counts that no peer has received yet.
+    shop.fleet.until("the second node lacks counts", |fleet| {
+        let counters = fleet.nodes[1].read("/cluster/limits");
+        counters["data"].as_array().unwrap().iter().any(|counter| counter["own"] == 10 && counter["remote"] == 20)
+    });
     assert_eq!(shop.fleet.nodes[0].stop(START_LIMIT), Some(0));
     shop.fleet.nodes[2].kill();
     shop.fleet.until("the killed node is not dead", |fleet| fleet.member_state(1, 2) == "dead");
