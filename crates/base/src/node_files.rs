@@ -110,7 +110,9 @@ pub static NODE_FILES: &[NodeFile] = &[
     },
     NodeFile {
         name: "counts",
-        contents: "The counts of rate limits and quotas in long windows, and the key that hashes their subjects",
+        contents: "The counts of rate limits and quotas in long windows, with the [sums of ended \
+                   processes](limits.md#what-happens-to-the-counts-of-ended-processes), and the key that hashes their \
+                   subjects",
         has_secrets: true,
         loss: "Counts that neither a peer nor PostgreSQL has begin at 0. Without the key, credits are detached",
         backups: &[Backup::PrefixCopy, Backup::PostgresDump],
