@@ -10,7 +10,12 @@ const TOKEN: &str = "3f1c9a7e5b2d4086a1c3e5f7092b4d6f";
 fn all_operations_behave_as_described() {
     let mut script = python::script("openapi.py");
     let mesh = free_address().to_string();
-    let node = Node::started([("database", "embedded"), ("cluster_listen", mesh.as_str()), ("cluster_secret", SECRET)]);
+    let node = Node::started([
+        ("database", "embedded"),
+        ("cluster_listen", &mesh),
+        ("cluster_seeds", &mesh),
+        ("cluster_secret", SECRET),
+    ]);
     let mut declarative = Node::new([("database", "off"), ("admin_token", TOKEN)]);
     declarative.start();
     declarative.wait_for("the Admin API does not respond", START_LIMIT, |node| node.get(node.admin, "/").is_ok());
