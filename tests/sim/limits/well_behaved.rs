@@ -198,8 +198,8 @@ fn a_burst_in_a_brief_window_gets_little_more_than_the_limit() {
 
 #[test]
 fn a_later_burst_in_a_brief_window_gets_at_most_twice_the_limit() {
-    // As a sliding window begins, and after requests have waited on every node and the client has paused.
-    check([25, 249, 2_495, 2_790], |seed| vec![random_brief_burst(seed)]);
+    // As a sliding window begins, after requests have waited on every node, and while the guests of a home are paced.
+    check([25, 249, 2_495, 2_790, 1_799_143_667], |seed| vec![random_brief_burst(seed)]);
 }
 
 #[test]

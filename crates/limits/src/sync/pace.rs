@@ -35,6 +35,8 @@ pub struct Pace {
     admitted_max: f64,
     /// Time of the last update; 0 while the bucket is not used.
     updated_ms: u64,
+    /// Time since which the bucket is used.
+    since_ms: u64,
 }
 
 impl Pace {
@@ -56,13 +58,17 @@ impl Pace {
         if self.updated_ms == 0 {
             // Each node starts with a random part of a token, so that the buckets of the nodes do not reach their next
             // whole token at the same time.
-            *self = Pace { admitted_max: admitted + conditions.random, updated_ms: conditions.now_ms };
+            let now_ms = conditions.now_ms;
+            *self = Pace { admitted_max: admitted + conditions.random, updated_ms: now_ms, since_ms: now_ms };
         }
         let share = own.rate.per_ms() / (own.rate.per_ms() + peer_demand);
         // The forecast omits peers that refuse hits, so estimate what they have admitted but not yet reported. Their
         // reports take half of the longest delay on average.
         let unreported = (1.0 - share) * room.per_ms * conditions.delay_ms as f64 / 2.0;
-        let per_ms = share * (room.per_ms + (room.now - unreported) / (CORRECTION_ROUNDS * round_ms)).max(0.0);
+        // At first, the room that seems left over may be gone: the reports of a burst have to arrive.
+        let is_informed = conditions.now_ms >= self.since_ms + conditions.delay_ms;
+        let left_over = if is_informed { room.now - unreported } else { (room.now - unreported).min(0.0) };
+        let per_ms = share * (room.per_ms + left_over / (CORRECTION_ROUNDS * round_ms)).max(0.0);
         let filled = self.admitted_max + per_ms * conditions.now_ms.saturating_sub(self.updated_ms) as f64;
         self.admitted_max = filled.clamp(admitted, admitted + DEPTH_MIN + per_ms * round_ms);
         self.updated_ms = conditions.now_ms;
