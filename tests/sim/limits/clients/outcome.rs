@@ -53,6 +53,8 @@ pub struct ClientOutcome {
 pub struct DecidedRequest {
     pub arrived_ms: u64,
     pub decided_ms: u64,
+    /// The window that has decided the request, if it had ended by then.
+    pub ended_window: Option<AnyWindow>,
     /// `None` if the request is admitted.
     pub retry_after_s: Option<u64>,
     /// The time of the refusal whose `Retry-After` this request obeys.
@@ -91,7 +93,7 @@ impl ClientLedger {
         match request.retry_after_s {
             Some(retry_after_s) => self.judge_refusal(request, retry_after_s, outcome),
             None => {
-                let start_s = self.window(request.decided_ms).start_s();
+                let start_s = request.ended_window.unwrap_or(self.window(request.decided_ms)).start_s();
                 *self.admitted.entry(start_s).or_default() += 1;
                 self.last_admission_ms = request.decided_ms;
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidegate_base::random::Random;
+use tidegate_limits::counter::AnyWindow;
 use uuid::Uuid;
 
 use crate::invariants::cluster::LimitCluster;
@@ -153,6 +154,10 @@ impl ClientRun<'_> {
             unix_ms: now_ms,
             waited_ms: now_ms - request.arrived_ms,
         };
+        let ended_window = match &wait {
+            Some(PluginWait::Reports(wait)) => wait.ended_window(now_ms),
+            _ => None,
+        };
         let step = call.decide(wait);
         match rule.plugin {
             LimitPlugin::Local | LimitPlugin::Shared => self.cluster.after_hit(request.node),
@@ -170,9 +175,9 @@ impl ClientRun<'_> {
                 if let Some(unit) = unit {
                     self.schedule(now_ms + rule.response_ms(), ClientEvent::Response(request.node, unit));
                 }
-                self.answer(request, None);
+                self.answer(request, None, ended_window);
             }
-            PluginStep::Refuse { retry_after_s } => self.answer(request, Some(retry_after_s)),
+            PluginStep::Refuse { retry_after_s } => self.answer(request, Some(retry_after_s), ended_window),
             PluginStep::Wait(pause_ms, wait) => self.wait(request, now_ms + pause_ms.max(1), wait),
         }
     }
@@ -184,10 +189,10 @@ impl ClientRun<'_> {
     }
 
     /// Records a decision. A thread then sends its next request.
-    fn answer(&mut self, request: ClientRequest, retry_after_s: Option<u64>) {
+    fn answer(&mut self, request: ClientRequest, retry_after_s: Option<u64>, ended_window: Option<AnyWindow>) {
         let ClientRequest { client, arrived_ms, retry_of_ms, .. } = request;
         let decided_ms = self.cluster.true_ms();
-        let decided = DecidedRequest { arrived_ms, decided_ms, retry_after_s, retry_of_ms };
+        let decided = DecidedRequest { arrived_ms, decided_ms, ended_window, retry_after_s, retry_of_ms };
         self.clients[client].1.record(decided, &mut self.outcome);
 
         if let Behaviour::Threads { turnaround_ms, .. } = self.scenario.behaviour {
