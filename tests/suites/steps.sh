@@ -211,7 +211,10 @@ run_invariants() {
         --filterset 'test(random) | test(laws::) - binary(sim)'
     # So many seeds combine every pair of the simulator's moves: `NIGHT_SEEDS` in tests/sim/invariants/generator.rs.
     SEEDS=400 check search 10 cargo nextest run --locked --profile computing --filterset 'test(random_moves_break_no_law)'
-    NODE_PROGRAM=$release check search 120 node_tests "test(random) & (${tests_of[node]})" --test-threads 12
+    # These move the clock, which the release build cannot do.
+    local timed='test(/^rate_limits::verdicts::random/)'
+    NODE_PROGRAM=$release check search 120 node_tests "(test(random) - $timed) & (${tests_of[node]})" --test-threads 12
+    check search 60 node_tests "$timed"
     check tests/fuzz/run.sh "${SEARCH_SECONDS:-30}"
 }
 

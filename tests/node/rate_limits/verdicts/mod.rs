@@ -19,7 +19,7 @@ use tidegate_plugins::bundled;
 
 use crate::commands::command::check;
 use crate::commands::hand_over::shop::LONG_DRAIN;
-use crate::harness::clock::{HOUR, MINUTE};
+use crate::harness::clock::{Clock, HOUR, MINUTE};
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, free_address};
 use crate::rate_limits::strict_automatic::until_settled;
@@ -42,6 +42,7 @@ fn the_table_has_every_plugin_that_counts() {
 
 #[test]
 fn random_limits_refuse_exactly_when_the_diagnosis_says_so() {
+    Clock::require_movable();
     let mut seeds = Seeds::search(0..BATCH);
     let mut refusing = BTreeSet::new();
     while let Some(batch) = seeds.next_batch(BATCH) {
