@@ -32,6 +32,17 @@ fn check(seeds: impl IntoIterator<Item = u64>, scenarios: impl Fn(u64) -> Vec<Cl
     assert!(failures.is_empty(), "{} rows miss their bounds:\n{}", failures.len(), failures.join("\n"));
 }
 
+/// Checks the client that `generate` returns for each seed, and prints it if `SEED` selects one.
+fn check_random(generate: fn(u64) -> ClientScenario) {
+    check(Seeds::search(0..12), |seed| {
+        let client = generate(seed);
+        if std::env::var_os("SEED").is_some() {
+            println!("{client:?}");
+        }
+        vec![client]
+    });
+}
+
 fn check_table(scenarios: fn() -> Vec<ClientScenario>) {
     check(Seeds::search(1..2), |_| scenarios());
 }
@@ -77,12 +88,12 @@ fn random_burst(seed: u64) -> ClientScenario {
     };
 
     let row = table::scripted("burst", nodes, rule, &format!("seed{seed}"), burst_script(&mut random, limit, nodes));
-    // The penalty of a sliding window may take the last tenth of the limit.
+    // In a sliding window refused requests count too, and may use up the last tenth of the limit.
     let least = if rule.period.is_sliding() { limit - limit / 10 } else { limit };
     ClientScenario { delays, bounds: bursts::admits(least, most), ..row }
 }
 
-/// Like `random_burst`, in windows below 10 s, of which the client uses several.
+/// Like `random_burst`, with a window below 10 s. The requests may then span several windows.
 fn random_brief_burst(seed: u64) -> ClientScenario {
     let mut random = Random(seed ^ 0x6272_6965);
     let nodes = random.between(2, 4) as usize;
@@ -172,13 +183,7 @@ fn a_client_that_was_refused_in_several_regions_is_served_below_its_limit() {
 
 #[test]
 fn random_clients_below_their_limit_are_never_refused() {
-    check(Seeds::search(0..12), |seed| {
-        let client = random_client(seed);
-        if std::env::var_os("SEED").is_some() {
-            println!("{client:?}");
-        }
-        vec![client]
-    });
+    check_random(random_client);
 }
 
 #[test]
@@ -198,7 +203,7 @@ fn a_burst_in_a_brief_window_gets_little_more_than_the_limit() {
 
 #[test]
 fn a_later_burst_in_a_brief_window_gets_at_most_twice_the_limit() {
-    // As a sliding window begins, after requests have waited on every node, and while the guests of a home are paced.
+    // These clients burst at the start of a sliding window, after a pause, or on all nodes although they have a home.
     check([25, 249, 2_495, 2_790, 1_799_143_667], |seed| vec![random_brief_burst(seed)]);
 }
 
@@ -231,24 +236,12 @@ fn new_requests_do_not_overtake_one_that_waits() {
 
 #[test]
 fn random_bursts_get_the_limit_once() {
-    check(Seeds::search(0..12), |seed| {
-        let client = random_burst(seed);
-        if std::env::var_os("SEED").is_some() {
-            println!("{client:?}");
-        }
-        vec![client]
-    });
+    check_random(random_burst);
 }
 
 #[test]
 fn random_bursts_in_brief_windows_get_at_most_twice_the_limit() {
-    check(Seeds::search(0..12), |seed| {
-        let client = random_brief_burst(seed);
-        if std::env::var_os("SEED").is_some() {
-            println!("{client:?}");
-        }
-        vec![client]
-    });
+    check_random(random_brief_burst);
 }
 
 #[test]

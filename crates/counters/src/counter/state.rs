@@ -189,7 +189,7 @@ impl CounterState {
             _ if !period.is_brief() && hit.kind == HitKind::Only => None,
             _ if !period.is_brief() => (mode == AdmissionMode::Forecast).then(|| self.part_cap(hit, limit)).flatten(),
             Some(_) if hints.is_guest => Some(guest_cap(hit.limit, parameters.nodes().into())),
-            // A sliding counter has no room to store the cap of its next window, so it begins with an even part.
+            // In a sliding counter, `next.value` is the peers' previous count and not a cap, so an even part applies.
             Some(_) if period.is_sliding() => Some(unreported_cap(limit, parameters.nodes(), 0)),
             Some(next) => Some(unreported_cap(hit.limit, parameters.nodes(), next.value.into())),
             None => None,

@@ -83,7 +83,7 @@ impl BurstCap {
 
 impl Quota {
     /// Returns the own count up to which the node may admit now. `left`: hits that nobody has used, as far as known.
-    /// `burst_max`: as in `BurstCap`. `peer_demand`: hits per ms that the peers receive.
+    /// `burst_max`: the most hits that one round may add. `peer_demand`: hits per ms that the peers receive.
     pub fn update(
         &mut self,
         own: &OwnCounts,
@@ -112,7 +112,8 @@ impl Quota {
             let portion =
                 if peer_demand > 0.0 && conditions.rounds_left(window) >= ROUNDS_FOR_HALVES { 0.5 } else { 1.0 };
             let part = portion * left * own_demand / (own_demand + peer_demand);
-            // While the client pauses, each node finds its peers idle, and would keep the whole rest for the next burst.
+            // If the client pauses, every node sees idle peers, so `part` is all that is left. Without the bound, the
+            // client's next burst would get that much on each node.
             self.admitted_max += conditions.round_by_chance(part).min(burst_max);
         }
         self.admitted_max

@@ -35,7 +35,7 @@ pub struct Pace {
     admitted_max: f64,
     /// Time of the last update; 0 while the bucket is not used.
     updated_ms: u64,
-    /// Time since which the bucket is used.
+    /// Time at which the node began to admit from the bucket.
     since_ms: u64,
 }
 
@@ -65,7 +65,8 @@ impl Pace {
         // The forecast omits peers that refuse hits, so estimate what they have admitted but not yet reported. Their
         // reports take half of the longest delay on average.
         let unreported = (1.0 - share) * room.per_ms * conditions.delay_ms as f64 / 2.0;
-        // At first, the room that seems left over may be gone: the reports of a burst have to arrive.
+        // Peers may have used the room in a burst whose reports are still under way. So for one network delay, the
+        // bucket makes up only for overdrawn room, and not for unused room.
         let is_informed = conditions.now_ms >= self.since_ms + conditions.delay_ms;
         let left_over = if is_informed { room.now - unreported } else { (room.now - unreported).min(0.0) };
         let per_ms = share * (room.per_ms + left_over / (CORRECTION_ROUNDS * round_ms)).max(0.0);

@@ -57,7 +57,7 @@ pub struct SharedCounter {
     pub claims: Claims,
     /// Number of the last window in which a share of the limit was reserved while a peer with a slot was disconnected.
     reserved_in: Option<u32>,
-    /// The bursts that this node's usual demand has allowed over time; see `burst_max`.
+    /// The caps that followed from this node's recent demand. `burst_max` uses the one from a round trip ago.
     usual_bursts: Announcements,
     burst_cap: BurstCap,
     quota: Quota,
@@ -422,7 +422,8 @@ impl SharedCounter {
     /// client's home (see `home`), and a few hits at the other nodes. Without a home, it is an even part of the limit,
     /// or three times the usual demand during one network delay if that is more.
     fn burst_max(&mut self, conditions: &Conditions) -> u64 {
-        // Only the demand that the peers forecast already counts. Otherwise a burst would raise its own cap.
+        // A rise in demand raises the cap only after a round trip, when the peers know of it. Otherwise a burst would
+        // raise its own cap.
         let usual = self.own.rate.baseline_per_ms() * conditions.delay_ms.max(1) as f64;
         self.usual_bursts.announce((3.0 * usual) as u64, conditions.now_ms);
         self.usual_bursts.confirm(conditions.now_ms.saturating_sub(conditions.round_interval_ms()));

@@ -32,7 +32,7 @@ pub fn after_a_warm_up() -> Vec<ClientScenario> {
     near.into_iter().chain(distant).filter(|row| row.name.ends_with("at-once")).collect()
 }
 
-/// In a window below 10 s, each node admits an even part of the limit, and then knows the parts of the others.
+/// New clients that send five times their limit to all nodes, in a window below 10 s.
 pub fn in_brief_windows() -> Vec<ClientScenario> {
     let fixed = [1, 2, 9].map(|seconds| AnyPeriod::fixed(seconds).unwrap());
     let sliding = [1, 2, 5, 9].map(|seconds| AnyPeriod::sliding(seconds).unwrap());
@@ -103,7 +103,7 @@ pub fn settled() -> Vec<ClientScenario> {
         add(minute, "next-window", Series::paced(0, 6, 1, Home), Series::burst(70_000, 60, Home));
     }
 
-    // The home is published for each window, which may take until the request's next try.
+    // In a new sliding window, even the home first admits only an even part. The rest passes at its next try.
     for (seconds, pause_ms) in [(1, 2_500), (1, 3_000), (5, 11_000), (5, 40_000)] {
         let script = vec![Series::burst(0, 90, Home), Series::burst(pause_ms, 90, Home)];
         let sliding = rule(Shared, 100, AnyPeriod::sliding(seconds).unwrap());

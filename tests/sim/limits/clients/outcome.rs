@@ -53,7 +53,7 @@ pub struct ClientOutcome {
 pub struct DecidedRequest {
     pub arrived_ms: u64,
     pub decided_ms: u64,
-    /// The window that has decided the request, if it had ended by then.
+    /// If the request waited beyond the end of its window: that window, in which it still counts.
     pub ended_window: Option<AnyWindow>,
     /// `None` if the request is admitted.
     pub retry_after_s: Option<u64>,
