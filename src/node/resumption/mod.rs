@@ -151,17 +151,23 @@ impl Resumption {
         }
     }
 
-    /// Waits for the counts of a peer, unless no plugin counts or all peers were dead before the suspension.
+    /// Waits for the counts of the database, and for those of the peers unless all were dead before the suspension.
     async fn fetch_counts(&self, suspension: Suspension) {
+        if !self.live.load().is_some_and(|snapshot| snapshot.limits.has_windows) {
+            return;
+        }
+
         let was_alive = |peer: &Member| {
             u128::from(peer.since_last_heard_ms.saturating_sub(DEAD_MS)) < suspension.counted.as_millis() + 1
         };
-        let peers = self.peers(was_alive);
-        if peers.is_empty() || !self.live.load().is_some_and(|snapshot| snapshot.limits.has_windows) {
-            return;
+        let expects_peers = !self.peers(was_alive).is_empty();
+        self.cluster.resume_counts();
+        self.counts.fetch_again(expects_peers).await;
+
+        // Windows below an hour are in no checkpoint.
+        while expects_peers && !self.cluster.has_peer_slots() {
+            sleep(PAUSE).await;
         }
-        FuturesUnordered::from_iter(peers.iter().map(|peer| self.ask(peer))).next().await;
-        self.counts.fetch_again().await;
     }
 
     fn peers(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<String> {

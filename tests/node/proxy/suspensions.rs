@@ -12,39 +12,49 @@ use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::fly_app::FlyApp;
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, settings_of};
+use crate::harness::process::{Node, START_LIMIT, settings_of};
+use crate::harness::relay::Link;
 use crate::harness::requests;
 use crate::harness::signal::Signal;
 use crate::harness::time_limits::WAIT_MAX;
 
 const CAUGHT_UP: &str = "the node has caught up";
+const LIMIT: usize = 10;
+/// Connections outlast the suspensions of 4 s only. After one of 9 s, the nodes compare their counts eagerly.
+const SUSPENSIONS_S: [u64; 3] = [4, 9, 4];
 
-/// Stops the second node for a time, in which a key is revoked and a quota is spent. Returns the statuses of the requests
-/// that wait for it in its socket.
-fn suspend(fleet: &Fleet, customer: &str, length: Duration) -> [u16; 2] {
-    let [revoked, spent] = ["revoked", "spent"].map(|fate| format!("{customer}-{fate}"));
-    for name in [&revoked, &spent] {
-        fleet.admin(0, "POST", "/consumers", json!({"username": name}));
-        let path = format!("/consumers/{name}/key-auth?wait=all&timeout_ms=60000");
-        assert_eq!(fleet.admin(0, "POST", &path, json!({"key": name})).status, 201);
-    }
-    let sleeper = &fleet.nodes[1];
-    assert_eq!(sleeper.status_of(&format!("/?apikey={revoked}")), 200);
-
-    let end = Instant::now() + length;
+/// Suspends the second node for a time, in which `meanwhile` uses the first. Returns the statuses of the requests to
+/// `targets` that wait for the node in its socket.
+fn suspend<const N: usize>(
+    fleet: &mut Fleet,
+    seconds: u64,
+    meanwhile: impl FnOnce(&mut Node),
+    targets: [&str; N],
+) -> [u16; N] {
+    let [other, sleeper] = &mut fleet.nodes[..] else { panic!("a fleet of two") };
     fleet.relay.cut(0, 1);
     sleeper.signal(Signal::STOP);
-    assert_eq!(fleet.admin(0, "DELETE", &format!("/consumers/{revoked}"), Value::Null).status, 204);
-    fleet.until("the quota is not spent", |fleet| fleet.nodes[0].status_of(&format!("/?apikey={spent}")) == 429);
+    let end = Instant::now() + Duration::from_secs(seconds);
+    meanwhile(other);
     thread::sleep(end.saturating_duration_since(Instant::now()));
 
-    let clients = [revoked, spent].map(|key| {
-        let client = requests::begin(sleeper.proxy, format!("GET /?apikey={key} HTTP/1.1\r\nHost: a\r\n\r\n"));
-        BufReader::new(client)
-    });
+    let begin = |target| requests::begin(sleeper.proxy, format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
+    let clients = targets.map(|target| BufReader::new(begin(target)));
     fleet.relay.heal();
     sleeper.signal(Signal::CONT);
     clients.map(|mut client| read_head(&mut client).unwrap().text[9..12].parse().unwrap())
+}
+
+/// Creates a consumer, and returns the target of its requests.
+fn add_customer(fleet: &Fleet, name: &str) -> String {
+    fleet.admin(0, "POST", "/consumers", json!({"username": name}));
+    let path = format!("/consumers/{name}/key-auth?wait=all&timeout_ms=60000");
+    assert_eq!(fleet.admin(0, "POST", &path, json!({"key": name})).status, 201);
+    format!("/?apikey={name}")
+}
+
+fn spend_limit(node: &Node, target: &str) {
+    assert_eq!([(); LIMIT].map(|()| node.status_of(target)), [200; LIMIT]);
 }
 
 fn start_shop(settings: &[(String, String)], backend: &Backend) -> Fleet {
@@ -53,7 +63,7 @@ fn start_shop(settings: &[(String, String)], backend: &Backend) -> Fleet {
         ("/services", json!({"name": "s", "url": backend.url()})),
         ("/services/s/routes", json!({"paths": ["/"]})),
         ("/plugins", json!({"name": "key-auth"})),
-        ("/plugins", json!({"name": "rate-limiting", "config": {"year": 10, "policy": "cluster"}})),
+        ("/plugins", json!({"name": "rate-limiting", "config": {"year": LIMIT, "policy": "cluster"}})),
     ] {
         assert_eq!(fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=60000"), entity).status, 201);
     }
@@ -67,15 +77,62 @@ fn the_first_requests_after_a_suspension_meet_what_was_revoked_and_counted_meanw
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     thread::scope(|scope| {
         for settings in [Vec::new(), settings_of(&database)] {
-            let fleet = start_shop(&settings, &backend);
+            let mut fleet = start_shop(&settings, &backend);
             scope.spawn(move || {
-                // Connections outlast only the first.
-                for seconds in [4, 9] {
-                    assert_eq!(suspend(&fleet, &format!("s{seconds}"), Duration::from_secs(seconds)), [401, 429]);
+                for (number, seconds) in SUSPENSIONS_S.into_iter().enumerate() {
+                    let [revoked, spent] =
+                        ["revoked", "spent"].map(|it| add_customer(&fleet, &format!("{it}{number}")));
+                    assert_eq!(fleet.nodes[1].status_of(&revoked), 200);
+                    let meanwhile = |other: &mut Node| {
+                        other.admin_ok("DELETE", &format!("/consumers/revoked{number}"), &Value::Null);
+                        spend_limit(other, &spent);
+                    };
+                    assert_eq!(suspend(&mut fleet, seconds, meanwhile, [&revoked, &spent]), [401, 429], "{number}");
                 }
             });
         }
     });
+}
+
+/// Without a change of the configuration to fetch, only the wait for the counts holds the requests.
+#[test]
+fn the_first_request_after_a_suspension_meets_the_counts_of_long_and_short_windows() {
+    let backend = Backend::responding_ok();
+    let mut fleet = start_shop(&[], &backend);
+    let brief = json!({"name": "rate-limiting-advanced", "config": {
+        "limit": [LIMIT], "window_size": [1_800], "window_type": "fixed", "strategy": "cluster", "sync_rate": 1,
+    }});
+    let unlimited = json!({"name": "rate-limiting", "config": {"year": 1_000, "policy": "cluster"}});
+    let customers = [0, 1, 2].map(|number| {
+        let targets = ["long", "short"].map(|window| add_customer(&fleet, &format!("{window}{number}")));
+        for plugin in [&brief, &unlimited] {
+            fleet.create(&format!("/consumers/short{number}/plugins"), plugin.clone());
+        }
+        targets
+    });
+    fleet.clock.reserve(Duration::from_secs(300), Duration::from_secs(1_800));
+    fleet.relay.set_all(Link::delayed(30));
+
+    for (seconds, [long, short]) in SUSPENSIONS_S.into_iter().zip(&customers) {
+        let meanwhile = |other: &mut Node| [long, short].into_iter().for_each(|target| spend_limit(other, target));
+        assert_eq!(suspend(&mut fleet, seconds, meanwhile, [long, short]), [429; 2], "{long}");
+    }
+}
+
+#[test]
+fn a_node_that_resumes_alone_meets_the_counts_that_another_has_left_in_the_database() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut fleet = start_shop(&settings_of(&database), &backend);
+    let target = add_customer(&fleet, "ann");
+    assert_eq!(fleet.nodes[0].stop(START_LIMIT), Some(0));
+
+    let meanwhile = |other: &mut Node| {
+        other.change_setting("cluster_join_timeout", "1");
+        other.start_ready();
+        spend_limit(other, &target);
+        assert_eq!(other.stop(START_LIMIT), Some(0));
+    };
+    assert_eq!(suspend(&mut fleet, 4, meanwhile, [&target]), [429]);
 }
 
 #[test]

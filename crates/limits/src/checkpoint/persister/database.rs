@@ -35,6 +35,8 @@ pub(super) struct DatabaseExchange {
     pub is_near: bool,
     pub lane: CallLane,
     need: Need,
+    /// Whether the last read began before a suspension, and so cannot meet the need that followed it.
+    is_read_outdated: bool,
     /// The checkpoint that is being stored.
     storing: Option<Arc<Checkpoint>>,
     /// Time of the last comparison, and the bytes that it read.
@@ -90,6 +92,7 @@ impl DatabaseExchange {
         if now.mono_ms < self.read_due_ms() {
             return Some(PersisterTask::Probe);
         }
+        self.is_read_outdated = false;
         let replaces = std::mem::take(&mut self.is_merge_due);
         self.merged_ms = replaces.then_some(now.mono_ms).or(self.merged_ms);
         Some(PersisterTask::Read { rules: replica.rules(now), replaces })
@@ -129,7 +132,9 @@ impl DatabaseExchange {
     pub(super) fn on_read(&mut self, stored: StoredCounts, replica: &mut CheckpointReplica, now: Now) -> bool {
         self.lane.reset();
         let is_first = !std::mem::replace(&mut self.has_read, true);
-        self.need = if is_first && stored.book.key.is_none() { Need::Recheck } else { Need::None };
+        if !self.is_read_outdated {
+            self.need = if is_first && stored.book.key.is_none() { Need::Recheck } else { Need::None };
+        }
         self.read_ms = now.mono_ms;
         self.read_len = stored.len;
         self.probed_ms = now.mono_ms;
@@ -156,6 +161,12 @@ impl DatabaseExchange {
         self.need = self.need.max(Need::Urgent);
     }
 
+    /// Plans a comparison as at the start. Nodes that ran during the suspension may have stopped again.
+    pub(super) fn resume(&mut self) {
+        self.need = Need::AtOnce;
+        self.is_read_outdated = true;
+    }
+
     pub(super) fn request_merge(&mut self, now_ms: u64) {
         let pause_ms = if self.has_later_rows { MIXED_MERGE_PAUSE_MS } else { MERGE_PAUSE_MS };
         self.is_merge_due |= self.merged_ms.is_none_or(|merged_ms| merged_ms + pause_ms <= now_ms);
@@ -172,7 +183,7 @@ impl DatabaseExchange {
         }
     }
 
-    /// Whether the comparison at the start or at the stop is still to come.
+    /// Whether the comparison at the start, after a suspension or at the stop is still to come.
     pub(super) fn has_to_compare(&self) -> bool {
         self.need == Need::AtOnce
     }

@@ -53,7 +53,7 @@ pub use crate::checkpoint::persister::{
 /// Interval in ms at which a starting node checks whether it has its counts.
 const CHECK_INTERVAL_MS: u64 = 10;
 /// Maximum time in ms for which a node that has counts on its disk waits for those in the database.
-const DATABASE_WAIT_MAX_MS: u64 = 2_000;
+pub const DATABASE_WAIT_MAX_MS: u64 = 2_000;
 /// Time in ms for which `room_problem` is reported after counts were dropped because the tables were full.
 const LOSS_PROBLEM_MS: u64 = 600_000;
 
@@ -160,8 +160,13 @@ impl CountPersister {
     pub fn resume(&mut self) {
         self.peers.ask_again();
         if let Some(database) = &mut self.database {
-            database.compare_soon();
+            database.resume();
         }
+    }
+
+    /// Whether the counts of the database have been merged since the start or `resume`. True without a database.
+    pub fn has_database_book(&self) -> bool {
+        self.database.as_ref().is_none_or(|database| !database.has_to_compare())
     }
 
     /// Whether all reachable peers have sent their checkpoints, and these are merged. False without peers.

@@ -60,12 +60,21 @@ struct PeerQueries {
     is_donor: bool,
     /// Whether the process has sent its checkpoint, or never will.
     has_answered: bool,
-    /// Whether the peer has been unreachable since it answered. It is asked again on its return, because it may have
-    /// counted hits that its counter table has evicted since.
+    /// Whether the peer is unreachable. It is asked again on its return, because it may have counted hits that its
+    /// counter table has evicted since.
     was_away: bool,
-    /// Time at which the last comparison began, and whether the running call is a comparison.
+    /// Time at which the last comparison began.
     compared_ms: u64,
-    is_comparing: bool,
+    running: Option<RunningCall>,
+}
+
+/// The call whose result is awaited. Only one runs at a time, because a result does not say which call it belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RunningCall {
+    Checkpoint,
+    Comparison,
+    /// A call that began before the checkpoint became due again. Its answer may lack what the peer has counted since.
+    Outdated,
 }
 
 impl PeerExchange {
@@ -92,10 +101,10 @@ impl PeerExchange {
 
     /// Asks each process for its checkpoint as at the start.
     pub(super) fn ask_again(&mut self) {
-        for peer in &self.list {
-            let mut queries = PeerQueries::new(peer.incarnation);
-            queries.on_presence(peer.presence);
-            self.queries.insert(peer.node_id.clone(), queries);
+        for queries in self.queries.values_mut() {
+            queries.has_answered = false;
+            queries.is_donor = false;
+            queries.require_checkpoint();
         }
     }
 
@@ -136,7 +145,7 @@ impl PeerExchange {
             let Some(queries) = self.queries.get_mut(node_id) else { continue };
             queries.lane.begin(now_ms);
             queries.compared_ms = now_ms;
-            queries.is_comparing = true;
+            queries.running = Some(RunningCall::Comparison);
             tasks.push(PersisterTask::Ask { node_id: node_id.clone(), incarnation, question: question.clone() });
         }
     }
@@ -178,12 +187,14 @@ impl PeerExchange {
                 continue;
             }
 
-            let donors = self.queries.values().filter(|it| it.is_donor && it.incarnation <= *incarnation).count();
+            let is_older_donor =
+                |(id, it): &(&String, &PeerQueries)| *id != node_id && it.is_donor && it.incarnation <= *incarnation;
+            let donors = self.queries.iter().filter(is_older_donor).count();
             let Some(queries) = self.queries.get_mut(node_id) else { continue };
             let is_whole =
                 !queries.has_answered && donors < DONORS && incarnation.saturating_sub(started_ms) < DONOR_LATER_MAX_MS;
             queries.is_donor |= is_whole;
-            queries.is_comparing = false;
+            queries.running = Some(RunningCall::Checkpoint);
             queries.lane.begin(now_ms);
 
             let question = if is_whole { BookQuestion::Whole } else { BookQuestion::Own };
@@ -205,10 +216,11 @@ impl PeerExchange {
         };
         let error = len.err();
         queries.unknown = if error == Some(CallError::Unknown) { queries.unknown + 1 } else { 0 };
-        if std::mem::take(&mut queries.is_comparing) {
+        let call = queries.running.take();
+        if call != Some(RunningCall::Checkpoint) {
             queries.lane.reset();
             self.paused_until_ms = self.paused_until_ms.max(now_ms) + len.unwrap_or(0) as u64 / BYTES_PER_MS;
-            return true;
+            return call == Some(RunningCall::Comparison);
         }
 
         queries.is_donor &= error.is_none();
@@ -238,16 +250,23 @@ impl PeerQueries {
             has_answered: false,
             was_away: false,
             compared_ms: 0,
-            is_comparing: false,
+            running: None,
         }
     }
 
     fn on_presence(&mut self, presence: PeerPresence) {
-        self.was_away |= self.has_answered && !presence.is_reached();
         if self.was_away && presence.is_reached() {
-            self.was_away = false;
-            self.is_checkpoint_due = true;
-            self.lane.reset();
+            self.require_checkpoint();
+        }
+        self.was_away = !presence.is_reached();
+    }
+
+    /// Makes the checkpoint due at once, or as soon as the running call has ended.
+    fn require_checkpoint(&mut self) {
+        self.is_checkpoint_due = true;
+        match &mut self.running {
+            Some(call) => *call = RunningCall::Outdated,
+            None => self.lane.reset(),
         }
     }
 
@@ -286,5 +305,27 @@ mod tests {
         assert_eq!(finals(&[Some(CallError::Busy), Some(CallError::Lost)].repeat(10)), [false; 20]);
         assert_eq!(finals(&[Some(CallError::Unknown), None]), [false, true]);
         assert_eq!(finals(&[Some(CallError::Unknown); 4]), [false, false, false, true]);
+    }
+
+    #[test]
+    fn only_a_call_that_begins_after_a_suspension_ends_the_wait_for_a_peer() {
+        for is_comparing in [false, true] {
+            let (mut peers, mut tasks) = (PeerExchange::default(), Vec::new());
+            peers.set(vec![PersisterPeer { node_id: "b".into(), incarnation: 1, presence: PeerPresence::Connected }]);
+            peers.ask(1, 0, &mut tasks);
+            if is_comparing {
+                peers.on_answer("b", 1, Ok(8), 0);
+                peers.compare(|_| Some(BookQuestion::Own), EAGER_INTERVAL_MS, &mut tasks);
+            }
+            assert_eq!(std::mem::take(&mut tasks).len(), 1 + usize::from(is_comparing));
+
+            peers.ask_again();
+            for has_answered in [false, true] {
+                peers.ask(1, 5_000, &mut tasks);
+                peers.on_answer("b", 1, Ok(8), 5_000);
+                assert_eq!(peers.have_answered(), Some(has_answered));
+            }
+            assert!(matches!(tasks[..], [PersisterTask::Ask { question: BookQuestion::Whole, .. }]), "{tasks:?}");
+        }
     }
 }
