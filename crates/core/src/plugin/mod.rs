@@ -196,6 +196,12 @@ pub trait Plugin: Send + Sync {
         self.access(exchange)
     }
 
+    /// Sets the CORS header of a plugin that translates bodies. Runs at its priority if its `access` is put off until
+    /// after the checks, so that a web page can read their refusals.
+    fn allow_origin(&self, exchange: &mut Exchange<'_>) {
+        let _ = exchange;
+    }
+
     /// Runs if a plugin has refused the request or failed in `access`, whether or not the turn of this one had come.
     fn access_refused(&self, exchange: &mut Exchange<'_>) {
         let _ = exchange;

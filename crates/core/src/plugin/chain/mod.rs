@@ -253,18 +253,19 @@ impl PluginChain {
         run: &mut ChainRun,
         exchange: &mut Exchange<'_>,
     ) -> Result<bool, Box<Step>> {
-        let Turn { position, is_for_preflight } = roles.access_order[run.next - 1];
+        let Turn { position, is_for_cors } = roles.access_order[run.next - 1];
         let plugin = &self.plugins[position];
-        if is_for_preflight && exchange.method() != Method::OPTIONS {
+        if plugin.conditions.is_some() && !plugin.meets_condition(instance, exchange, run)? {
             return Ok(false);
         }
-        if plugin.conditions.is_some() && !plugin.meets_condition(instance, exchange, run)? {
+        if is_for_cors && exchange.method() != Method::OPTIONS {
+            instance.plugin.allow_origin(exchange);
             return Ok(false);
         }
         if roles.stand_in == Some(position) {
             self.note_met_conditions(run, exchange);
             self.collect_member_edits(run, exchange);
-        } else if !is_for_preflight && roles.translators.contains(&position) {
+        } else if !is_for_cors && roles.translators.contains(&position) {
             self.collect_member_edits(run, exchange);
         }
         Ok(true)

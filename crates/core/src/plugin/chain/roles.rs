@@ -21,9 +21,9 @@ pub(super) struct ChainRoles {
 #[derive(Clone, Copy)]
 pub(super) struct Turn {
     pub(super) position: usize,
-    /// Whether the turn is only for `OPTIONS`. A translator whose turn comes late still answers a preflight request
-    /// before the plugins of lower priority can refuse it.
-    pub(super) is_for_preflight: bool,
+    /// Whether the turn is only for CORS. A translator whose `access` comes late still answers a preflight request, and
+    /// allows its origins, before the plugins of lower priority can refuse the request.
+    pub(super) is_for_cors: bool,
 }
 
 /// A filter that gets the trailers, while the body passes unchanged.
@@ -48,7 +48,7 @@ impl ChainRoles {
             matches!(plugin.member_use(), MemberUse::RestrictsRequest(_) | MemberUse::Code { request: true, .. })
         };
         let last_judge = translators.first().and_then(|_| (0..length).rfind(|at| instances(*at).any(judges)));
-        let turn = |position, is_for_preflight| Turn { position, is_for_preflight };
+        let turn = |position, is_for_cors| Turn { position, is_for_cors };
         let is_late = |at: usize| translators.contains(&at) && Some(at) < last_judge;
         let mut order = Vec::new();
         for at in (0..length).filter(|at| Some(*at) != stand_in) {

@@ -96,8 +96,12 @@ impl Plugin for GrpcGateway {
         MemberUse::Translates
     }
 
-    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+    fn allow_origin(&self, exchange: &mut Exchange<'_>) {
         exchange.response_headers.push((&ALLOW_ORIGIN, HeaderValue::from_static("*")));
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.allow_origin(exchange);
         if exchange.method() == Method::OPTIONS {
             return PREFLIGHT.respond(exchange);
         }

@@ -156,10 +156,6 @@ impl GrpcWeb {
             self.allow_origin(exchange);
         }
     }
-
-    fn allow_origin(&self, exchange: &mut Exchange<'_>) {
-        exchange.response_headers.extend(self.allowed_origin.clone().map(|origin| (&ALLOW_ORIGIN, origin)));
-    }
 }
 
 fn call_path<'e>(exchange: &'e Exchange<'_>) -> &'e [u8] {
@@ -173,6 +169,10 @@ impl Plugin for GrpcWeb {
 
     fn member_use(&self) -> MemberUse {
         MemberUse::Translates
+    }
+
+    fn allow_origin(&self, exchange: &mut Exchange<'_>) {
+        exchange.response_headers.extend(self.allowed_origin.clone().map(|origin| (&ALLOW_ORIGIN, origin)));
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
