@@ -159,6 +159,15 @@ impl Service {
 }
 
 impl Route {
+    /// Whether prefixes of this route match a path, but each of them ends within a segment.
+    pub fn splits_segment_of(&self, path: &str) -> bool {
+        let splits = |prefix: &RoutePath| {
+            let rest = path.strip_prefix(&prefix.text)?;
+            Some(!(prefix.text.ends_with('/') || rest.is_empty() || rest.starts_with('/')))
+        };
+        self.paths.iter().filter_map(splits).reduce(|all, one| all && one).unwrap_or(false)
+    }
+
     fn generate(random: &mut Random, name: String, service: String, strip_paths: &[Option<bool>]) -> Self {
         let hosts = if random.chance(0.2) { random.pick(&HOSTS) } else { &[] };
         let methods = if random.chance(0.25) { random.pick(&METHODS) } else { &[] };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, START_LIMIT};
-use crate::holes::configuration::Apps;
+use crate::holes::configuration::{Apps, Configuration};
 use crate::holes::probes::Request;
 use crate::scenario::client::{Client, Response};
 
@@ -80,7 +80,7 @@ impl Gateway {
         self.call("GET", path, &Value::Null).json().unwrap()
     }
 
-    pub fn survey(&mut self, probes: &BTreeSet<Request>) -> Survey {
+    pub fn survey(&mut self, configuration: &Configuration, probes: &BTreeSet<Request>) -> Survey {
         let mut open = BTreeMap::new();
         let mut protected = BTreeMap::new();
         let mut refusing_routes = BTreeSet::new();
@@ -88,7 +88,10 @@ impl Gateway {
             match self.outcome_and_route(probe) {
                 (Outcome::Open(arrival), _) => _ = open.entry(arrival).or_insert(probe),
                 (Outcome::Protected(arrival), route) => {
-                    protected.entry(arrival).or_insert(probe);
+                    // No user of the route `/auth` sends `/authverify`, so that request shows no intent to protect.
+                    if !configuration.routes.iter().any(|it| it.name == route && it.splits_segment_of(&probe.path)) {
+                        protected.entry(arrival).or_insert(probe);
+                    }
                     refusing_routes.insert(route);
                 }
                 (Outcome::Unrouted, _) => {}

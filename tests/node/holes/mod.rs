@@ -1,5 +1,5 @@
 //! Judges the review by what apps receive. A configuration has a *hole* if a request without a credential arrives at an app
-//! like a request that is refused without a credential and served with one: with the same address, method and path.
+//! like an ordinary request that is refused without a credential and served with one: with the same address, method and path.
 //!
 //! The laws:
 //!
@@ -63,7 +63,7 @@ fn random_files_with_a_hole_have_a_true_warning() {
         let mut warnings = gateway.write("POST", "/config", &json!({"config": file.to_string()}));
         warnings.retain(|warning| warning.contains(EXAMPLE));
 
-        let survey = gateway.survey(&probes(&configuration));
+        let survey = gateway.survey(&configuration, &probes(&configuration));
         let mut claims = Claims::default();
         for warning in &warnings {
             claims.check_warning(&mut gateway, warning);
@@ -145,7 +145,7 @@ fn run_writes(gateway: &mut Gateway, seed: u64, counts: &mut BTreeMap<String, Co
         if write.result.routes.len() > 1 && !write.result.logins.is_empty() {
             requests.extend(writes[at..].iter().take(2).flat_map(|write| probes(&write.result)));
         }
-        let hole = describe_hole(gateway.survey(&requests).hole.as_ref(), &claims);
+        let hole = describe_hole(gateway.survey(&write.result, &requests).hole.as_ref(), &claims);
         let is_first_hole = hole.is_some() && !had_hole;
         had_hole = hole.is_some();
 
