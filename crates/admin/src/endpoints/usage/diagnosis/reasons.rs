@@ -203,7 +203,8 @@ impl ShownLimit<'_> {
 
         let place =
             if holders.is_empty() { "missing".to_owned() } else { format!("with {}", holders.join(", or with ")) };
-        format!("{} used; {permits} {place}. {}", self.row.spent(), remedy(self.around.why_absent.as_deref()))
+        let remedy = remedy(self.around.why_absent.as_deref());
+        format!("{} used; {permits} {place}. It allows {}. {remedy}", self.row.spent(), self.allowance(None))
     }
 
     fn silent_nodes(&self) -> String {
