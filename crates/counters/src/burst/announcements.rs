@@ -5,6 +5,9 @@ use std::collections::VecDeque;
 /// Shortest time in ms after which a claim counts as confirmed although a peer has not answered. Long enough for a busy
 /// peer, and so short that a request can wait for it twice.
 const ANSWER_TIMEOUT_MIN_MS: u64 = 750;
+/// Longest time in ms for which an answer is awaited. Shorter than the 2 s that a request can wait, so that none is
+/// refused because a suspension of either node has inflated the measured round trip.
+const ANSWER_TIMEOUT_MAX_MS: u64 = 1_700;
 /// Maximum number of unconfirmed claims that are kept. A further one replaces the last, which is then confirmed later.
 const UNCONFIRMED_MAX: usize = 256;
 
@@ -69,7 +72,7 @@ impl Announcements {
 /// Returns the time in ms after which a claim counts as confirmed without an answer. So a peer that hangs, or is cut off
 /// and not yet disconnected, delays a request but does not have it refused.
 pub fn answer_timeout_ms(round_trip_ms: u64) -> u64 {
-    ANSWER_TIMEOUT_MIN_MS.max(round_trip_ms.saturating_mul(2))
+    round_trip_ms.saturating_mul(2).clamp(ANSWER_TIMEOUT_MIN_MS, ANSWER_TIMEOUT_MAX_MS)
 }
 
 #[cfg(test)]

@@ -218,8 +218,8 @@ impl Confirmation {
     fn confirmed_ms(&self, witnesses: &Witnesses<'_>, conditions: &Conditions, selects: impl Fn(&str) -> bool) -> u64 {
         let now_ms = conditions.now_ms;
         let round_trip_ms = conditions.round_interval_ms();
-        let by_time_ms = now_ms.saturating_sub(round_trip_ms);
         let timed_out_ms = now_ms.saturating_sub(answer_timeout_ms(round_trip_ms));
+        let by_time_ms = now_ms.saturating_sub(round_trip_ms).max(timed_out_ms);
         if !witnesses.are_asked {
             return by_time_ms;
         }
