@@ -43,6 +43,13 @@ pub const COUNT_PARTS: Call<BookDigests, Vec<u8>> = Call {
     response: Format::BYTES,
 };
 
+/// Returns a count book with the totals that the peer knows in windows below an hour.
+pub const SHORT_COUNTS: Call<(), Vec<u8>> = Call {
+    topic: finite("short_counts", 256 * MIB, 60_000, Priority::Normal),
+    request: Format::NOTHING,
+    response: Format::BYTES,
+};
+
 /// Writes a count book to the database for the caller.
 pub const STORE_COUNTS: Call<Vec<u8>, BookReceipt> = Call {
     topic: finite("store_counts", KIB, 1_000, Priority::Normal),

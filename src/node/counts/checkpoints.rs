@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join;
 use tidegate_base::memory::MemoryShare;
 use tidegate_base::problem_codes::{COUNTERS_FULL, COUNTS_DATABASE};
 use tidegate_base::problems::ProblemBoard;
@@ -17,7 +18,7 @@ use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::escrow::Now;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{BookQuery, BookReceipt};
-use tidegate_proto::call::topics::{COUNT_BOOK, COUNT_PARTS, STORE_COUNTS};
+use tidegate_proto::call::topics::{COUNT_BOOK, COUNT_PARTS, SHORT_COUNTS, STORE_COUNTS};
 use tidegate_store::StoreError;
 use tidegate_store::counts::CountFile;
 
@@ -44,6 +45,7 @@ pub(super) struct NodeHost {
 pub(super) fn add_handlers(driver: &Arc<CountDriver>, handlers: &mut Handlers) {
     handlers.on(STORE_COUNTS, driver, store_for_peer);
     handlers.on(COUNT_PARTS, driver, |driver, digests| answer(driver, BookQuestion::Beyond(digests)));
+    handlers.on(SHORT_COUNTS, driver, |driver, ()| answer_short(driver));
     handlers.on(COUNT_BOOK, driver, |driver, query| {
         answer(driver, if query.whole { BookQuestion::Whole } else { BookQuestion::Own })
     });
@@ -178,6 +180,41 @@ async fn try_perform(driver: &CountDriver, task: PersisterTask) -> Result<Persis
 
 async fn answer(driver: Arc<CountDriver>, question: BookQuestion) -> Result<Vec<u8>, CallError> {
     driver.change(move |persister, now| persister.answer(&question, now)).await.ok_or(CallError::Lost)
+}
+
+async fn answer_short(driver: Arc<CountDriver>) -> Result<Vec<u8>, CallError> {
+    let cluster = driver.context.cluster.clone();
+    let book = move |persister: &mut CountPersister, now| {
+        persister.status().is_open.then(|| persister.short_book(cluster.short_totals().unwrap_or_default(), now))
+    };
+    driver.change(book).await.flatten().ok_or(CallError::Busy)
+}
+
+/// Fetches and merges all totals that a peer knows.
+pub(super) async fn fetch_all(driver: &Arc<CountDriver>, peer: &str) -> Result<(), CallError> {
+    let cluster = driver.context.cluster.clone();
+    let (long, short) =
+        join(cluster.call(COUNT_BOOK, peer, &BookQuery { whole: true }), cluster.call(SHORT_COUNTS, peer, &())).await;
+
+    let merge = move |persister: &mut CountPersister, now| {
+        if let Some(book) = decode_answer(long)? {
+            persister.learn(&book, now);
+        }
+        if let Some(book) = decode_answer(short)? {
+            cluster.inherit_totals(&book);
+        }
+        Ok(())
+    };
+    driver.change(merge).await.unwrap_or(Err(CallError::Lost))
+}
+
+/// `None` if the peer's release lacks the call.
+fn decode_answer(answer: Result<Vec<u8>, CallError>) -> Result<Option<Checkpoint>, CallError> {
+    match answer {
+        Ok(bytes) => Checkpoint::decode(&mut &bytes[..]).map(Some).map_err(|_| CallError::Lost),
+        Err(CallError::Unknown) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Writes a checkpoint that a peer has sent to the database.

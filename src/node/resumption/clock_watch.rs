@@ -58,10 +58,11 @@ impl ClockWatch {
     }
 
     /// Lets requests pass again once the node has caught up after the `handled` suspension. If another suspension has
-    /// happened since, they go on waiting.
-    pub(super) fn settle(&self, handled: Suspension) {
+    /// happened since, they go on waiting, and the result is false.
+    pub(super) fn settle(&self, handled: Suspension) -> bool {
         self.readings.send_modify(|readings| _ = readings.pending.take_if(|it| it.length == handled.length));
         self.read();
+        self.readings.borrow().pending.is_none()
     }
 
     fn read(&self) {

@@ -69,7 +69,9 @@ impl Resumption {
             );
             let (configuration, counts) =
                 join(timeout(limit, self.fetch_configuration()), timeout(limit, self.fetch_counts(suspension))).await;
-            watch.settle(suspension);
+            if !watch.settle(suspension) {
+                continue;
+            }
 
             let missing = match (configuration, counts) {
                 (Ok(Ok(())), Ok(())) => {
@@ -151,7 +153,7 @@ impl Resumption {
         }
     }
 
-    /// Waits for the counts of the database, and for those of the peers unless all were dead before the suspension.
+    /// Waits for the counts of the database, and for those of a peer unless all were dead before the suspension.
     async fn fetch_counts(&self, suspension: Suspension) {
         if !self.live.load().is_some_and(|snapshot| snapshot.limits.has_windows) {
             return;
@@ -160,13 +162,34 @@ impl Resumption {
         let was_alive = |peer: &Member| {
             u128::from(peer.since_last_heard_ms.saturating_sub(DEAD_MS)) < suspension.counted.as_millis() + 1
         };
-        let expects_peers = !self.peers(was_alive).is_empty();
-        self.cluster.resume_counts();
-        self.counts.fetch_again(expects_peers).await;
+        join(self.counts.resume(), self.fetch_peer_counts(&self.peers(was_alive))).await;
+    }
 
-        // Windows below an hour are in no checkpoint.
-        while expects_peers && !self.cluster.has_peer_slots() {
-            sleep(PAUSE).await;
+    /// As for the configuration, one peer that is current suffices, because it has the counts of all others.
+    async fn fetch_peer_counts(&self, peers: &[String]) {
+        let mut asked = FuturesUnordered::from_iter(peers.iter().map(|peer| self.reach(peer)));
+        while let Some(outcome) = asked.next().await {
+            let Some((peer, is_current)) = outcome else { continue };
+            if self.counts.fetch_from(peer).await.is_err() {
+                sleep(PAUSE).await;
+                asked.push(self.reach(peer));
+            } else if is_current {
+                return;
+            }
+        }
+    }
+
+    /// Waits until a peer answers, and returns it with whether it is current. `None` if it turns out to have left, which
+    /// the database or another peer may tell.
+    async fn reach<'p>(&self, peer: &'p str) -> Option<(&'p str, bool)> {
+        let has_left = async {
+            while !self.peers(|it| it.node_id == peer).is_empty() {
+                sleep(PAUSE).await;
+            }
+        };
+        tokio::select! {
+            answer = self.ask(peer) => Some((peer, answer.is_none_or(|(_, is_current)| is_current))),
+            () = has_left => None,
         }
     }
 

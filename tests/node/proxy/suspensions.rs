@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::clock::HOUR;
+use crate::harness::clock::{HOUR, MINUTE};
 use crate::harness::fleet::Fleet;
 use crate::harness::fly_app::FlyApp;
 use crate::harness::postgres::Server;
@@ -20,6 +20,7 @@ use crate::harness::time_limits::WAIT_MAX;
 
 const CAUGHT_UP: &str = "the node has caught up";
 const LIMIT: usize = 10;
+const SHORT_WINDOW: Duration = Duration::from_secs(1_800);
 /// Connections outlast the suspensions of 4 s only. After one of 9 s, the nodes compare their counts eagerly.
 const SUSPENSIONS_S: [u64; 3] = [4, 9, 4];
 
@@ -31,8 +32,8 @@ fn suspend<const N: usize>(
     meanwhile: impl FnOnce(&mut Node),
     targets: [&str; N],
 ) -> [u16; N] {
-    let [other, sleeper] = &mut fleet.nodes[..] else { panic!("a fleet of two") };
-    fleet.relay.cut(0, 1);
+    let [other, sleeper, rest @ ..] = &mut fleet.nodes[..] else { panic!("too few nodes") };
+    fleet.relay.partition(&[&[1], &[0, 2][..=rest.len()]]);
     sleeper.signal(Signal::STOP);
     let end = Instant::now() + Duration::from_secs(seconds);
     meanwhile(other);
@@ -57,8 +58,10 @@ fn spend_limit(node: &Node, target: &str) {
     assert_eq!([(); LIMIT].map(|()| node.status_of(target)), [200; LIMIT]);
 }
 
-fn start_shop(settings: &[(String, String)], backend: &Backend) -> Fleet {
-    let mut fleet = Fleet::start(2, |_| settings.to_vec());
+fn start_shop(nodes: usize, settings: &[(String, String)], backend: &Backend) -> Fleet {
+    let fleet = Fleet::new(nodes, |_| settings.to_vec());
+    fleet.clock.reserve(10 * MINUTE, SHORT_WINDOW);
+    let mut fleet = fleet.started();
     for (path, entity) in [
         ("/services", json!({"name": "s", "url": backend.url()})),
         ("/services/s/routes", json!({"paths": ["/"]})),
@@ -68,7 +71,7 @@ fn start_shop(settings: &[(String, String)], backend: &Backend) -> Fleet {
         assert_eq!(fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=60000"), entity).status, 201);
     }
     fleet.nodes[1].restart_with("cluster_join_timeout", "60");
-    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(nodes));
     fleet
 }
 
@@ -77,7 +80,7 @@ fn the_first_requests_after_a_suspension_meet_what_was_revoked_and_counted_meanw
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     thread::scope(|scope| {
         for settings in [Vec::new(), settings_of(&database)] {
-            let mut fleet = start_shop(&settings, &backend);
+            let mut fleet = start_shop(2, &settings, &backend);
             scope.spawn(move || {
                 for (number, seconds) in SUSPENSIONS_S.into_iter().enumerate() {
                     let [revoked, spent] =
@@ -94,23 +97,25 @@ fn the_first_requests_after_a_suspension_meet_what_was_revoked_and_counted_meanw
     });
 }
 
+/// Adds customers whose limit has a window of a year and of half an hour, and returns their targets.
+fn add_long_and_short(fleet: &Fleet, number: usize) -> [String; 2] {
+    let brief = json!({"name": "rate-limiting-advanced", "config": {
+        "limit": [LIMIT], "window_size": [SHORT_WINDOW.as_secs()], "window_type": "fixed", "strategy": "cluster", "sync_rate": 1,
+    }});
+    let unlimited = json!({"name": "rate-limiting", "config": {"year": 1_000, "policy": "cluster"}});
+    let targets = ["long", "short"].map(|window| add_customer(&fleet, &format!("{window}{number}")));
+    for plugin in [&brief, &unlimited] {
+        fleet.create(&format!("/consumers/short{number}/plugins"), plugin.clone());
+    }
+    targets
+}
+
 /// Without a change of the configuration to fetch, only the wait for the counts holds the requests.
 #[test]
 fn the_first_request_after_a_suspension_meets_the_counts_of_long_and_short_windows() {
     let backend = Backend::responding_ok();
-    let mut fleet = start_shop(&[], &backend);
-    let brief = json!({"name": "rate-limiting-advanced", "config": {
-        "limit": [LIMIT], "window_size": [1_800], "window_type": "fixed", "strategy": "cluster", "sync_rate": 1,
-    }});
-    let unlimited = json!({"name": "rate-limiting", "config": {"year": 1_000, "policy": "cluster"}});
-    let customers = [0, 1, 2].map(|number| {
-        let targets = ["long", "short"].map(|window| add_customer(&fleet, &format!("{window}{number}")));
-        for plugin in [&brief, &unlimited] {
-            fleet.create(&format!("/consumers/short{number}/plugins"), plugin.clone());
-        }
-        targets
-    });
-    fleet.clock.reserve(Duration::from_secs(300), Duration::from_secs(1_800));
+    let mut fleet = start_shop(2, &[], &backend);
+    let customers = [0, 1, 2].map(|number| add_long_and_short(&fleet, number));
     fleet.relay.set_all(Link::delayed(30));
 
     for (seconds, [long, short]) in SUSPENSIONS_S.into_iter().zip(&customers) {
@@ -120,9 +125,46 @@ fn the_first_request_after_a_suspension_meets_the_counts_of_long_and_short_windo
 }
 
 #[test]
+fn any_peer_has_the_counts_of_a_node_that_has_left_during_the_suspension() {
+    let backend = Backend::responding_ok();
+    let mut fleet = start_shop(3, &[], &backend);
+    let [long, short] = add_long_and_short(&fleet, 0);
+    let meanwhile = |other: &mut Node| {
+        [&long, &short].into_iter().for_each(|target| spend_limit(other, target));
+        assert_eq!(other.stop(START_LIMIT), Some(0));
+    };
+    assert_eq!(suspend(&mut fleet, 4, meanwhile, [&long, &short]), [429; 2]);
+    fleet.nodes[1].wait_for_log(CAUGHT_UP);
+}
+
+#[test]
+fn a_further_suspension_does_not_end_the_wait_of_a_request() {
+    let backend = Backend::responding_ok();
+    let mut fleet = start_shop(2, &[], &backend);
+    fleet.nodes[1].restart_with("cluster_join_timeout", "12");
+    let target = add_customer(&fleet, "ann");
+    let sleeper = &fleet.nodes[1];
+    let sleep = |seconds| {
+        sleeper.signal(Signal::STOP);
+        thread::sleep(Duration::from_secs(seconds));
+    };
+
+    fleet.relay.cut(0, 1);
+    sleep(4);
+    fleet.nodes[0].admin_ok("DELETE", "/consumers/ann", &Value::Null);
+    let client = requests::begin(sleeper.proxy, format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
+    sleeper.signal(Signal::CONT);
+    sleeper.wait_for_log("the node was suspended");
+    sleep(14);
+    sleeper.signal(Signal::CONT);
+    fleet.relay.heal();
+    assert_eq!(&read_head(&mut BufReader::new(client)).unwrap().text[9..12], "401");
+}
+
+#[test]
 fn a_node_that_resumes_alone_meets_the_counts_that_another_has_left_in_the_database() {
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
-    let mut fleet = start_shop(&settings_of(&database), &backend);
+    let mut fleet = start_shop(2, &settings_of(&database), &backend);
     let target = add_customer(&fleet, "ann");
     assert_eq!(fleet.nodes[0].stop(START_LIMIT), Some(0));
 
@@ -136,9 +178,22 @@ fn a_node_that_resumes_alone_meets_the_counts_that_another_has_left_in_the_datab
 }
 
 #[test]
+fn a_node_that_resumes_learns_from_the_database_that_its_peer_has_left() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut fleet = start_shop(2, &settings_of(&database), &backend);
+    let target = add_customer(&fleet, "ann");
+    let meanwhile = |other: &mut Node| {
+        spend_limit(other, &target);
+        assert_eq!(other.stop(START_LIMIT), Some(0));
+    };
+    assert_eq!(suspend(&mut fleet, 4, meanwhile, [&target]), [429]);
+    fleet.nodes[1].wait_for_log(CAUGHT_UP);
+}
+
+#[test]
 fn a_node_that_resumes_alone_serves_after_a_bounded_wait() {
     let backend = Backend::responding_ok();
-    let mut fleet = start_shop(&[], &backend);
+    let mut fleet = start_shop(2, &[], &backend);
     fleet.nodes[1].restart_with("cluster_join_timeout", "1");
     fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
     fleet.nodes[0].kill();

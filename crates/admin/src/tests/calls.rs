@@ -53,6 +53,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(WRITE),
         check(topics::COUNT_BOOK),
         check(topics::COUNT_PARTS),
+        check(topics::SHORT_COUNTS),
         check(topics::STORE_COUNTS),
         check(topics::METERING),
         check(topics::STRICT_BEQUEST),

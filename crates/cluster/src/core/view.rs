@@ -394,8 +394,6 @@ pub trait Cluster: Send + Sync {
     fn has_peer_slots(&self) -> bool {
         true
     }
-    /// Makes `has_peer_slots` wait for what the peers have counted during a suspension of this process.
-    fn resume_counts(&self) {}
     /// Announces to all peers that this node leaves the cluster, and closes the connections.
     fn leave(&self) -> futures_util::future::BoxFuture<'_, ()>;
     /// Like `leave`, but the node stays a member, because another process continues it. Waits for no peer.

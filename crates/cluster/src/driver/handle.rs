@@ -450,11 +450,6 @@ impl Cluster for ClusterHandle {
             && self.limit_sync.with_sync(|sync| sync.has_peer_slots(self.limit_sync.now_ms()))
     }
 
-    fn resume_counts(&self) {
-        self.limit_sync.with_sync(|sync| sync.resume(self.limit_sync.now_ms()));
-        self.limit_sync.wake.notify_one();
-    }
-
     fn leave_for_successor(&self) -> BoxFuture<'_, ()> {
         self.has_successor.store(true, Ordering::SeqCst);
         self.leave()

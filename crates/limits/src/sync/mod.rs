@@ -41,7 +41,6 @@ mod backlog;
 mod batch;
 mod budget;
 mod caps;
-mod catch_up;
 mod claims;
 mod clock;
 mod conditions;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use tidegate_proto::frame::{Counts, SlotGroup};
 
 use crate::sync::batch::{Remark, SlotGroups, question_ms};
-use crate::sync::catch_up::NO_COUNTER;
 use crate::sync::sources::SourceIndex;
 use crate::sync::{CounterSync, SyncOutput};
 
@@ -46,9 +45,6 @@ impl CounterSync {
             && let Some(source) = self.sources.source_mut(source)
         {
             source.answers = true;
-            source
-                .catch_up
-                .take_if(|asked| group.slots.iter().any(|it| (it.key, it.count) == (NO_COUNTER, asked.number)));
         }
 
         for it in &group.slots {
@@ -74,10 +70,6 @@ impl CounterSync {
     pub(super) fn answer_questions(&mut self, now_ms: u64, outputs: &mut Vec<SyncOutput>) {
         let mut by_peer: BTreeMap<SourceIndex, SlotGroups> = BTreeMap::new();
         for ((peer, key), (window, question)) in std::mem::take(&mut self.unanswered) {
-            if key == NO_COUNTER {
-                self.answer_catch_up(peer, question, now_ms, outputs);
-                continue;
-            }
             let groups = by_peer.entry(peer).or_default();
             if let Some(counter) = self.shared.get(&key).filter(|counter| counter.has_claimed()) {
                 counter.add_own_slot(key, groups);

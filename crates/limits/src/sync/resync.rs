@@ -15,7 +15,6 @@ use tidegate_proto::frame::{CountsPull, Frame, Slot};
 use crate::counter::{AnyWindow, ScanCursor, StoredCount};
 use crate::sync::backlog::{PART_INTERVAL_MS, TablePass};
 use crate::sync::batch::{ALL_PERIODS, Remark, SlotGroups};
-use crate::sync::catch_up::NO_COUNTER;
 use crate::sync::recovery::{FIRST_REQUEST_MS, REPLY_MARGIN_MS};
 use crate::sync::round::add_cold_slots;
 use crate::sync::sources::{CountSource, FOLDED_NODE_ID};
@@ -47,7 +46,6 @@ impl CounterSync {
             }
         }
         self.request_slots(now_ms, &mut outputs);
-        self.ask_for_catch_up(now_ms, &mut outputs);
         outputs
     }
 
@@ -60,13 +58,11 @@ impl CounterSync {
         slots
     }
 
-    /// Whether a starting or resuming process has the slots of all connected peers, and those of stopped processes. The
-    /// reply with the latter has no end marker, so it counts as complete two round trips after the request.
+    /// Whether a starting process has the slots of all connected peers, and those of stopped processes. The reply with
+    /// the latter has no end marker, so it counts as complete two round trips after the request.
     pub fn has_peer_slots(&self, now_ms: u64) -> bool {
         let has_replies = self.slot_requests.is_answered(now_ms);
-        let is_complete =
-            |peer: &CountSource| peer.catch_up.is_none() && peer.watermarks.iter().all(|at_ms| *at_ms > 0);
-        has_replies && self.sources.connected_sources().all(|(_, peer)| is_complete(peer))
+        has_replies && self.sources.connected_sources().all(|(_, peer)| peer.watermarks.iter().all(|at_ms| *at_ms > 0))
     }
 
     /// Sets the peers that forward counts to this node, by the id of the node whose counts they forward.
@@ -127,7 +123,7 @@ impl CounterSync {
         let complete_periods = if is_last && !is_lasting { ALL_PERIODS } else { 0 };
         // An answer about no counter shows the peers that they can wait for answers.
         if complete_periods != 0 {
-            slots.add_remark(Remark::Answer, 0, NO_COUNTER, 0);
+            slots.add_remark(Remark::Answer, 0, 0, 0);
         }
         if !slots.is_empty() || complete_periods != 0 {
             self.send(peers, slots.into_counts(now_ms, complete_periods), false, outputs);

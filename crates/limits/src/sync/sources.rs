@@ -11,7 +11,6 @@ use foldhash::HashMap;
 
 use crate::checkpoint::{CountingProcess, ProcessId};
 use crate::counter::Sender;
-use crate::sync::catch_up::CatchUp;
 
 /// Maximum number of processes; slots of further ones are dropped.
 const SOURCES_MAX: usize = 4_096;
@@ -41,8 +40,6 @@ pub struct CountSource {
     pub has_ended: bool,
     /// Whether the process answers questions, which releases before 0.6.0 do not.
     pub answers: bool,
-    /// Set from a suspension of this process until the counts that the peer has sent meanwhile have arrived.
-    pub(super) catch_up: Option<CatchUp>,
     /// Cluster time of the first question that this node has asked since the last frame of the process.
     pub unanswered_ms: Option<u64>,
     /// Network delay to the peer in ms: half of the round trip.
@@ -99,7 +96,6 @@ impl CountSources {
             source.has_ended = false;
             source.last_frame_ms = now_ms;
             source.unanswered_ms = None;
-            source.catch_up = source.catch_up.map(|it| CatchUp { is_asked: false, ..it });
         });
         self.latest.insert(node_id.to_owned(), index);
         Some(index)
@@ -196,11 +192,6 @@ impl CountSources {
         self.connected_ids.get_or_insert_with(sorted).clone()
     }
 
-    /// Returns all processes, for changes that affect neither their connection nor their membership.
-    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut CountSource> {
-        self.all.iter_mut().flatten()
-    }
-
     /// Returns all connected peers with their indexes.
     pub fn connected_sources(&self) -> impl Iterator<Item = (SourceIndex, &CountSource)> {
         let indexed = self
@@ -291,7 +282,6 @@ impl CountSource {
             gone_ms: Some(now_ms),
             has_ended: false,
             answers: false,
-            catch_up: None,
             unanswered_ms: None,
             one_way_ms: 0,
             last_frame_ms: now_ms,

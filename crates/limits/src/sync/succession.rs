@@ -1,4 +1,5 @@
-//! Passes the totals of short windows from a process to its successor, at a zero-downtime restart.
+//! Passes the totals of short windows from a process to its successor, at a zero-downtime restart. A node
+//! that was suspended gets them from a peer in the same way.
 //!
 //! Checkpoints store only windows of an hour or longer, so they lack these totals. Each total keeps the id of the
 //! process that counted it, so it merges by maximum with what the peers send later.
@@ -53,8 +54,10 @@ impl CounterSync {
         (processes, totals)
     }
 
-    /// Merges the totals that the predecessor has passed on: its own in windows below an hour, and its `short_totals`.
+    /// Merges the totals that the predecessor or a peer has passed on: its own in windows below an hour, and its
+    /// `short_totals`.
     pub fn inherit(&mut self, totals: &Checkpoint, now_ms: u64) {
+        let totals = &totals.select(|total| total.process != self.id);
         self.keep_inherited(totals);
         for of_key in totals.keys() {
             let Some(&Total { counter, .. }) = of_key.first() else { continue };

@@ -12,6 +12,8 @@ use tidegate_base::clock;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+const HOLD_STEP: Duration = Duration::from_millis(500);
+
 pub struct WakeGate {
     /// The last Unix second in which requests pass.
     open_until_s: AtomicU64,
@@ -38,13 +40,22 @@ impl WakeGate {
         now.duration_since(UNIX_EPOCH).is_ok_and(|now| now.as_secs() > self.open_until_s.load(Acquire))
     }
 
-    /// Waits until the gate is open, or for `hold_max`.
+    /// Waits until the gate is open, or until the node has been awake for `hold_max`.
     pub async fn opened(&self) {
         let mut changes = self.watcher.subscribe();
         let Some(watcher) = changes.borrow().clone().filter(|_| self.is_closed(clock::now())) else { return };
         // After the restore of a virtual machine, it would sleep for the rest of its interval.
         watcher.thread.unpark();
-        let _ = timeout(watcher.hold_max, changes.wait_for(|_| !self.is_closed(clock::now()))).await;
+
+        // The time is counted in steps, so that a further suspension uses up only one of them.
+        let mut left = watcher.hold_max;
+        while !left.is_zero() {
+            let step = left.min(HOLD_STEP);
+            if timeout(step, changes.wait_for(|_| !self.is_closed(clock::now()))).await.is_ok() {
+                return;
+            }
+            left -= step;
+        }
     }
 
     /// Without a watcher, the gate stays open.

@@ -38,7 +38,7 @@ use crate::checkpoint::persister::increments::LateCounts;
 use crate::checkpoint::persister::peers::PeerExchange;
 use crate::checkpoint::persister::replica::{CheckpointReplica, processes_of};
 use crate::checkpoint::processes::TableUnion;
-use crate::checkpoint::{Checkpoint, CountingProcess, FOLDED, ProcessTable};
+use crate::checkpoint::{Checkpoint, CountingProcess, FOLDED, ProcessTable, Total};
 use crate::database_poll::DatabasePoll;
 use crate::pacing::next_save_ms;
 use crate::process::Now;
@@ -313,6 +313,18 @@ impl CountPersister {
         let own_sums = BTreeSet::from_iter(own.iter().filter_map(|id| table.sum_of(*id)).filter(|sum| *sum != FOLDED));
         let is_own = |id| own.contains(&id) || own_sums.contains(&id);
         self.replica.excerpt(|group| matches!(question, BookQuestion::Whole) || is_own(group.process))
+    }
+
+    /// Returns the encoded shared totals of windows below an hour: those of this process, and `of_others`
+    /// (`CounterSync::short_totals`).
+    pub fn short_book(&self, of_others: (ProcessTable, Vec<Total>), now: Now) -> Vec<u8> {
+        self.replica.with_own_short_totals(of_others, now).encode()
+    }
+
+    /// Merges a peer's checkpoint that was fetched without a `PersisterTask`.
+    pub fn learn(&mut self, checkpoint: &Checkpoint, now: Now) {
+        self.answers.push(checkpoint.news_for(&self.replica.checkpoint));
+        self.merge_answers(now);
     }
 
     /// Returns all counts of long windows that this node has.

@@ -15,7 +15,7 @@ use crate::checkpoint::{
     Checkpoint, CounterId, CountingProcess, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
     TotalGroup, is_sum,
 };
-use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
+use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters, ScanCursor};
 use crate::process::Now;
 use tidegate_counters::policies::PolicyPeriods;
 
@@ -172,6 +172,19 @@ impl CheckpointReplica {
     /// Encodes the selected totals for a peer. Local totals are never included.
     pub(super) fn excerpt(&self, is_selected: impl Fn(&TotalGroup) -> bool) -> Vec<u8> {
         self.checkpoint.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
+    }
+
+    /// Adds this process's shared totals of windows below an hour to those of other processes.
+    pub(super) fn with_own_short_totals(&self, others: (ProcessTable, Vec<Total>), now: Now) -> Checkpoint {
+        let (mut processes, mut totals) = others;
+        processes.insert(self.me.clone());
+
+        let mut cursor = ScanCursor::default();
+        while let Some(readings) = self.counters.read_chunk(&mut cursor, now.cluster_ms) {
+            let own = readings.iter().flat_map(|reading| totals_of(&reading.counts, self.me.id()));
+            totals.extend(own.filter(|total| !total.counter.is_local && !total.counter.window.period.is_lasting()));
+        }
+        Checkpoint::new(None, processes, totals)
     }
 
     /// Merges new totals from peers or from the database (`Checkpoint::news_for`), and publishes the result to the
