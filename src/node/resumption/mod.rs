@@ -19,7 +19,7 @@ use tidegate_proto::call::CallError;
 use tidegate_proto::call::topics::PROGRESS;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout_at};
 
 use crate::node::counts::LastingCounts;
 use crate::node::resumption::clock_watch::{ClockWatch, Suspension};
@@ -42,14 +42,14 @@ pub(super) struct Resumption {
 }
 
 impl Resumption {
-    pub(super) fn start(self, settings: &Settings, handlers: &mut Handlers, supervisor: &Supervisor) {
+    pub(super) fn start(self, settings: &Settings, limit: Duration, handlers: &mut Handlers, supervisor: &Supervisor) {
         handlers.on_read(PROGRESS, &self, |node, ()| {
             let is_current = node.live.load().is_some() && !node.live.wake_gate.is_closed(clock::now());
             (node.ledger.vector(), is_current)
         });
 
         let is_shared = matches!(settings.database, Database::Postgres(_)) || settings.cluster.listen.is_some();
-        let state = (self, settings.cluster.join_timeout, is_shared);
+        let state = (self, limit, is_shared);
         supervisor.spawn("resumption", state, |(node, limit, is_shared)| Box::pin(node.run(*limit, *is_shared)));
     }
 
@@ -67,24 +67,34 @@ impl Resumption {
                 seconds = suspension.length.as_secs(),
                 "the node was suspended, or its clock has jumped: requests wait until it has caught up"
             );
-            let (configuration, counts) =
-                join(timeout(limit, self.fetch_configuration()), timeout(limit, self.fetch_counts(suspension))).await;
+            let outcome = self.catch_up(suspension, limit).await;
             if !watch.settle(suspension) {
                 continue;
             }
 
-            let missing = match (configuration, counts) {
-                (Ok(Ok(())), Ok(())) => {
+            let missing = match outcome {
+                (true, true) => {
                     tracing::info!(after_ms = resumed.elapsed().as_millis(), "the node has caught up");
                     continue;
                 }
-                (Ok(Ok(())), Err(_)) => "the counts of its peers",
-                _ => "the database or a peer",
+                (true, false) => "the counts of its peers",
+                (false, _) => "the database or a peer",
             };
             tracing::warn!(
                 "the node has not caught up with {missing}, and serves what it has: check `tidegate cluster status`"
             );
         }
+    }
+
+    /// Returns whether the node has got the configuration, and whether it has got the counts, within `limit`.
+    async fn catch_up(&self, suspension: Suspension, limit: Duration) -> (bool, bool) {
+        let deadline = tokio::time::Instant::now() + limit;
+        let configuration = timeout_at(deadline, self.fetch_configuration());
+        let (configuration, _) = join(configuration, timeout_at(deadline, self.fetch_stored_counts())).await;
+
+        // Only now, because the configuration may have brought the first limit, or come from a peer that seemed dead.
+        let counts = timeout_at(deadline, self.fetch_peer_counts(suspension)).await;
+        (configuration == Ok(Ok(())), counts.is_ok())
     }
 
     /// Returns when requests use the configuration of the database or of a peer. Fails if there is none to wait for.
@@ -153,20 +163,23 @@ impl Resumption {
         }
     }
 
-    /// Waits for the counts of the database, and for those of a peer unless all were dead before the suspension.
-    async fn fetch_counts(&self, suspension: Suspension) {
-        if !self.live.load().is_some_and(|snapshot| snapshot.limits.has_windows) {
+    async fn fetch_stored_counts(&self) {
+        if self.has_windows() {
+            self.counts.resume().await;
+        }
+    }
+
+    /// Waits for the counts of a peer, unless all were dead before the suspension. As for the configuration, one peer
+    /// that is current suffices, because it has the counts of all others.
+    async fn fetch_peer_counts(&self, suspension: Suspension) {
+        if !self.has_windows() {
             return;
         }
 
         let was_alive = |peer: &Member| {
             u128::from(peer.since_last_heard_ms.saturating_sub(DEAD_MS)) < suspension.counted.as_millis() + 1
         };
-        join(self.counts.resume(), self.fetch_peer_counts(&self.peers(was_alive))).await;
-    }
-
-    /// As for the configuration, one peer that is current suffices, because it has the counts of all others.
-    async fn fetch_peer_counts(&self, peers: &[String]) {
+        let peers = self.peers(was_alive);
         let mut asked = FuturesUnordered::from_iter(peers.iter().map(|peer| self.reach(peer)));
         while let Some(outcome) = asked.next().await {
             let Some((peer, is_current)) = outcome else { continue };
@@ -193,8 +206,13 @@ impl Resumption {
         }
     }
 
+    fn has_windows(&self) -> bool {
+        self.live.load().is_some_and(|snapshot| snapshot.limits.has_windows)
+    }
+
+    /// Includes the members that this process knows only from their records, because it has not reached them yet.
     fn peers(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<String> {
-        let others = self.cluster.view().nodes.into_iter().skip(1);
+        let others = self.cluster.attendance().view.nodes.into_iter().skip(1);
         others.filter(|peer| peer.state != MemberState::Left && is_wanted(peer)).map(|peer| peer.node_id).collect()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use tidegate_admin::handles::node_queries::NodeQueries;
@@ -53,10 +54,12 @@ use crate::settings::Settings;
 use crate::settings::database::Database;
 
 impl Node {
+    /// `wake_timeout` is `cluster_join_timeout` as configured. `settings` may have a shorter one, for this start only.
     pub(super) async fn assemble(
         settings: Settings,
         process: &ProcessParts,
         groundwork: Groundwork,
+        wake_timeout: Duration,
     ) -> Result<Self, String> {
         let Groundwork {
             node_id,
@@ -228,7 +231,7 @@ impl Node {
             settings,
         };
         node.start_tasks(opened, admitted, response_cache);
-        node.resumption().start(&node.settings, &mut handlers, &node.supervisor);
+        node.resumption().start(&node.settings, wake_timeout, &mut handlers, &node.supervisor);
         node.add_handlers(&mut handlers);
         node.calls.open(handlers);
         Ok(node)

@@ -117,7 +117,7 @@ impl ProcessLife<'_> {
             }
         };
         let groundwork = Groundwork { is_handed_over: released.is_some(), ..groundwork };
-        let node = Node::assemble(settings, self.parts, groundwork).await?;
+        let node = Node::assemble(settings, self.parts, groundwork, self.settings.cluster.join_timeout).await?;
         node.late.others.set_stand_in(self.ownership.legacy.stand_in);
         if legacy.is_drained {
             node.reload_targets(&self.parts.telemetry).drain();

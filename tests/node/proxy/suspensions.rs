@@ -1,12 +1,14 @@
 //! A node that was suspended, and resumes.
 
 use std::io::BufReader;
+use std::net::TcpStream;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use crate::commands::hand_over::shop::restart;
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::{HOUR, MINUTE};
 use crate::harness::fleet::Fleet;
@@ -15,7 +17,7 @@ use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, settings_of};
 use crate::harness::relay::Link;
 use crate::harness::requests;
-use crate::harness::signal::Signal;
+use crate::harness::signal::{self, Signal};
 use crate::harness::time_limits::WAIT_MAX;
 
 const CAUGHT_UP: &str = "the node has caught up";
@@ -39,11 +41,18 @@ fn suspend<const N: usize>(
     meanwhile(other);
     thread::sleep(end.saturating_duration_since(Instant::now()));
 
-    let begin = |target| requests::begin(sleeper.proxy, format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
-    let clients = targets.map(|target| BufReader::new(begin(target)));
+    let clients = targets.map(|target| begin(sleeper, target));
     fleet.relay.heal();
     sleeper.signal(Signal::CONT);
-    clients.map(|mut client| read_head(&mut client).unwrap().text[9..12].parse().unwrap())
+    clients.map(status)
+}
+
+fn begin(node: &Node, target: &str) -> TcpStream {
+    requests::begin(node.proxy, format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"))
+}
+
+fn status(client: TcpStream) -> u16 {
+    read_head(&mut BufReader::new(client)).unwrap().text[9..12].parse().unwrap()
 }
 
 /// Creates a consumer, and returns the target of its requests.
@@ -103,7 +112,7 @@ fn add_long_and_short(fleet: &Fleet, number: usize) -> [String; 2] {
         "limit": [LIMIT], "window_size": [SHORT_WINDOW.as_secs()], "window_type": "fixed", "strategy": "cluster", "sync_rate": 1,
     }});
     let unlimited = json!({"name": "rate-limiting", "config": {"year": 1_000, "policy": "cluster"}});
-    let targets = ["long", "short"].map(|window| add_customer(&fleet, &format!("{window}{number}")));
+    let targets = ["long", "short"].map(|window| add_customer(fleet, &format!("{window}{number}")));
     for plugin in [&brief, &unlimited] {
         fleet.create(&format!("/consumers/short{number}/plugins"), plugin.clone());
     }
@@ -152,13 +161,34 @@ fn a_further_suspension_does_not_end_the_wait_of_a_request() {
     fleet.relay.cut(0, 1);
     sleep(4);
     fleet.nodes[0].admin_ok("DELETE", "/consumers/ann", &Value::Null);
-    let client = requests::begin(sleeper.proxy, format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
+    let client = begin(sleeper, &target);
     sleeper.signal(Signal::CONT);
     sleeper.wait_for_log("the node was suspended");
     sleep(14);
     sleeper.signal(Signal::CONT);
     fleet.relay.heal();
-    assert_eq!(&read_head(&mut BufReader::new(client)).unwrap().text[9..12], "401");
+    assert_eq!(status(client), 401);
+}
+
+#[test]
+fn a_successor_that_has_reached_no_peer_yet_waits_for_one_after_a_suspension() {
+    let backend = Backend::responding_ok();
+    let mut fleet = start_shop(2, &[], &backend);
+    let [revoked, spent] = ["revoked", "spent"].map(|name| add_customer(&fleet, name));
+    let [other, sleeper] = &mut fleet.nodes[..] else { panic!("a fleet of two") };
+    fleet.relay.cut(0, 1);
+    let successor = restart(sleeper);
+    signal::send(successor.0.id(), Signal::STOP);
+    other.admin_ok("DELETE", "/consumers/revoked", &Value::Null);
+    spend_limit(other, &spent);
+
+    thread::sleep(Duration::from_secs(4));
+    let clients = [revoked, spent].map(|target| begin(sleeper, &target));
+    signal::send(successor.0.id(), Signal::CONT);
+    // Longer than a successor waits at its start.
+    thread::sleep(Duration::from_secs(4));
+    fleet.relay.heal();
+    assert_eq!(clients.map(status), [401, 429]);
 }
 
 #[test]
