@@ -20,6 +20,8 @@ use crate::node::{EPOCH_MS, EntityKey, Node};
 
 /// Interval at which each node checks its connections and timers.
 const TICK_US: u64 = 100_000;
+/// Interval at which a node with a single peer dials its seeds, as in `membership::seeds`. Two pairs find each other so.
+const SEED_ROUND_MS: u64 = 5_000;
 /// Maximum number of handshakes that a node starts at the same time.
 const DIALS_MAX: usize = 16;
 /// Time for writing received changes to the disk.
@@ -486,7 +488,8 @@ impl World {
         let Some(process) = self.nodes[index].process.as_mut() else { return };
         process.members.check_peers(now_ms);
         let mut addresses = process.members.due_to_dial(DIALS_MAX, now_ms);
-        if process.links.is_empty() {
+        let is_seed_round = now_ms % SEED_ROUND_MS < TICK_US / 1_000;
+        if process.links.is_empty() || process.links.len() == 1 && is_seed_round {
             addresses.extend(self.seeds.iter().map(|seed| self.nodes[*seed].address.clone()));
         }
         for address in addresses {

@@ -39,6 +39,11 @@ fn revoked_stays_revoked_under_random_moves() {
 }
 
 #[test]
+fn two_pairs_of_nodes_that_know_nothing_of_each_other_meet_at_their_seeds() {
+    assert_eq!(run(53_623, Safeguards::All), Ok(()));
+}
+
+#[test]
 #[ignore = "suite sim: simulates up to 72 clusters"]
 fn the_search_finds_each_missing_safeguard() {
     for (safeguards, law) in [(Safeguards::NoPrecedence, Law::NeverReturns), (Safeguards::NoWait, Law::StartsRevoked)] {
