@@ -49,17 +49,16 @@ impl Resumption {
         });
 
         let is_shared = matches!(settings.database, Database::Postgres(_)) || settings.cluster.listen.is_some();
-        let state = (self, limit, is_shared);
-        supervisor.spawn("resumption", state, |(node, limit, is_shared)| Box::pin(node.run(*limit, *is_shared)));
-    }
-
-    async fn run(&self, limit: Duration, is_shared: bool) {
         let hold_max = (is_shared && !limit.is_zero()).then(|| limit.saturating_add(HOLD_MARGIN));
+        // Not in the task, which may first run after the proxy has opened.
         let watch = match ClockWatch::start(self.live.wake_gate.clone(), hold_max) {
             Ok(watch) => watch,
             Err(error) => return tracing::error!(%error, "cannot start the thread that notices suspensions"),
         };
+        supervisor.spawn("resumption", (self, watch, limit), |(node, watch, limit)| Box::pin(node.run(watch, *limit)));
+    }
 
+    async fn run(&self, watch: &ClockWatch, limit: Duration) {
         loop {
             let suspension = watch.suspension().await;
             let resumed = Instant::now();

@@ -188,7 +188,7 @@ fn a_successor_that_has_reached_no_peer_yet_waits_for_one_after_a_suspension() {
     // Longer than a successor waits at its start.
     thread::sleep(Duration::from_secs(4));
     fleet.relay.heal();
-    assert_eq!(clients.map(status), [401, 429]);
+    assert_eq!(clients.map(status), [401, 429], "{}", fleet.nodes[1].log());
 }
 
 #[test]
