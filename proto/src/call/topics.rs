@@ -43,7 +43,7 @@ pub const COUNT_PARTS: Call<BookDigests, Vec<u8>> = Call {
     response: Format::BYTES,
 };
 
-/// Returns a count book with the totals that the peer knows in windows below an hour.
+/// Returns the peer's rate limit counts for windows below an hour, which `COUNT_BOOK` lacks, in the same format.
 pub const SHORT_COUNTS: Call<(), Vec<u8>> = Call {
     topic: finite("short_counts", 256 * MIB, 60_000, Priority::Normal),
     request: Format::NOTHING,

@@ -191,8 +191,8 @@ impl Resumption {
         }
     }
 
-    /// Waits until a peer answers, and returns it with whether it is current. `None` if it turns out to have left, which
-    /// the database or another peer may tell.
+    /// Waits until a peer answers. Returns its id, and whether it has caught up itself. Returns `None` if this node
+    /// learns meanwhile that the peer has left the cluster.
     async fn reach<'p>(&self, peer: &'p str) -> Option<(&'p str, bool)> {
         let has_left = async {
             while !self.peers(|it| it.node_id == peer).is_empty() {

@@ -23,7 +23,8 @@ use crate::harness::time_limits::WAIT_MAX;
 const CAUGHT_UP: &str = "the node has caught up";
 const LIMIT: usize = 10;
 const SHORT_WINDOW: Duration = Duration::from_secs(1_800);
-/// Connections outlast the suspensions of 4 s only. After one of 9 s, the nodes compare their counts eagerly.
+/// A connection survives a suspension of 4 s, but not one of 9 s. Nodes compare their counts often after they reconnect,
+/// so the last suspension is likely to end during such a comparison.
 const SUSPENSIONS_S: [u64; 3] = [4, 9, 4];
 
 /// Suspends the second node for a time, in which `meanwhile` uses the first. Returns the statuses of the requests to
@@ -55,7 +56,7 @@ fn status(client: TcpStream) -> u16 {
     read_head(&mut BufReader::new(client)).unwrap().text[9..12].parse().unwrap()
 }
 
-/// Creates a consumer, and returns the target of its requests.
+/// Creates a consumer with a key, and returns a path with that key in its query.
 fn add_customer(fleet: &Fleet, name: &str) -> String {
     fleet.admin(0, "POST", "/consumers", json!({"username": name}));
     let path = format!("/consumers/{name}/key-auth?wait=all&timeout_ms=60000");
@@ -185,7 +186,7 @@ fn a_successor_that_has_reached_no_peer_yet_waits_for_one_after_a_suspension() {
     thread::sleep(Duration::from_secs(4));
     let clients = [revoked, spent].map(|target| begin(sleeper, &target));
     signal::send(successor.0.id(), Signal::CONT);
-    // Longer than a successor waits at its start.
+    // A successor waits only 2 s for its peers when it starts. After a suspension, it must wait longer.
     thread::sleep(Duration::from_secs(4));
     fleet.relay.heal();
     assert_eq!(clients.map(status), [401, 429], "{}", fleet.nodes[1].log());

@@ -54,8 +54,8 @@ impl CounterSync {
         (processes, totals)
     }
 
-    /// Merges the totals that the predecessor or a peer has passed on: its own in windows below an hour, and its
-    /// `short_totals`.
+    /// Merges the totals of windows below an hour that the predecessor or a peer knows. Skips those of this process,
+    /// which would count twice.
     pub fn inherit(&mut self, totals: &Checkpoint, now_ms: u64) {
         let totals = &totals.select(|total| total.process != self.id);
         self.keep_inherited(totals);

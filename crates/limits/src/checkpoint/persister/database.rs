@@ -35,7 +35,7 @@ pub(super) struct DatabaseExchange {
     pub is_near: bool,
     pub lane: CallLane,
     need: Need,
-    /// Whether the last read began before a suspension, and so cannot meet the need that followed it.
+    /// Whether the last read began before a suspension. It may lack the counts of that time, so another must follow.
     is_read_outdated: bool,
     /// The checkpoint that is being stored.
     storing: Option<Arc<Checkpoint>>,

@@ -261,7 +261,7 @@ impl PeerQueries {
         self.was_away = !presence.is_reached();
     }
 
-    /// Makes the checkpoint due at once, or as soon as the running call has ended.
+    /// Schedules a request for the peer's checkpoint. If a call to the peer is running, the request follows it.
     fn require_checkpoint(&mut self) {
         self.is_checkpoint_due = true;
         match &mut self.running {

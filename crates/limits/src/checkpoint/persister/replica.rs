@@ -174,7 +174,7 @@ impl CheckpointReplica {
         self.checkpoint.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
     }
 
-    /// Adds this process's shared totals of windows below an hour to those of other processes.
+    /// Returns a checkpoint with `others` and this process's own totals of cluster-wide limits in windows below an hour.
     pub(super) fn with_own_short_totals(&self, others: (ProcessTable, Vec<Total>), now: Now) -> Checkpoint {
         let (mut processes, mut totals) = others;
         processes.insert(self.me.clone());
