@@ -4,6 +4,8 @@
 mod closed_ports;
 mod task;
 
+pub(super) use crate::node::catch_up::task::RETURN_WAIT;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 const DIAL_INTERVAL: Duration = Duration::from_millis(500);
 const DIALS_MAX: usize = 3;
 /// Time for which the node waits for a peer that had left, and may run again: enough for a distant handshake.
-const RETURN_WAIT: Duration = Duration::from_secs(2);
+pub(in crate::node) const RETURN_WAIT: Duration = Duration::from_secs(2);
 
 const FROM_DISK: &str = "this node serves the configuration from its disk, because it has caught up with neither a \
     database nor a current peer since its start, and may accept credentials that were revoked meanwhile: check that \

@@ -5,18 +5,15 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::clock::unix_ms;
 use tidegate_base::durable_file;
 use tidegate_base::file_writer::{FileWriter, PendingWrite};
-use tidegate_base::order::Order;
 use tidegate_cluster::core::member_record::{MemberFate, MemberRecord};
 
-/// Maximum number of peers that had left and that a starting node looks for, and the maximum age in ms of their departure
-/// when the file was written.
-const DEPARTED_MAX: usize = 8;
-const DEPARTED_AGE_MAX_MS: u64 = 24 * 3_600_000;
+use crate::node::members::departed::departed;
 
 pub(super) struct MemberFile {
     pub path: PathBuf,
@@ -37,7 +34,7 @@ pub(super) struct StoredMembers {
 }
 
 /// A `MemberRecord`. The first format has only `node_id`, `address` and `has_left`.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct StoredPeer {
     node_id: String,
@@ -81,10 +78,8 @@ impl MemberFile {
 impl StoredMembers {
     /// Returns the addresses of the peers that had left last. They may run again.
     pub(super) fn departed(&self) -> Vec<SocketAddr> {
-        let left = self.peers.iter().filter(|peer| peer.fate() == MemberFate::Left && peer.node_id != self.node_id);
-        let mut recent: Vec<_> = left.filter(|peer| peer.age_ms <= DEPARTED_AGE_MAX_MS).collect();
-        recent.order_by_key(|peer| peer.age_ms);
-        recent.iter().filter_map(|peer| peer.address.parse().ok()).take(DEPARTED_MAX).collect()
+        let peers = self.peers.iter().filter(|peer| peer.node_id != self.node_id);
+        departed(peers.cloned().map(StoredPeer::into_record).collect(), Duration::ZERO)
     }
 
     pub(super) fn into_records(self, now_ms: u64) -> Vec<MemberRecord> {

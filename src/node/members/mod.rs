@@ -2,7 +2,11 @@
 
 mod conditions;
 mod database;
+mod departed;
 mod file;
+
+pub(super) use crate::node::members::database::read_stored;
+pub(super) use crate::node::members::departed::departed;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

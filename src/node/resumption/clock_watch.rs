@@ -25,11 +25,11 @@ pub(super) struct ClockWatch {
     readings: watch::Sender<ClockReadings>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(super) struct Suspension {
     pub length: Duration,
-    /// How much of `length` the monotonic clock has seen: all for a stopped process, none for a restored virtual machine.
-    pub counted: Duration,
+    /// The last reading before it. The monotonic clock has not advanced since in a restored virtual machine.
+    pub began: Instant,
 }
 
 struct ClockReadings {
@@ -52,9 +52,9 @@ impl ClockWatch {
     }
 
     /// Waits until the node resumes.
-    pub(super) async fn suspension(&self) -> Suspension {
+    pub(super) async fn suspension(&self) -> Option<Suspension> {
         let mut readings = self.readings.subscribe();
-        readings.wait_for(|it| it.pending.is_some()).await.ok().and_then(|it| it.pending).unwrap_or_default()
+        readings.wait_for(|it| it.pending.is_some()).await.ok()?.pending
     }
 
     /// Lets requests pass again once the node has caught up after the `handled` suspension. If another suspension has
@@ -67,12 +67,12 @@ impl ClockWatch {
 
     fn read(&self) {
         self.readings.send_if_modified(|readings| {
-            let suspension = readings.advance(Instant::now(), unix_ms());
-            if let Some(Suspension { length, counted }) = suspension {
-                clock::add_suspension(length.saturating_sub(counted));
+            let uncounted = readings.advance(Instant::now(), unix_ms());
+            if let Some(uncounted) = uncounted {
+                clock::add_suspension(uncounted);
             }
             self.gate.open_until(if readings.pending.is_some() { 0 } else { readings.last_ms / 1_000 + GAP_MAX_S });
-            suspension.is_some()
+            uncounted.is_some()
         });
     }
 }
@@ -84,9 +84,11 @@ impl Drop for ClockWatch {
 }
 
 impl ClockReadings {
-    /// Records a reading, and returns the suspension since the last one.
-    fn advance(&mut self, now: Instant, now_ms: u64) -> Option<Suspension> {
-        let counted = now.duration_since(self.last_at);
+    /// Records a reading. If the node was suspended since the last one, returns how much of that time the monotonic
+    /// clock has missed.
+    fn advance(&mut self, now: Instant, now_ms: u64) -> Option<Duration> {
+        let began = self.last_at;
+        let counted = now.duration_since(began);
         let length = counted.max(Duration::from_millis(now_ms.saturating_sub(self.last_ms)));
         let is_suspension = counted.as_secs() > GAP_MAX_S || now_ms / 1_000 > self.last_ms / 1_000 + GAP_MAX_S;
         self.last_at = now;
@@ -95,10 +97,8 @@ impl ClockReadings {
             return None;
         }
 
-        let sum = self.pending.get_or_insert_default();
-        sum.length += length;
-        sum.counted += counted;
-        Some(Suspension { length, counted })
+        self.pending.get_or_insert(Suspension { length: Duration::ZERO, began }).length += length;
+        Some(length.saturating_sub(counted))
     }
 }
 

@@ -1,28 +1,30 @@
 //! Makes a node catch up after a suspension. Its requests wait for that, as long as a starting node would.
 
 mod clock_watch;
+mod peer_wait;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use futures_util::future::{join, select_ok};
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
 use tidegate_base::clock;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::catch_up::PeerStanding;
-use tidegate_cluster::core::members::DEAD_MS;
-use tidegate_cluster::core::view::{Cluster, Member, MemberState};
+use tidegate_cluster::core::view::Cluster;
+use tidegate_limits::checkpoint::persister::DATABASE_WAIT_MAX_MS;
 use tidegate_proto::VersionVector;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::topics::PROGRESS;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::node::counts::LastingCounts;
+use crate::node::members;
 use crate::node::resumption::clock_watch::{ClockWatch, Suspension};
+use crate::node::resumption::peer_wait::PeerWait;
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
@@ -39,6 +41,8 @@ pub(super) struct Resumption {
     pub cluster: Arc<dyn Cluster>,
     pub live: Arc<LiveSnapshot>,
     pub counts: LastingCounts,
+    /// Time at which this process began to dial its peers.
+    pub started: Instant,
 }
 
 impl Resumption {
@@ -59,8 +63,7 @@ impl Resumption {
     }
 
     async fn run(&self, watch: &ClockWatch, limit: Duration) {
-        loop {
-            let suspension = watch.suspension().await;
+        while let Some(suspension) = watch.suspension().await {
             let resumed = Instant::now();
             tracing::warn!(
                 seconds = suspension.length.as_secs(),
@@ -87,27 +90,38 @@ impl Resumption {
 
     /// Returns whether the node has got the configuration, and whether it has got the counts, within `limit`.
     async fn catch_up(&self, suspension: Suspension, limit: Duration) -> (bool, bool) {
+        let peers = PeerWait {
+            cluster: &*self.cluster,
+            has_database: self.ledger.store().address().is_some(),
+            started: self.started,
+            suspended: suspension.began,
+            resumed: Instant::now(),
+        };
+        peers.dial_absent();
+
         let deadline = tokio::time::Instant::now() + limit;
-        let configuration = timeout_at(deadline, self.fetch_configuration());
+        let configuration = timeout_at(deadline, self.fetch_configuration(&peers));
         let (configuration, _) = join(configuration, timeout_at(deadline, self.fetch_stored_counts())).await;
 
-        // Only now, because the configuration may have brought the first limit, or come from a peer that seemed dead.
-        let counts = timeout_at(deadline, self.fetch_peer_counts(suspension)).await;
+        // Only now, because the configuration may have brought the first limit, and the database further peers.
+        let counts = timeout_at(deadline, self.fetch_peer_counts(&peers)).await;
         (configuration == Ok(Ok(())), counts.is_ok())
     }
 
-    /// Returns when requests use the configuration of the database or of a peer. Fails if there is none to wait for.
-    async fn fetch_configuration(&self) -> Result<(), ()> {
-        let store = self.ledger.store();
-        let has_database = store.address().is_some();
-        let peers = self.peers(|_| true);
-        if !store.writable() || (!has_database && peers.is_empty()) {
+    /// Returns when requests use the configuration of the database or of a peer. Fails if the database is down, and
+    /// there is no peer to wait for.
+    async fn fetch_configuration(&self, peers: &PeerWait<'_>) -> Result<(), ()> {
+        if !self.ledger.store().writable() {
             return Ok(());
         }
 
-        let mut sources = vec![self.follow_peers(&peers).boxed()];
-        sources.extend(has_database.then(|| self.read_database().boxed()));
-        select_ok(sources).await?;
+        let from_peers = peers.fetch(|_| true, |peer| self.follow(peer));
+        if peers.has_database {
+            let from_peers = from_peers.map(|has_followed| has_followed.then_some(()).ok_or(()));
+            select_ok([from_peers.boxed(), read_database(|| self.ledger.catch_up()).boxed()]).await?;
+        } else {
+            from_peers.await;
+        }
 
         let revision = self.ledger.read(|catalog| catalog.revision());
         if self.live.load().is_some() {
@@ -116,30 +130,9 @@ impl Resumption {
         Ok(())
     }
 
-    async fn read_database(&self) -> Result<(), ()> {
-        for _ in 0..READS_MAX {
-            if self.ledger.catch_up().await.is_ok() {
-                return Ok(());
-            }
-            sleep(PAUSE).await;
-        }
-        Err(())
-    }
-
-    /// One peer that is current suffices. Peers that have just resumed too suffice only if they are all.
-    async fn follow_peers(&self, peers: &[String]) -> Result<(), ()> {
-        let mut followed = FuturesUnordered::from_iter(peers.iter().map(|peer| self.follow(peer)));
-        while let Some(is_current) = followed.next().await {
-            if is_current {
-                return Ok(());
-            }
-        }
-        if peers.is_empty() { Err(()) } else { Ok(()) }
-    }
-
     /// Waits until this node has what a peer has now. Returns whether that peer is current.
-    async fn follow(&self, peer: &str) -> bool {
-        let answer = self.ask(peer).await;
+    async fn follow(&self, peer: String) -> bool {
+        let answer = self.ask(&peer).await;
         loop {
             let progress = self.cluster.peer_progress();
             match (&answer, progress.iter().find(|it| it.node_id == peer).map(|it| it.standing)) {
@@ -162,56 +155,44 @@ impl Resumption {
         }
     }
 
+    /// Reads the counts in the database, and its records of the nodes that may have further ones. Waits only briefly.
     async fn fetch_stored_counts(&self) {
         if self.has_windows() {
-            self.counts.resume().await;
+            let records = read_database(|| members::read_stored(&self.ledger, &*self.cluster));
+            let _ = timeout(Duration::from_millis(DATABASE_WAIT_MAX_MS), join(self.counts.read_again(), records)).await;
         }
     }
 
-    /// Waits for the counts of a peer, unless all were dead before the suspension. As for the configuration, one peer
-    /// that is current suffices, because it has the counts of all others.
-    async fn fetch_peer_counts(&self, suspension: Suspension) {
-        if !self.has_windows() {
-            return;
-        }
-
-        let was_alive = |peer: &Member| {
-            u128::from(peer.since_last_heard_ms.saturating_sub(DEAD_MS)) < suspension.counted.as_millis() + 1
-        };
-        let peers = self.peers(was_alive);
-        let mut asked = FuturesUnordered::from_iter(peers.iter().map(|peer| self.reach(peer)));
-        while let Some(outcome) = asked.next().await {
-            let Some((peer, is_current)) = outcome else { continue };
-            if self.counts.fetch_from(peer).await.is_err() {
-                sleep(PAUSE).await;
-                asked.push(self.reach(peer));
-            } else if is_current {
-                return;
-            }
+    /// One peer that is current has the counts of all others.
+    async fn fetch_peer_counts(&self, peers: &PeerWait<'_>) {
+        if self.has_windows() {
+            peers.fetch(|peer| !peers.was_dead(peer), |peer| self.fetch_counts_from(peer)).await;
         }
     }
 
-    /// Waits until a peer answers. Returns its id, and whether it has caught up itself. Returns `None` if this node
-    /// learns meanwhile that the peer has left the cluster.
-    async fn reach<'p>(&self, peer: &'p str) -> Option<(&'p str, bool)> {
-        let has_left = async {
-            while !self.peers(|it| it.node_id == peer).is_empty() {
-                sleep(PAUSE).await;
+    /// Waits until this node has the counts that a peer has now. Returns whether that peer is current.
+    async fn fetch_counts_from(&self, peer: String) -> bool {
+        loop {
+            let is_current = self.ask(&peer).await.is_none_or(|(_, is_current)| is_current);
+            if self.counts.fetch_from(&peer).await.is_ok() {
+                return is_current;
             }
-        };
-        tokio::select! {
-            answer = self.ask(peer) => Some((peer, answer.is_none_or(|(_, is_current)| is_current))),
-            () = has_left => None,
+            sleep(PAUSE).await;
         }
     }
 
     fn has_windows(&self) -> bool {
         self.live.load().is_some_and(|snapshot| snapshot.limits.has_windows)
     }
+}
 
-    /// Includes the members that this process knows only from their records, because it has not reached them yet.
-    fn peers(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<String> {
-        let others = self.cluster.attendance().view.nodes.into_iter().skip(1);
-        others.filter(|peer| peer.state != MemberState::Left && is_wanted(peer)).map(|peer| peer.node_id).collect()
+/// Repeats a read that fails, up to `READS_MAX` times.
+async fn read_database<T, E, F: Future<Output = Result<T, E>>>(read: impl Fn() -> F) -> Result<(), ()> {
+    for _ in 0..READS_MAX {
+        if read().await.is_ok() {
+            return Ok(());
+        }
+        sleep(PAUSE).await;
     }
+    Err(())
 }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use tidegate_admin::handles::node_queries::NodeQueries;
@@ -239,7 +239,13 @@ impl Node {
 
     fn resumption(&self) -> Resumption {
         let Self { ledger, cluster, live, counts, .. } = self;
-        Resumption { ledger: ledger.clone(), cluster: cluster.clone(), live: live.clone(), counts: counts.clone() }
+        Resumption {
+            ledger: ledger.clone(),
+            cluster: cluster.clone(),
+            live: live.clone(),
+            counts: counts.clone(),
+            started: Instant::now(),
+        }
     }
 
     fn add_handlers(&self, handlers: &mut Handlers) {

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use tidegate_cluster::core::members::DEAD_MS;
 
 use crate::commands::hand_over::shop::restart;
 use crate::harness::backend::{Backend, read_head};
@@ -85,24 +86,28 @@ fn start_shop(nodes: usize, settings: &[(String, String)], backend: &Backend) ->
     fleet
 }
 
-#[test]
-fn the_first_requests_after_a_suspension_meet_what_was_revoked_and_counted_meanwhile() {
+/// Runs `check` on a shop of two nodes with each store.
+fn with_both_stores(check: impl Fn(&mut Fleet) + Sync) {
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     thread::scope(|scope| {
         for settings in [Vec::new(), settings_of(&database)] {
-            let mut fleet = start_shop(2, &settings, &backend);
-            scope.spawn(move || {
-                for (number, seconds) in SUSPENSIONS_S.into_iter().enumerate() {
-                    let [revoked, spent] =
-                        ["revoked", "spent"].map(|it| add_customer(&fleet, &format!("{it}{number}")));
-                    assert_eq!(fleet.nodes[1].status_of(&revoked), 200);
-                    let meanwhile = |other: &mut Node| {
-                        other.admin_ok("DELETE", &format!("/consumers/revoked{number}"), &Value::Null);
-                        spend_limit(other, &spent);
-                    };
-                    assert_eq!(suspend(&mut fleet, seconds, meanwhile, [&revoked, &spent]), [401, 429], "{number}");
-                }
-            });
+            let (mut fleet, check) = (start_shop(2, &settings, &backend), &check);
+            scope.spawn(move || check(&mut fleet));
+        }
+    });
+}
+
+#[test]
+fn the_first_requests_after_a_suspension_meet_what_was_revoked_and_counted_meanwhile() {
+    with_both_stores(|fleet| {
+        for (number, seconds) in SUSPENSIONS_S.into_iter().enumerate() {
+            let [revoked, spent] = ["revoked", "spent"].map(|it| add_customer(fleet, &format!("{it}{number}")));
+            assert_eq!(fleet.nodes[1].status_of(&revoked), 200);
+            let meanwhile = |other: &mut Node| {
+                other.admin_ok("DELETE", &format!("/consumers/revoked{number}"), &Value::Null);
+                spend_limit(other, &spent);
+            };
+            assert_eq!(suspend(fleet, seconds, meanwhile, [&revoked, &spent]), [401, 429], "{number}");
         }
     });
 }
@@ -171,25 +176,72 @@ fn a_further_suspension_does_not_end_the_wait_of_a_request() {
     assert_eq!(status(client), 401);
 }
 
+/// Revokes a key and uses up two limits. Only the first limit is stored in the database.
+fn revoke_and_spend(node: &Node, [_, long, short]: &[String; 3]) {
+    node.admin_ok("DELETE", "/consumers/revoked", &Value::Null);
+    spend_limit(node, long);
+    spend_limit(node, short);
+}
+
+fn add_three_customers(fleet: &Fleet) -> [String; 3] {
+    let [long, short] = add_long_and_short(fleet, 0);
+    [add_customer(fleet, "revoked"), long, short]
+}
+
 #[test]
 fn a_successor_that_has_reached_no_peer_yet_waits_for_one_after_a_suspension() {
-    let backend = Backend::responding_ok();
-    let mut fleet = start_shop(2, &[], &backend);
-    let [revoked, spent] = ["revoked", "spent"].map(|name| add_customer(&fleet, name));
-    let [other, sleeper] = &mut fleet.nodes[..] else { panic!("a fleet of two") };
-    fleet.relay.cut(0, 1);
-    let successor = restart(sleeper);
-    signal::send(successor.0.id(), Signal::STOP);
-    other.admin_ok("DELETE", "/consumers/revoked", &Value::Null);
-    spend_limit(other, &spent);
+    with_both_stores(|fleet| {
+        let targets = add_three_customers(fleet);
+        // The peer's record on the disk becomes older than the silence of a dead peer.
+        thread::sleep(Duration::from_millis(DEAD_MS + 1_000));
+        let [other, sleeper] = &mut fleet.nodes[..] else { panic!("a fleet of two") };
+        fleet.relay.cut(0, 1);
+        let successor = restart(sleeper);
+        signal::send(successor.0.id(), Signal::STOP);
+        revoke_and_spend(other, &targets);
 
-    thread::sleep(Duration::from_secs(4));
-    let clients = [revoked, spent].map(|target| begin(sleeper, &target));
-    signal::send(successor.0.id(), Signal::CONT);
-    // A successor waits only 2 s for its peers when it starts. After a suspension, it must wait longer.
-    thread::sleep(Duration::from_secs(4));
-    fleet.relay.heal();
-    assert_eq!(clients.map(status), [401, 429], "{}", fleet.nodes[1].log());
+        thread::sleep(Duration::from_secs(4));
+        let clients = targets.map(|target| begin(sleeper, &target));
+        signal::send(successor.0.id(), Signal::CONT);
+        // A successor waits only 2 s for its peers when it starts. After a suspension, it must wait longer.
+        thread::sleep(Duration::from_secs(4));
+        fleet.relay.heal();
+        assert_eq!(clients.map(status), [401, 429, 429], "{}", fleet.nodes[1].log());
+    });
+}
+
+/// Kills the first node, and waits until the second has taken it for dead at a reading of its clock.
+fn kill_peer(fleet: &mut Fleet) {
+    fleet.nodes[0].kill();
+    let silence_ms = |node: &Node| node.read("/cluster")["nodes"][1]["last_heard_ms"].as_u64().unwrap();
+    fleet.nodes[1].wait_for("the peer still seems to run", WAIT_MAX, |node| silence_ms(node) > DEAD_MS + 2_000);
+}
+
+#[test]
+fn a_node_that_resumes_meets_what_a_peer_has_done_that_had_left_or_died_before() {
+    let stop_peer = |fleet: &mut Fleet| assert_eq!(fleet.nodes[0].stop(START_LIMIT), Some(0));
+    for end_peer in [stop_peer, kill_peer] {
+        with_both_stores(|fleet| {
+            let targets = add_three_customers(fleet);
+            end_peer(fleet);
+            let meanwhile = |other: &mut Node| {
+                other.change_setting("cluster_join_timeout", "1");
+                other.start_ready();
+                revoke_and_spend(other, &targets);
+            };
+            let statuses = suspend(fleet, 4, meanwhile, targets.each_ref().map(String::as_str));
+            assert_eq!(statuses, [401, 429, 429], "{}", fleet.nodes[1].log());
+        });
+    }
+}
+
+#[test]
+fn with_a_database_a_peer_that_stays_dead_does_not_keep_a_node_from_catching_up() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut fleet = start_shop(2, &settings_of(&database), &backend);
+    kill_peer(&mut fleet);
+    fleet.clock.set_offset(HOUR);
+    fleet.nodes[1].wait_for_log(CAUGHT_UP);
 }
 
 #[test]

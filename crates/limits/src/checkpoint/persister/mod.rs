@@ -159,12 +159,18 @@ impl CountPersister {
     /// Fetches what the other nodes have counted while this one was suspended.
     pub fn resume(&mut self) {
         self.peers.ask_again();
+        self.read_database_again();
+    }
+
+    /// Fetches what the other nodes have stored in the database while this one was suspended.
+    pub fn read_database_again(&mut self) {
         if let Some(database) = &mut self.database {
             database.resume();
         }
     }
 
-    /// Whether the counts of the database have been merged since the start or `resume`. True without a database.
+    /// Whether the counts of the database have been merged since the start or `read_database_again`. True without a
+    /// database.
     pub fn has_database_book(&self) -> bool {
         self.database.as_ref().is_none_or(|database| !database.has_to_compare())
     }
