@@ -145,6 +145,8 @@ impl RestartRun {
         cluster.options.strict_limits = Some(vec![BTreeSet::from(strict); nodes]);
         cluster.start_all();
         cluster.run_ms(15_000);
+        // A simulated node writes the first weights after a random delay. Strict limits admit nothing without them.
+        assert!(cluster.run_until(60_000, |cluster| (0..nodes).all(|node| cluster.weights(node).is_some())));
         for node in 0..nodes {
             cluster.process(node).counters.in_progress().set_report_delay(REPORT_DELAY);
         }
