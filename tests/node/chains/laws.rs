@@ -17,6 +17,10 @@ use crate::scenario::client::Response;
 /// other routes of the chain.
 pub type Law = fn(&Case<'_>, &mut Gateway) -> Result<bool, Violation>;
 
+/// The beginnings of the names of the plugins that may run before `grpc-gateway`, despite their lower priority.
+const BEFORE_CONVERSION: [&str; 5] =
+    ["request-transformer", "request-termination", "request-validator", "oas-validation", "post-function"];
+
 pub const LAWS: [(&str, Law); 4] = [
     ("a request that a plugin refuses alone never reaches the service", refusals_hold),
     ("a cached answer equals the uncached one", hits_equal_fresh_answers),
@@ -202,6 +206,20 @@ pub fn equals_decided_chain(case: &Case<'_>, runs: bool, gateway: &mut Gateway) 
     let has_writes = chain.requests.iter().any(|it| ["POST", "PUT"].contains(&it.method));
     if has_writes && is_hit(&decided) && !is_hit(exchange) {
         return Ok(false);
+    }
+
+    // A condition may depend on earlier plugins, so the conversion to a call waits for its plugin's turn in any case.
+    // The plugins in between then see a request that cannot be converted, and may refuse it first or add headers.
+    let is_unconvertible = |it: &Response| it.status == 400 && it.header("grpc-status").is_some();
+    if !runs
+        && BEFORE_CONVERSION.iter().any(|prefix| name.starts_with(prefix))
+        && chain.protocol == Protocol::GrpcGateway
+        && decided.received.is_empty()
+        && decided.response.as_ref().is_ok_and(is_unconvertible)
+    {
+        let is_refused = exchange.received.is_empty() && exchange.response.as_ref().is_ok_and(|it| it.status >= 400);
+        require(is_refused, || format!("a request that cannot be converted passes if {name} is skipped"))?;
+        return Ok(true);
     }
 
     let [seen, expected] = [exchange, &decided].map(traits);
