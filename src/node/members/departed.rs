@@ -1,4 +1,4 @@
-//! Chooses the peers that had left, and that a node looks for after a pause because they may run again.
+//! Chooses the peers that had left or were removed, and that a node looks for after a pause because they may run again.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,8 @@ const AGE_MAX: Duration = Duration::from_hours(24);
 
 /// Returns their addresses, the latest departure first. `pause` is the part of the records' ages that the node has missed.
 pub(in crate::node) fn departed(mut peers: Vec<MemberRecord>, pause: Duration) -> Vec<SocketAddr> {
-    peers.retain(|peer| peer.fate == MemberFate::Left && Duration::from_millis(peer.age_ms) <= AGE_MAX + pause);
+    peers.retain(|peer| matches!(peer.fate, MemberFate::Left | MemberFate::Removed));
+    peers.retain(|peer| Duration::from_millis(peer.age_ms) <= AGE_MAX + pause);
     peers.order_by_key(|peer| peer.age_ms);
     peers.iter().filter_map(|peer| peer.address.parse().ok()).take(DEPARTED_MAX).collect()
 }

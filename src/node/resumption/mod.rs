@@ -90,9 +90,9 @@ impl Resumption {
 
     /// Returns whether the node has got the configuration, and whether it has got the counts, within `limit`.
     async fn catch_up(&self, suspension: Suspension, limit: Duration) -> (bool, bool) {
-        let peers = PeerWait {
+        let mut peers = PeerWait {
             cluster: &*self.cluster,
-            has_database: self.ledger.store().address().is_some(),
+            has_stored_records: false,
             started: self.started,
             suspended: suspension.began,
             resumed: Instant::now(),
@@ -101,7 +101,8 @@ impl Resumption {
 
         let deadline = tokio::time::Instant::now() + limit;
         let configuration = timeout_at(deadline, self.fetch_configuration(&peers));
-        let (configuration, _) = join(configuration, timeout_at(deadline, self.fetch_stored_counts())).await;
+        let (configuration, stored) = join(configuration, timeout_at(deadline, self.fetch_stored_counts())).await;
+        peers.has_stored_records = stored == Ok(true);
 
         // Only now, because the configuration may have brought the first limit, and the database further peers.
         let counts = timeout_at(deadline, self.fetch_peer_counts(&peers)).await;
@@ -116,7 +117,7 @@ impl Resumption {
         }
 
         let from_peers = peers.fetch(|_| true, |peer| self.follow(peer));
-        if peers.has_database {
+        if self.has_database() {
             let from_peers = from_peers.map(|has_followed| has_followed.then_some(()).ok_or(()));
             select_ok([from_peers.boxed(), read_database(|| self.ledger.catch_up()).boxed()]).await?;
         } else {
@@ -156,11 +157,16 @@ impl Resumption {
     }
 
     /// Reads the counts in the database, and its records of the nodes that may have further ones. Waits only briefly.
-    async fn fetch_stored_counts(&self) {
-        if self.has_windows() {
-            let records = read_database(|| members::read_stored(&self.ledger, &*self.cluster));
-            let _ = timeout(Duration::from_millis(DATABASE_WAIT_MAX_MS), join(self.counts.read_again(), records)).await;
+    /// Returns whether it has read those records.
+    async fn fetch_stored_counts(&self) -> bool {
+        if !self.has_database() || !self.has_windows() {
+            return false;
         }
+
+        let limit = Duration::from_millis(DATABASE_WAIT_MAX_MS);
+        let records = read_database(|| members::read_stored(&self.ledger, &*self.cluster));
+        let (_, records) = join(timeout(limit, self.counts.read_again()), timeout(limit, records)).await;
+        records == Ok(Ok(()))
     }
 
     /// One peer that is current has the counts of all others.
@@ -179,6 +185,10 @@ impl Resumption {
             }
             sleep(PAUSE).await;
         }
+    }
+
+    fn has_database(&self) -> bool {
+        self.ledger.store().address().is_some()
     }
 
     fn has_windows(&self) -> bool {

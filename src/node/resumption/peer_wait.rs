@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tidegate_cluster::core::members::DEAD_MS;
-use tidegate_cluster::core::view::{Cluster, Member, MemberState};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState, SeedState};
 use tokio::time::sleep;
 
 use crate::node::catch_up::RETURN_WAIT;
@@ -23,8 +23,8 @@ const DIALS_MAX: usize = 8;
 
 pub(super) struct PeerWait<'c> {
     pub cluster: &'c dyn Cluster,
-    /// A database tells which of the peers that had left run again.
-    pub has_database: bool,
+    /// Whether the database has told since the suspension which of the peers that had left run again.
+    pub has_stored_records: bool,
     pub started: Instant,
     pub suspended: Instant,
     pub resumed: Instant,
@@ -83,8 +83,9 @@ impl PeerWait<'_> {
     fn absent(&self) -> Vec<SocketAddr> {
         let dead = self.peers().into_iter().filter(|peer| self.was_dead(peer));
         let mut addresses = Vec::from_iter(dead.filter_map(|peer| peer.address.parse().ok()));
-        if !self.has_database {
+        if !self.has_stored_records {
             addresses.extend(members::departed(self.cluster.member_records(), self.suspended.elapsed()));
+            addresses.extend(self.cluster.attendance().seeds_in(SeedState::Vacated));
         }
         addresses
     }

@@ -12,7 +12,7 @@ use tidegate_cluster::core::members::DEAD_MS;
 use crate::commands::hand_over::shop::restart;
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::{HOUR, MINUTE};
-use crate::harness::fleet::Fleet;
+use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::fly_app::FlyApp;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, settings_of};
@@ -220,7 +220,11 @@ fn kill_peer(fleet: &mut Fleet) {
 #[test]
 fn a_node_that_resumes_meets_what_a_peer_has_done_that_had_left_or_died_before() {
     let stop_peer = |fleet: &mut Fleet| assert_eq!(fleet.nodes[0].stop(START_LIMIT), Some(0));
-    for end_peer in [stop_peer, kill_peer] {
+    let remove_peer = |fleet: &mut Fleet| {
+        kill_peer(fleet);
+        fleet.nodes[1].admin_ok("DELETE", &format!("/cluster/nodes/{}", node_name(0)), &Value::Null);
+    };
+    for end_peer in [stop_peer, kill_peer, remove_peer] {
         with_both_stores(|fleet| {
             let targets = add_three_customers(fleet);
             end_peer(fleet);
@@ -233,6 +237,23 @@ fn a_node_that_resumes_meets_what_a_peer_has_done_that_had_left_or_died_before()
             assert_eq!(statuses, [401, 429, 429], "{}", fleet.nodes[1].log());
         });
     }
+}
+
+#[test]
+fn while_the_database_is_down_a_node_that_resumes_catches_up_with_a_peer_that_had_left() {
+    let (backend, server) = (Backend::responding_ok(), Server::start());
+    let database = server.create_database();
+    let mut fleet = start_shop(2, &settings_of(&database), &backend);
+    let targets = add_three_customers(&fleet);
+    assert_eq!(fleet.nodes[0].stop(START_LIMIT), Some(0));
+    let meanwhile = |other: &mut Node| {
+        other.change_setting("cluster_join_timeout", "1");
+        other.start_ready();
+        revoke_and_spend(other, &targets);
+        server.stop();
+    };
+    assert_eq!(suspend(&mut fleet, 4, meanwhile, targets.each_ref().map(String::as_str)), [401, 429, 429]);
+    fleet.nodes[1].wait_for_log(CAUGHT_UP);
 }
 
 #[test]
