@@ -25,6 +25,7 @@ pub(super) struct PeerWait<'c> {
     pub cluster: &'c dyn Cluster,
     /// Whether the database has told since the suspension which of the peers that had left run again.
     pub has_stored_records: bool,
+    /// Times at which the process started, was suspended, and resumed.
     pub started: Instant,
     pub suspended: Instant,
     pub resumed: Instant,
@@ -37,8 +38,8 @@ impl PeerWait<'_> {
         }
     }
 
-    /// Runs `fetch` for each peer that `is_awaited`. It returns whether that peer is current, and one such peer
-    /// suffices. Peers that have just resumed too suffice only if they are all. Returns whether any `fetch` has ended.
+    /// Runs `fetch` for each peer that `is_awaited`; its result is whether that peer is current. One current peer
+    /// ends the wait. Peers that have just resumed too end it only together. Returns whether any `fetch` has ended.
     pub(super) async fn fetch<F>(&self, is_awaited: impl Fn(&Member) -> bool, fetch: impl Fn(String) -> F) -> bool
     where
         F: Future<Output = bool>,
