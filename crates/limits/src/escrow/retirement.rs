@@ -50,7 +50,8 @@ impl Escrow {
     }
 
     fn store_freshness(&self) -> StoreFreshness {
-        if self.has_database || self.shares.is_confirmed() {
+        // A node that had left the weights is confirmed at once, although its store may lack later ones.
+        if self.has_database || self.shares.is_confirmed() && self.shares.is_verified() {
             StoreFreshness::Current
         } else if self.shares.is_behind_a_peer() {
             StoreFreshness::Stale

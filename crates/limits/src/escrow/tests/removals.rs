@@ -2,7 +2,8 @@
 
 use crate::escrow::EscrowInput;
 use crate::escrow::automatic::Roster;
-use crate::escrow::tests::{at, automatic_pair, node, roster};
+use crate::escrow::tests::{Node, at, automatic_pair, node, roster};
+use crate::escrow::weights::AutomaticWeights;
 
 #[test]
 fn a_successor_spends_at_once_only_if_its_predecessor_could() {
@@ -34,4 +35,27 @@ fn a_peer_with_later_weights_verifies_a_node_only_when_these_have_arrived() {
     assert!(b.escrow.needs_verification());
     b.set_automatic(&second, 60_000);
     assert!(!b.escrow.needs_verification());
+}
+
+#[test]
+fn a_node_that_has_left_derives_no_weights_from_its_embedded_store_until_a_peer_has_none_later() {
+    let (mut a, mut b, first) = automatic_pair();
+    assert!(b.escrow.shares.depart());
+    b.poll(10_000);
+    let departure_s = b.escrow.departure_s().unwrap();
+    let second = roster(&[&b, &a], 10_000).without_me(&first, departure_s).unwrap();
+    b.set_automatic(&second, 10_000);
+    let third = AutomaticWeights { number: second.number + 1, ..second.clone() };
+    a.set_automatic(&third, 20_000);
+
+    let mut b = node("b", 2, b.stop(10_000).as_deref(), 60_000, false);
+    let writes = |b: &Node, stored: &AutomaticWeights| {
+        b.escrow.writer(roster(&[b, &a], 60_000)).next(Some(&stored.clone().into())).is_some()
+    };
+    b.set_automatic(&second, 60_000);
+    assert!(!writes(&b, &second));
+    b.receive_promise("a", &a, 60_000);
+    assert!(!writes(&b, &second));
+    b.set_automatic(&third, 60_000);
+    assert!(writes(&b, &third));
 }
