@@ -445,6 +445,8 @@ impl Escrow {
 
     fn update_suspension(&mut self) {
         self.shares.verify_by_peers();
+        // The only node, after an operator has removed the others, has no peer to wait for.
+        self.shares.verify_if_last(&[]);
         let is_suspended = self.shares.is_suspended();
         if std::mem::replace(&mut self.is_suspended, is_suspended) != is_suspended {
             self.counters.strict().suspend(is_suspended);
