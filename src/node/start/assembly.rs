@@ -110,7 +110,7 @@ impl Node {
         let (cluster, rights) = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
         let members = LastingMembers::start(&settings, &ledger, &cluster, &supervisor);
         let departed = members.as_ref().map(|members| members.departed.clone()).unwrap_or_default();
-        let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
+        let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, &live, rights, &supervisor);
         let earlier = EarlierRequests { is_handed_over, ended: CancellationToken::new() };
         let counts = LastingCounts::new(counts, is_current, &earlier, &settings.node, &ledger, &cluster, &live);
         let strict = strict.with_reclaim(&counts, &live, has_moved);

@@ -1,6 +1,7 @@
 //! Passes the strict limits and the weights of the configuration to `Escrow`.
 
 use std::collections::BTreeSet;
+use std::future::pending;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_plugins::bundled::strict_limits;
 use tidegate_proto::Revision;
 use tidegate_snapshot::compile_cache::CompileCache;
+use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::watch;
 
 use crate::node::strict::context::StrictContext;
@@ -20,8 +22,12 @@ const CONFIRM_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const JOIN_WAIT: Duration = Duration::from_secs(5);
 
 /// Applies the configuration whenever plugins or weights change, and sends it to `sender`.
-pub(super) async fn follow(context: &StrictContext, sender: &watch::Sender<StrictConfig>) {
-    tokio::join!(follow_changes(context, sender), confirm(context));
+pub(super) async fn follow(context: &StrictContext, sender: &watch::Sender<StrictConfig>, live: &LiveSnapshot) {
+    if context.has_database() {
+        tokio::join!(follow_changes(context, sender), confirm(context));
+    } else {
+        tokio::join!(follow_changes(context, sender), join_when_current(context, live));
+    }
 }
 
 async fn follow_changes(context: &StrictContext, sender: &watch::Sender<StrictConfig>) {
@@ -54,20 +60,39 @@ async fn follow_changes(context: &StrictContext, sender: &watch::Sender<StrictCo
 /// Reads the weights from the database before they may list this node. They show whether it was removed, and whether
 /// an earlier disk of it may have had a share.
 async fn confirm(context: &StrictContext) {
-    if !context.has_database() {
-        return;
-    }
     let _ = context.ledger.revisions().wait_for(|revision| *revision != Revision::default()).await;
     if context.stored_weights().automatic.is_some() {
         let _ = tokio::time::timeout(JOIN_WAIT, read_weights(context)).await;
     }
-    context.may_join.store(true, Ordering::Relaxed);
-    context.is_needed.send_modify(|_| {});
+    allow_joining(context);
 
     let is_unconfirmed = || context.escrow.read(|escrow, _| escrow.needs_confirmation() || escrow.needs_verification());
     while is_unconfirmed() && !read_weights(context).await {
         tokio::time::sleep(CONFIRM_RETRY_PAUSE).await;
     }
+}
+
+/// Keeps a node from deriving weights from its embedded store while peers may have later ones, which may show that it
+/// was removed. The first snapshot is published when the node has caught up with them.
+async fn join_when_current(context: &StrictContext, live: &LiveSnapshot) {
+    let mut publications = live.publications();
+    let is_alone = async {
+        tokio::time::sleep(context.remaining_discovery().unwrap_or_default()).await;
+        // Without a peer, waiting longer would leave the node without a share when its proxy opens.
+        if !context.peers().is_empty() {
+            pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        _ = publications.wait_for(|_| live.load().is_some()) => {}
+        () = is_alone => {}
+    }
+    allow_joining(context);
+}
+
+fn allow_joining(context: &StrictContext) {
+    context.may_join.store(true, Ordering::Relaxed);
+    context.is_needed.send_modify(|_| {});
 }
 
 /// Returns whether the database has answered.

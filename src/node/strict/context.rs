@@ -40,7 +40,7 @@ pub(super) struct StrictContext {
     pub is_needed: watch::Sender<bool>,
     /// Why the last write of automatic weights failed; `None` if it did not.
     pub write_error: Mutex<Option<String>>,
-    /// Whether weights may list this node. Not before it has tried to read them from the database.
+    /// Whether weights may list this node. Not before it has tried to read them from the database or the peers.
     pub may_join: AtomicBool,
     pub is_stopping: AtomicBool,
     /// Has a permit unless a parcel is on its way to or from this node. A stop takes it for good.

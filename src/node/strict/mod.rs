@@ -12,7 +12,7 @@ mod reclaim;
 mod stop;
 mod weights;
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -63,6 +63,7 @@ impl StrictLimits {
         ledger: &Arc<Ledger>,
         counters: &Arc<Counters>,
         cluster: &Arc<dyn Cluster>,
+        live: &Arc<LiveSnapshot>,
         escrow: NodeEscrow,
         supervisor: &Supervisor,
     ) -> Self {
@@ -75,7 +76,7 @@ impl StrictLimits {
             escrow: escrow.handle,
             is_needed: watch::Sender::new(false),
             write_error: Mutex::default(),
-            may_join: AtomicBool::new(ledger.store().deposit_table().is_none()),
+            may_join: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             transit: Semaphore::new(1),
             silent_since_s: Mutex::default(),
@@ -85,9 +86,11 @@ impl StrictLimits {
         } else if context.stored_weights().automatic.is_none() {
             // The configuration is on the same disk as the permits, and shows no earlier use of strict limits.
             context.escrow.change(|escrow, _| escrow.confirm_first_disk());
+            context.may_join.store(true, Ordering::Relaxed);
         }
-        let state = (context.clone(), escrow.config);
-        supervisor.spawn("strict config", state, |(context, sender)| Box::pin(config::follow(context, sender)));
+        let state = (context.clone(), escrow.config, live.clone());
+        supervisor
+            .spawn("strict config", state, |(context, sender, live)| Box::pin(config::follow(context, sender, live)));
         supervisor.spawn("strict weights", context.clone(), |context| Box::pin(weights::maintain(context)));
         let first_search = FirstSearch::default();
         let state = (context.clone(), settings.node.prefix.clone(), first_search.clone());

@@ -1,4 +1,5 @@
-//! With the embedded store, `POST /cluster/strict` may be sent to all nodes, at any time.
+//! Who writes the weights with the embedded store: `POST /cluster/strict` may be sent to all nodes at any time, and nodes
+//! may return with outdated weights.
 
 use std::thread;
 
@@ -6,8 +7,9 @@ use serde_json::Value;
 
 use crate::harness::backend::Backend;
 use crate::harness::clock::HOUR;
-use crate::harness::fleet::Fleet;
+use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::relay::Link;
+use crate::harness::time_limits::WAIT_MAX;
 use crate::rate_limits::strict_automatic::{add_limit, admitted, until_settled};
 use crate::rate_limits::strict_survival::start;
 
@@ -86,4 +88,45 @@ fn requests_to_all_nodes_at_once_have_one_writer() {
     assert_eq!(admitted_of_twelve(&fleet), 12);
     let writes = NODES.map(|node| fleet.nodes[node].log().matches("wrote the weights of strict limits").count());
     assert_eq!(writes, [1, 0, 0]);
+}
+
+/// Stops the nodes one by one, and starts the first `count` again. These remove the others.
+fn restart_without_the_last(count: usize, backend: &Backend) -> Fleet {
+    let mut fleet = distant_nodes().started();
+    fleet.relay.set_all(Link::delayed(20));
+    fleet.nodes[0].admin_ok("POST", "/cluster/strict", &Value::Null);
+    add_limit(&fleet.nodes[0], backend, "month", 12);
+    for node in NODES {
+        until_settled(&fleet, &NODES[node..]);
+        assert_eq!(fleet.nodes[node].stop(WAIT_MAX), Some(0));
+    }
+
+    start(&mut fleet, 0..count);
+    for node in count..NODES.len() {
+        fleet.until("the node is not dead", |fleet| fleet.member_state(0, node) == "dead");
+        fleet.nodes[0].admin_ok("DELETE", &format!("/cluster/nodes/{}", node_name(node)), &Value::Null);
+    }
+    until_settled(&fleet, &NODES[..count]);
+    fleet
+}
+
+#[test]
+fn a_removed_node_that_had_stopped_last_does_not_give_itself_the_whole_limit_beside_the_others() {
+    let backend = Backend::responding_ok();
+    let mut fleet = restart_without_the_last(2, &backend);
+    let log_len = fleet.nodes[2].log().len();
+    fleet.nodes[2].change_setting("cluster_join_timeout", "60");
+    start(&mut fleet, 2..3);
+    until_settled(&fleet, &NODES);
+
+    let log = fleet.nodes[2].log().split_off(log_len);
+    assert!(!log.contains(&format!("nodes=[{:?}]", node_name(2))), "{log}");
+}
+
+#[test]
+fn a_node_that_has_removed_all_others_waits_for_no_peer() {
+    let backend = Backend::responding_ok();
+    let fleet = restart_without_the_last(1, &backend);
+    fleet.nodes[0].run("limits reclaim");
+    assert_eq!(admitted(&fleet.nodes[0], "ann", 13), 12);
 }
