@@ -6,6 +6,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tidegate_base::lock::Lock;
+use tidegate_cluster::core::member_record::{MemberFate, MemberRecord};
+use tidegate_limits::checkpoint::Checkpoint;
 use tidegate_limits::escrow::reclaim::{Holdings, HoldingsQuery, REPORT_MS, ReclaimError, Reclaimed, Reclaimer};
 use tidegate_proto::call::{Call, CallError, topics};
 use tokio::time::{Instant, sleep, timeout};
@@ -81,8 +83,8 @@ impl NodeReclaimer {
         context.until(DISK_TIMEOUT, |escrow, _| escrow.is_durable().then_some(())).await;
 
         let silent_since_s = std::mem::take(&mut *context.silent_since_s.locked());
-        let reported =
-            silent_since_s.into_iter().map(|(node, since_s)| (node, since_s.saturating_sub(REPORT_MS / 1_000)));
+        let last_signs = last_signs_of_removed(context, &counts).into_iter().chain(silent_since_s);
+        let reported = last_signs.map(|(node, since_s)| (node, since_s.saturating_sub(REPORT_MS / 1_000)));
         reclaimed.unknown_since_s.extend(reported);
         tracing::info!(unknown_since = ?reclaimed.unknown_since_s, "reclaimed the permits of strict limits");
         Ok(reclaimed)
@@ -115,4 +117,16 @@ impl NodeReclaimer {
         let calls: Vec<_> = query.nodes.keys().map(ask).collect();
         join_all(calls).await.into_iter().map(|answer| answer.ok().flatten()).collect()
     }
+}
+
+/// Returns the Unix time in seconds at which each removed node was last known to run. `counts` lists its process as
+/// ended, although it has made no last report.
+fn last_signs_of_removed(context: &StrictContext, counts: &Checkpoint) -> Vec<(String, u64)> {
+    let removed = context.cluster.member_records().into_iter().filter(|record| record.fate == MemberFate::Removed);
+    let last_sign = |record: MemberRecord| {
+        let processes = counts.processes.iter().filter(|(_, process)| process.node_id == record.node_id);
+        let seen_ms = processes.map(|(_, process)| process.seen_ms).max()?;
+        Some((record.node_id, seen_ms / 1_000))
+    };
+    removed.filter_map(last_sign).collect()
 }

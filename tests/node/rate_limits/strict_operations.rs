@@ -259,6 +259,21 @@ fn a_reclaim_returns_the_rights_of_removed_nodes_once() {
 }
 
 #[test]
+fn a_reclaim_after_a_restart_still_says_whose_requests_are_unknown() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    let mut fleet = scaled_down_by_force(&database, &backend);
+    remove(&fleet, 1, 0);
+    remove(&fleet, 2, 0);
+    until_listed(&fleet, &database, &[0]);
+    stop(&mut fleet, &[0]);
+    start(&mut fleet, 0..1);
+    until_settled(&fleet, &[0]);
+
+    let (is_done, text) = reclaim(&fleet.nodes[0]);
+    assert!(is_done && text.contains(&format!("Requests to {} are unknown from 20", node_name(2))), "{text}");
+}
+
+#[test]
 fn the_only_node_passes_a_quota_to_an_empty_disk_and_a_refusal_for_lost_rights_has_true_headers() {
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     let clock = Clock::default();
