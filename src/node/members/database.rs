@@ -68,7 +68,9 @@ pub(super) async fn store_departure(ledger: &Ledger, mut records: Vec<MemberReco
 
 /// Gives the cluster the records that the database has now.
 pub(in crate::node) async fn read_stored(ledger: &Ledger, cluster: &dyn Cluster) -> Result<(), StoreError> {
-    if let Some(table) = ledger.store().member_table().filter(|_| cluster.view().has_mesh()) {
+    if cluster.view().has_mesh()
+        && let Some(table) = ledger.store().member_table()
+    {
         cluster.merge_member_records(table.read().await?);
     }
     Ok(())

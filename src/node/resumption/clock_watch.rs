@@ -84,8 +84,8 @@ impl Drop for ClockWatch {
 }
 
 impl ClockReadings {
-    /// Records a reading. If the node was suspended since the last one, returns how much of that time the monotonic
-    /// clock has missed.
+    /// Records the present time of both clocks. Returns `None` unless the node was suspended since the last call, and
+    /// then the part of the suspension that the monotonic clock has not counted.
     fn advance(&mut self, now: Instant, now_ms: u64) -> Option<Duration> {
         let began = self.last_at;
         let counted = now.duration_since(began);

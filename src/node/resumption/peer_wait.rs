@@ -23,7 +23,7 @@ const DIALS_MAX: usize = 8;
 
 pub(super) struct PeerWait<'c> {
     pub cluster: &'c dyn Cluster,
-    /// Whether the database has told since the suspension which of the peers that had left run again.
+    /// Whether the member records were read from the database after the suspension. They show which nodes run again.
     pub has_stored_records: bool,
     /// Times at which the process started, was suspended, and resumed.
     pub started: Instant,
@@ -38,8 +38,8 @@ impl PeerWait<'_> {
         }
     }
 
-    /// Runs `fetch` for each peer that `is_awaited`; its result is whether that peer is current. One current peer
-    /// ends the wait. Peers that have just resumed too end it only together. Returns whether any `fetch` has ended.
+    /// Runs `fetch` concurrently for all peers that `is_awaited` selects. `fetch` returns whether its peer is up to
+    /// date. The wait ends with the first such peer, or else when all are done. Returns whether any peer was done.
     pub(super) async fn fetch<F>(&self, is_awaited: impl Fn(&Member) -> bool, fetch: impl Fn(String) -> F) -> bool
     where
         F: Future<Output = bool>,
@@ -73,7 +73,7 @@ impl PeerWait<'_> {
         }
     }
 
-    /// Whether a peer had not answered for `DEAD_MS` before the suspension, and has not since.
+    /// Whether this process already took the peer for dead before the suspension, and has not heard from it since.
     pub(super) fn was_dead(&self, peer: &Member) -> bool {
         // The age of a peer's record also includes the time before this process began to dial it.
         let silence = Duration::from_millis(peer.since_last_heard_ms).min(self.started.elapsed());

@@ -78,7 +78,7 @@ async fn join_when_current(context: &StrictContext, live: &LiveSnapshot) {
     let mut publications = live.publications();
     let is_alone = async {
         tokio::time::sleep(context.remaining_discovery().unwrap_or_default()).await;
-        // Without a peer, waiting longer would leave the node without a share when its proxy opens.
+        // A node that has found no peer stops waiting now, so that it has its share by the time its proxy opens.
         if !context.peers().is_empty() {
             pending::<()>().await;
         }

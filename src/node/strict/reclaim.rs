@@ -119,8 +119,8 @@ impl NodeReclaimer {
     }
 }
 
-/// Returns the Unix time in seconds at which each removed node was last known to run. `counts` lists its process as
-/// ended, although it has made no last report.
+/// Returns the Unix time in seconds at which each removed node was last known to run. `Escrow::reclaim` omits these
+/// nodes, because a removal marks their processes in `counts` as ended, like those that stopped normally.
 fn last_signs_of_removed(context: &StrictContext, counts: &Checkpoint) -> Vec<(String, u64)> {
     let removed = context.cluster.member_records().into_iter().filter(|record| record.fate == MemberFate::Removed);
     let last_sign = |record: MemberRecord| {

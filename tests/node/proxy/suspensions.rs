@@ -203,7 +203,7 @@ fn a_successor_that_has_reached_no_peer_yet_waits_for_one_after_a_suspension() {
         thread::sleep(Duration::from_secs(4));
         let clients = targets.map(|target| begin(sleeper, &target));
         signal::send(successor.0.id(), Signal::CONT);
-        // A successor waits only 2 s for its peers when it starts. After a suspension, it must wait longer.
+        // The link stays cut for longer than the 2 s for which a successor waits for its peers at its start.
         thread::sleep(Duration::from_secs(4));
         fleet.relay.heal();
         assert_eq!(clients.map(status), [401, 429, 429], "{}", fleet.nodes[1].log());

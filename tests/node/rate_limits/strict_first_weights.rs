@@ -1,5 +1,5 @@
-//! Who writes the weights with the embedded store: `POST /cluster/strict` may be sent to all nodes at any time, and nodes
-//! may return with outdated weights.
+//! The weights of strict limits with the embedded store. They stay consistent if `POST /cluster/strict` is sent to all
+//! nodes at once, and if a node restarts with outdated weights on its disk.
 
 use std::thread;
 

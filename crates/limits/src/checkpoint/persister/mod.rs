@@ -169,8 +169,8 @@ impl CountPersister {
         }
     }
 
-    /// Whether the counts of the database have been merged since the start or `read_database_again`. True without a
-    /// database.
+    /// Whether the counts in the database have been read and merged. `read_database_again` makes this false until the
+    /// next read. Always true without a database.
     pub fn has_database_book(&self) -> bool {
         self.database.as_ref().is_none_or(|database| !database.has_to_compare())
     }
