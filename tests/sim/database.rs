@@ -14,6 +14,8 @@ pub struct Database {
     pub up: bool,
     /// The node on whose side of a partition the database is; `None` if all nodes reach it.
     pub beside: Option<usize>,
+    /// A node that reaches its peers, but not the database.
+    pub unreachable_from: Option<usize>,
     /// Increases with each restore. A node that sees a later instance at a peer reads the database.
     pub instance: u64,
     /// Number of the history of commits. Increases after the database was replaced by an older copy.
@@ -31,7 +33,17 @@ pub struct Database {
 impl Default for Database {
     fn default() -> Self {
         let (docs, fingerprints) = (BTreeMap::new(), vec![fingerprint(&BTreeMap::new())]);
-        Self { up: true, beside: None, instance: 0, epoch: 1, number: 0, docs, log: Vec::new(), fingerprints }
+        Self {
+            up: true,
+            beside: None,
+            unreachable_from: None,
+            instance: 0,
+            epoch: 1,
+            number: 0,
+            docs,
+            log: Vec::new(),
+            fingerprints,
+        }
     }
 }
 

@@ -686,7 +686,11 @@ impl World {
 
     /// Loads changes from the database. Returns false if the database is unavailable.
     pub fn catch_up(&mut self, index: usize) -> bool {
-        let is_reachable = |it: &Database| it.up && it.beside.is_none_or(|at| !self.network.is_separated(index, at));
+        let is_reachable = |it: &Database| {
+            it.up
+                && it.unreachable_from != Some(index)
+                && it.beside.is_none_or(|at| !self.network.is_separated(index, at))
+        };
         let Some(database) = self.database.as_mut().filter(|database| is_reachable(database)) else { return false };
         let disk = &mut self.nodes[index].disk;
         disk.instance = database.instance;

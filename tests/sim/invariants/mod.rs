@@ -8,6 +8,8 @@ mod checks;
 pub mod cluster;
 mod credits;
 mod customers;
+#[cfg(test)]
+mod deployments;
 mod draining;
 mod escrow;
 pub mod exchange;

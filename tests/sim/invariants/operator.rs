@@ -171,7 +171,7 @@ impl LimitCluster {
         (self.oracle.faulty_until_ms, self.oracle.may_lack_permits) = (until_ms.max(self.oracle.faulty_until_ms), true);
     }
 
-    fn start(&mut self, region: usize) {
+    pub fn start(&mut self, region: usize) {
         let node = self.regions[region];
         if self.processes[node].is_none() {
             self.used_regions = self.used_regions.max(region + 1);

@@ -103,6 +103,8 @@ impl LimitCluster {
                 cluster.process(node).rights.writer(cluster.roster(node)).next(cluster.weights(node).as_ref()).is_some()
             };
             if is_due(self) && (self.world.database.is_none() || self.world.catch_up(node)) && is_due(self) {
+                // As a real node does, the writer takes a fresh look at its peers.
+                self.exchange_permits(node);
                 let roster = self.roster(node);
                 let writer = self.enter(node).0.rights.begin_write(roster);
                 self.write_weights(node, |stored| writer.next(stored));

@@ -4,11 +4,15 @@
 //! absent node is frozen, and no node waits for it. Where that is not possible, nothing is written until the node is
 //! back.
 //!
+//! Weights that are replaced before their shares have grown leave a part of the limit without a holder, in the windows
+//! that start between the two changes. So with a database, a change waits for the previous one, and freezes the shares
+//! of stopping nodes, which may exit before they have promised it.
+//!
 //! *Automatic weights* list the nodes that get equal shares, each with its *term*, a number that grows when the node
 //! gets a new disk or rejoins. To *retire* a node is to list it as gone. A *freed share* is the share that a stopped
 //! node has given up. No share grows in windows that start before the *floor*, `floor_s`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::escrow::assignment::{AssignmentVersion, NUMBER_MAX, Promise, ShareAssignment};
 use crate::escrow::handoff::FreedShare;
@@ -52,6 +56,8 @@ pub struct WeightsWriter {
     pub(super) settled: Option<Promise>,
     /// For the members that report it, the version of the weights to which their shares have grown.
     pub(super) grown: BTreeMap<String, Option<AssignmentVersion>>,
+    /// The peers that have begun to stop.
+    pub(super) stopping: BTreeSet<String>,
     /// The freed shares of the nodes that have left.
     pub(super) freed_shares: Vec<FreedShare>,
     /// The nodes that earlier weights in a database have listed as gone, with their last terms.
@@ -205,9 +211,13 @@ impl WeightsWriter {
     }
 
     /// Returns the weights without this node, which has no share in windows that start at `departure_s` or later.
-    /// `None` if they would block the shares of others.
+    /// `None` if they would block the shares of others, or a node that keeps running should write them.
     pub fn without_me(&self, stored: &ClusterWeights, departure_s: u64) -> Option<WeightsChange> {
-        let listed = self.roster.without_me(&stored.listed, departure_s).filter(|_| !self.is_outdated(Some(stored)))?;
+        if self.is_outdated(Some(stored)) || self.leaves_write_to_holder(stored) {
+            return None;
+        }
+
+        let listed = self.roster.without_me(&stored.listed, departure_s)?;
         let mut next = ClusterWeights { listed, ..stored.clone() };
         self.freeze_absent(&mut next, Some(stored))?;
         Some(WeightsChange { weights: next, freed_shares: Vec::new() })
@@ -216,6 +226,18 @@ impl WeightsWriter {
     /// Whether this node can leave the weights now, that is, `without_me` returns `Some`.
     pub fn can_depart(&self, stored: &ClusterWeights) -> bool {
         self.without_me(stored, 0).is_some()
+    }
+
+    /// Whether the node that gets this node's freed share should write the departure. That is so while another change
+    /// is under way or about to begin, because a node that keeps running can wait for it, and a stopping node cannot.
+    fn leaves_write_to_holder(&self, stored: &ClusterWeights) -> bool {
+        let Roster { me, members, promised, .. } = &self.roster;
+        let has_staying_peer = members.keys().any(|node| node != me && !self.stopping.contains(node));
+        // Shares cannot grow to weights that still need this node's promise, so waiting for that would gain nothing.
+        let is_awaited =
+            !stored.frozen.contains_key(me) && *promised < Some(ShareAssignment::of_nodes(stored).version());
+        let lists_stopping_peer = self.stopping.iter().any(|node| stored.listed.nodes.contains_key(node));
+        self.may_freeze && has_staying_peer && (lists_stopping_peer || self.is_growing(stored) && !is_awaited)
     }
 
     /// Whether this node has promised later weights than the stored ones.
@@ -229,7 +251,8 @@ impl WeightsWriter {
         let version = Some(ShareAssignment::of_nodes(stored).version());
         let written_s = stored.listed.from_s.saturating_sub(LEAD_S);
         let lags = |node: &String| self.grown.get(node).is_some_and(|grown| *grown < version);
-        self.roster.now_s.abs_diff(written_s) < GROWTH_S && stored.listed.nodes.keys().any(lags)
+        let mut growing = stored.listed.nodes.keys().filter(|node| !stored.frozen.contains_key(*node));
+        self.roster.now_s.abs_diff(written_s) < GROWTH_S && growing.any(lags)
     }
 
     /// Lists as gone the stopped nodes whose freed shares this node holds. Returns the freed shares of those that
@@ -272,29 +295,41 @@ impl WeightsWriter {
 
     /// Whether a frozen node is back, and no other is absent. So the sides of a partition do not undo each other.
     fn can_thaw(&self, weights: &ClusterWeights) -> bool {
-        weights.frozen.keys().any(|node| self.roster.members.contains_key(node))
+        weights.frozen.keys().any(|node| self.roster.members.contains_key(node) && !self.stopping.contains(node))
             && self.roster.absent(&weights.listed).all(|node| weights.frozen.contains_key(node))
     }
 
-    /// Freezes the absent nodes at their shares in the stored weights. `None` if freezing is not possible, or an absent
-    /// node may not have promised the stored weights, and so may still use a larger share.
+    /// Freezes the absent nodes at their shares in the stored weights, and the stopping ones where that is possible.
+    /// `None` if an absent node cannot be frozen.
     fn freeze_absent(&self, next: &mut ClusterWeights, stored: Option<&ClusterWeights>) -> Option<()> {
         next.frozen.clear();
-        let absent: Vec<String> = self.roster.absent(&next.listed).cloned().collect();
-        if absent.is_empty() {
-            return Some(());
-        }
+        let may_freeze = self.may_freeze && !self.is_outdated(stored);
+        let stored = stored.filter(|_| may_freeze).map(ShareAssignment::of_nodes);
 
-        let stored = ShareAssignment::of_nodes(stored.filter(|_| self.may_freeze && !self.is_outdated(stored))?);
-        for node in absent {
-            if !stored.is_frozen(&node) {
-                let settled = self.settled.filter(|it| it.version == stored.version() && stored.has_share(&node))?;
-                next.listed.floor_s = next.listed.floor_s.max(settled.from_s);
+        let listed: Vec<String> = next.listed.nodes.keys().cloned().collect();
+        for node in listed {
+            let is_absent = !self.roster.members.contains_key(&node);
+            if is_absent || self.stopping.contains(&node) {
+                let is_frozen = stored.as_ref().is_some_and(|stored| self.freeze(node, next, stored));
+                if is_absent && !is_frozen {
+                    return None;
+                }
             }
-            let bounds = stored.share(&node).bounds();
-            next.frozen.insert(node, bounds);
         }
         Some(())
+    }
+
+    /// Freezes a node at its share in the stored weights. Returns `false`, and changes nothing, if the node may not
+    /// have promised them, and so may still use a larger share.
+    fn freeze(&self, node: String, next: &mut ClusterWeights, stored: &ShareAssignment) -> bool {
+        if !stored.is_frozen(&node) {
+            let settled = self.settled.filter(|it| it.version == stored.version() && stored.has_share(&node));
+            let Some(settled) = settled else { return false };
+            next.listed.floor_s = next.listed.floor_s.max(settled.from_s);
+        }
+        let bounds = stored.share(&node).bounds();
+        next.frozen.insert(node, bounds);
+        true
     }
 }
 

@@ -32,6 +32,9 @@ impl Escrow {
             roster.members.remove(&peer.node_id);
         }
 
+        // The roster may be older than this node's last promise.
+        roster.promised = roster.promised.max(self.shares.persisted().promised.map(|promise| promise.version));
+
         let of_peer = |peer: &EscrowPeer| Some((peer.node_id.clone(), peer.standing.as_ref()?.settled));
         let own = (self.me.clone(), self.shares.persisted().history.settled);
         let settled = self.peers.iter().filter_map(of_peer).chain([own]);
@@ -41,6 +44,7 @@ impl Escrow {
             may_freeze: self.has_database && roster.may_begin && self.are_peers_current(),
             settled: self.shares.settled(),
             grown: settled.map(|(node, settled)| (node, settled.map(|settled| settled.version))).collect(),
+            stopping: self.peers.iter().filter(|peer| peer.is_stopping).map(|peer| peer.node_id.clone()).collect(),
             freed_shares: freed_shares.cloned().collect(),
             gone: if self.has_database { self.shares.gone().clone() } else { BTreeMap::new() },
             reclaimed_s: self.shares.reclaimed_s,
@@ -95,8 +99,8 @@ impl Escrow {
 
     /// Removes the freed shares of absent nodes, and returns them in a parcel for the peer with the lowest id.
     ///
-    /// This happens only if the weights list a further absent node whose share cannot be frozen. One change must then
-    /// retire all absent nodes together, so one node needs all their freed shares.
+    /// This happens only if the weights list a further absent node. One change can then retire all of them. That is
+    /// faster than a change for each, and the only way if their shares cannot be frozen.
     pub(super) fn freed_shares_to_gather(&mut self) -> Option<(String, Parcel)> {
         let assignment = self.shares.assignment().filter(|_| !self.freed_shares.is_empty())?;
         let writers = self.peers.iter().filter(|peer| peer.takes_parcels() && peer.term().is_some());
@@ -104,9 +108,7 @@ impl Escrow {
 
         let is_absent = |node: &String| *node != self.me && self.peers.iter().all(|peer| peer.node_id != *node);
         let has_freed_share = |node: &String| self.freed_shares.iter().any(|freed| freed.node_id == *node);
-        let blocks = |node: &String| is_absent(node) && !has_freed_share(node) && !assignment.is_frozen(node);
-        let is_settled = self.shares.settled().is_some_and(|settled| settled.version == assignment.version());
-        if self.has_database && is_settled || !assignment.nodes().any(blocks) {
+        if !assignment.nodes().any(|node| is_absent(node) && !has_freed_share(node)) {
             return None;
         }
 

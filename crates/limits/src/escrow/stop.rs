@@ -3,7 +3,8 @@
 //! The caller takes these steps in order, and polls between them:
 //!
 //! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
-//!    without the node. If it cannot, the node that gets the permits writes these weights (`retirement`).
+//!    without the node. If it cannot, or other nodes stop too, the node that gets the permits writes these weights
+//!    (`retirement`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all permits for the first recipient that takes them, or else for the database. So the permits stay
 //!    usable even if this node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to

@@ -334,7 +334,11 @@ impl ShareProtocol {
         }
         match self.departs {
             true if next.history.departure_s.is_some() => {}
-            true => self.own_freed_share = Some(next.end_term(&self.me, now_s + LEAD_S)),
+            true => {
+                // No share can grow to weights that lack this node's promise, and this is its last chance to make one.
+                self.promise_assignment(&mut next, now_s);
+                self.own_freed_share = Some(next.end_term(&self.me, now_s + LEAD_S));
+            }
             false if next.standalone => self.take_whole_limit(&mut next),
             false => {
                 self.promise_assignment(&mut next, now_s);
