@@ -275,9 +275,12 @@ impl PluginChain {
     fn collect_member_edits(&self, run: &ChainRun, exchange: &mut Exchange<'_>) {
         let mut edits = MemberEdits::default();
         self.selected_instances(run).for_each(|instance| edits.add(instance.plugin.member_use(), true));
-        let later = (run.next..).map_while(|number| self.turn(number));
-        for (_, instance) in later.filter_map(|(_, plugin)| plugin.select_for(exchange)) {
-            edits.add(instance.plugin.member_use(), false);
+        for (_, plugin) in (run.next..).map_while(|number| self.turn(number)) {
+            if let Some((_, instance)) = plugin.select_for(exchange)
+                && !plugin.on_route(instance).is_skipped()
+            {
+                edits.add(instance.plugin.member_use(), false);
+            }
         }
         exchange.extensions.insert(edits);
     }
