@@ -187,6 +187,10 @@ impl Passage {
         self.weakest().lacks(other)
     }
 
+    pub(super) fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
     pub(super) fn is_open(&self) -> bool {
         self.login.is_none() && self.restrictions.is_empty()
     }

@@ -13,6 +13,7 @@ use crate::effects::review::analysis::Analysis;
 use crate::effects::review::example::{ExampleRequest, Examples};
 use crate::effects::review::finding::{Finding, Loss, RouteTrap};
 use crate::effects::review::intent::RouteIntent;
+use crate::effects::review::passage::Passage;
 use crate::effects::review::wider_sets::WiderSets;
 use crate::effects::route_map::RoutedSet;
 use crate::effects::transition::Attachment;
@@ -148,15 +149,27 @@ fn report(
         return Ok(());
     }
 
-    let Some(example) = example_of(&analysis.examples, trap, own, wide)? else { return Ok(()) };
+    let Some(example) = example_of(&analysis.examples, trap, [own, wide], |_| Ok(true))? else { return Ok(()) };
+    let skips_logins = |request: &ExampleRequest| {
+        Ok(!Passage::of_request(analysis.write, &analysis.plugins, (After, wide.attachment), request)?.has_login())
+    };
     for gap in gaps {
+        // The other route may have a login with a condition. An example of a lost login has to skip that one too.
+        let example = match (gap.example, gap.lost.is_login()) {
+            (Some(example), true) => skips_logins(&example)?.then_some(example),
+            (None, true) => example_of(&analysis.examples, trap, [own, wide], skips_logins)?,
+            (of_gap, false) => of_gap.or_else(|| Some(example.clone())),
+        };
+        if example.is_none() {
+            continue;
+        }
         analysis.add(Finding {
             cause: (Kind::ROUTES, route),
             lost: gap.lost,
             loss: Loss::Rerouted { to, trap: Some(trap), is_exception: false },
             clients: PluginAudience::All,
             routes: vec![route],
-            example: gap.example.or_else(|| Some(example.clone())),
+            example,
         })?;
     }
     Ok(())
@@ -183,14 +196,16 @@ fn lacking_methods(own: &RoutedSet, wide: &RoutedSet) -> Vec<&'static str> {
     WRITING_METHODS.into_iter().filter(|&method| !lists(own, method) && (has_all || lists(wide, method))).collect()
 }
 
+/// Returns a request that falls into the trap, and that `accepts` accepts.
 fn example_of(
     examples: &Examples<'_>,
     trap: RouteTrap,
-    own: &RoutedSet,
-    wide: &RoutedSet,
+    [own, wide]: [&RoutedSet; 2],
+    accepts: impl Fn(&ExampleRequest) -> Result<bool, Harm>,
 ) -> Result<Option<ExampleRequest>, Harm> {
     let [route, to] = [own, wide].map(|set| set.route.id());
-    let is_taken = |it: &ExampleRequest| Ok(examples.matches(route, it)? && examples.gets(After, to, it)?);
+    let is_taken =
+        |it: &ExampleRequest| Ok(examples.matches(route, it)? && examples.gets(After, to, it)? && accepts(it)?);
     let is_contested = |it: &ExampleRequest| Ok(examples.matches(to, it)? && examples.gets(After, route, it)?);
     match trap {
         RouteTrap::Fields
@@ -203,7 +218,7 @@ fn example_of(
         RouteTrap::OtherMethod => {
             let Some(base) = examples.find([own, wide], is_contested)? else { return Ok(None) };
             for request in lacking_methods(own, wide).into_iter().map(|method| base.with_method(method)) {
-                if !examples.matches(route, &request)? && examples.gets(After, to, &request)? {
+                if !examples.matches(route, &request)? && examples.gets(After, to, &request)? && accepts(&request)? {
                     return Ok(Some(request));
                 }
             }

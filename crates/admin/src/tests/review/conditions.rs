@@ -51,6 +51,16 @@ async fn a_new_exemption_is_named_with_an_example() {
 }
 
 #[tokio::test]
+async fn a_trap_needs_an_example_that_no_conditional_login_refuses() {
+    let reads = write("PATCH /routes/admin", json!({"methods": ["GET"]}));
+    let other_login = |condition| only_if(condition, plugin("", "basic-auth", json!({})));
+
+    assert_quiet(&site().await, &[other_login("http.path != '/site/up'"), reads.clone(), login("/routes/admin")]).await;
+    let writes = [other_login("http.method != 'DELETE'"), reads, login("/routes/admin")];
+    check(&writes, "key-auth (example: DELETE example.com/site/admin)").await;
+}
+
+#[tokio::test]
 async fn a_name_or_tag_that_exempts_a_route_is_named() {
     for (condition, last) in [
         ("route.name != 'up'", write("PATCH /routes/admin", json!({"name": "up"}))),
