@@ -5,8 +5,9 @@
 //! back.
 //!
 //! Weights that are replaced before their shares have grown leave a part of the limit without a holder, in the windows
-//! that start between the two changes. So with a database, a change waits for the previous one, and freezes the shares
-//! of stopping nodes, which may exit before they have promised it.
+//! that start between the two changes. So a running node lets the previous change finish. A stopping node cannot wait,
+//! so with a database, nodes that stop together make their changes apply from the same second. Their shares are frozen
+//! meanwhile, because they may exit before they have promised.
 //!
 //! *Automatic weights* list the nodes that get equal shares, each with its *term*, a number that grows when the node
 //! gets a new disk or rejoins. To *retire* a node is to list it as gone. A *freed share* is the share that a stopped
@@ -21,6 +22,9 @@ use crate::escrow::weights::{AutomaticWeights, ClusterWeights, NODES_MAX};
 /// A change of automatic weights applies to windows that start this many seconds after it was written. That is longer
 /// than any node may open windows ahead, so all nodes switch at the same window, and none goes without a holder.
 pub const LEAD_S: u64 = 20;
+/// With a database, a stopping node ends its share this many seconds before `LEAD_S` is over. So its departure can
+/// apply from the same second as a change that was written up to this long before.
+pub(super) const EARLY_DEPARTURE_S: u64 = 3;
 /// Longest time in seconds for which a change waits until the shares of the previous one have grown.
 const GROWTH_S: u64 = 5;
 
@@ -60,6 +64,8 @@ pub struct WeightsWriter {
     pub(super) stopping: BTreeSet<String>,
     /// The freed shares of the nodes that have left.
     pub(super) freed_shares: Vec<FreedShare>,
+    /// The freed share of this node, if it is leaving and can inherit that share up to the floor.
+    pub(super) own_freed_share: Option<FreedShare>,
     /// The nodes that earlier weights in a database have listed as gone, with their last terms.
     pub(super) gone: BTreeMap<String, u64>,
     pub(super) reclaimed_s: u64,
@@ -211,16 +217,13 @@ impl WeightsWriter {
     }
 
     /// Returns the weights without this node, which has no share in windows that start at `departure_s` or later.
-    /// `None` if they would block the shares of others, or a node that keeps running should write them.
+    /// `None` if they would block the shares of others.
     pub fn without_me(&self, stored: &ClusterWeights, departure_s: u64) -> Option<WeightsChange> {
-        if self.is_outdated(Some(stored)) || self.leaves_write_to_holder(stored) {
-            return None;
-        }
-
-        let listed = self.roster.without_me(&stored.listed, departure_s)?;
+        let from_s = self.departure_from_s(stored, departure_s);
+        let listed = self.roster.without_me(&stored.listed, from_s).filter(|_| !self.is_outdated(Some(stored)))?;
         let mut next = ClusterWeights { listed, ..stored.clone() };
         self.freeze_absent(&mut next, Some(stored))?;
-        Some(WeightsChange { weights: next, freed_shares: Vec::new() })
+        Some(WeightsChange { weights: next, freed_shares: Vec::from_iter(self.own_freed_share.clone()) })
     }
 
     /// Whether this node can leave the weights now, that is, `without_me` returns `Some`.
@@ -228,16 +231,20 @@ impl WeightsWriter {
         self.without_me(stored, 0).is_some()
     }
 
-    /// Whether the node that gets this node's freed share should write the departure. That is so while another change
-    /// is under way or about to begin, because a node that keeps running can wait for it, and a stopping node cannot.
-    fn leaves_write_to_holder(&self, stored: &ClusterWeights) -> bool {
-        let Roster { me, members, promised, .. } = &self.roster;
-        let has_staying_peer = members.keys().any(|node| node != me && !self.stopping.contains(node));
-        // Shares cannot grow to weights that still need this node's promise, so waiting for that would gain nothing.
-        let is_awaited =
-            !stored.frozen.contains_key(me) && *promised < Some(ShareAssignment::of_nodes(stored).version());
-        let lists_stopping_peer = self.stopping.iter().any(|node| stored.listed.nodes.contains_key(node));
-        self.may_freeze && has_staying_peer && (lists_stopping_peer || self.is_growing(stored) && !is_awaited)
+    /// Returns the time from which the weights without this node apply. Between `departure_s` and that time, the node
+    /// holds its share as an inherited one.
+    fn departure_from_s(&self, stored: &ClusterWeights, departure_s: u64) -> u64 {
+        // With the embedded store, nothing can be inherited.
+        if self.own_freed_share.is_none() {
+            return departure_s;
+        }
+
+        // An unfinished change loses no window if its replacement applies from the same second.
+        if self.is_growing(stored) && departure_s <= stored.listed.from_s {
+            stored.listed.from_s
+        } else {
+            departure_s + EARLY_DEPARTURE_S
+        }
     }
 
     /// Whether this node has promised later weights than the stored ones.

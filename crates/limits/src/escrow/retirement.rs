@@ -32,9 +32,6 @@ impl Escrow {
             roster.members.remove(&peer.node_id);
         }
 
-        // The roster may be older than this node's last promise.
-        roster.promised = roster.promised.max(self.shares.persisted().promised.map(|promise| promise.version));
-
         let of_peer = |peer: &EscrowPeer| Some((peer.node_id.clone(), peer.standing.as_ref()?.settled));
         let own = (self.me.clone(), self.shares.persisted().history.settled);
         let settled = self.peers.iter().filter_map(of_peer).chain([own]);
@@ -46,6 +43,7 @@ impl Escrow {
             grown: settled.map(|(node, settled)| (node, settled.map(|settled| settled.version))).collect(),
             stopping: self.peers.iter().filter(|peer| peer.is_stopping).map(|peer| peer.node_id.clone()).collect(),
             freed_shares: freed_shares.cloned().collect(),
+            own_freed_share: if self.has_database { self.shares.own_freed_share.clone() } else { None },
             gone: if self.has_database { self.shares.gone().clone() } else { BTreeMap::new() },
             reclaimed_s: self.shares.reclaimed_s,
             freshness: self.store_freshness(),
@@ -77,6 +75,9 @@ impl Escrow {
     /// retires, in the windows before `floor_s`, in which no other node's share grows. It does not with the embedded
     /// store, where a concurrent change with an earlier `floor_s` may win.
     pub fn weights_written(&mut self, change: &WeightsChange) {
+        // A freed share is inherited only once, so it must not reach a peer too.
+        self.shares.own_freed_share.take_if(|own| change.freed_shares.contains(own));
+
         let shares = change.freed_shares.iter().flat_map(|freed| &freed.shares);
         let unused = self.shares.reclaimed_s..change.weights.listed.floor_s;
         let inherited: Vec<_> = shares.filter_map(|share| share.within(unused.clone())).collect();
@@ -99,8 +100,8 @@ impl Escrow {
 
     /// Removes the freed shares of absent nodes, and returns them in a parcel for the peer with the lowest id.
     ///
-    /// This happens only if the weights list a further absent node. One change can then retire all of them. That is
-    /// faster than a change for each, and the only way if their shares cannot be frozen.
+    /// This happens only if the weights list a further absent node whose share cannot be frozen. One change must then
+    /// retire all absent nodes together, so one node needs all their freed shares.
     pub(super) fn freed_shares_to_gather(&mut self) -> Option<(String, Parcel)> {
         let assignment = self.shares.assignment().filter(|_| !self.freed_shares.is_empty())?;
         let writers = self.peers.iter().filter(|peer| peer.takes_parcels() && peer.term().is_some());
@@ -108,7 +109,9 @@ impl Escrow {
 
         let is_absent = |node: &String| *node != self.me && self.peers.iter().all(|peer| peer.node_id != *node);
         let has_freed_share = |node: &String| self.freed_shares.iter().any(|freed| freed.node_id == *node);
-        if !assignment.nodes().any(|node| is_absent(node) && !has_freed_share(node)) {
+        let blocks = |node: &String| is_absent(node) && !has_freed_share(node) && !assignment.is_frozen(node);
+        let is_settled = self.shares.settled().is_some_and(|settled| settled.version == assignment.version());
+        if self.has_database && is_settled || !assignment.nodes().any(blocks) {
             return None;
         }
 

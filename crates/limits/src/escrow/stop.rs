@@ -3,8 +3,7 @@
 //! The caller takes these steps in order, and polls between them:
 //!
 //! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
-//!    without the node. If it cannot, or other nodes stop too, the node that gets the permits writes these weights
-//!    (`retirement`).
+//!    without the node. If it cannot, the node that gets the permits writes these weights (`retirement`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all permits for the first recipient that takes them, or else for the database. So the permits stay
 //!    usable even if this node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to
@@ -14,6 +13,7 @@
 use crate::counter::strict::InheritedShare;
 use crate::counter::{AnyPeriod, Window};
 use crate::escrow::Escrow;
+use crate::escrow::automatic::{EARLY_DEPARTURE_S, LEAD_S};
 use crate::escrow::handoff::{Handoff, Parcel};
 use crate::escrow::inheritance::INHERITED_MAX;
 use crate::escrow::persisted::{SHARES_MAX, is_needed};
@@ -21,10 +21,11 @@ use crate::escrow::transfer::key_id;
 use crate::process::Now;
 
 impl Escrow {
-    /// Begins to leave the weights: the node gives up its share in windows that start `LEAD_S` or more from now. With
+    /// Begins to leave the weights: the node gives up its share in windows that start about `LEAD_S` from now. With
     /// `has_recipient`, also calls `give_up`. Returns `false`, and changes nothing, if the node cannot leave, for
     /// example because the weights are not automatic.
     pub fn depart(&mut self, has_recipient: bool) -> bool {
+        self.shares.departure_lead_s = if self.has_database { LEAD_S - EARLY_DEPARTURE_S } else { LEAD_S };
         !self.is_closed && self.shares.depart() && (!has_recipient || self.give_up())
     }
 

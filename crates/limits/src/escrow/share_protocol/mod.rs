@@ -74,6 +74,8 @@ pub struct ShareProtocol {
     is_first_disk: bool,
     /// Whether the node leaves the weights.
     departs: bool,
+    /// Time in seconds for which a leaving node keeps its share.
+    pub(super) departure_lead_s: u64,
     /// Whether the stopping node gives up its shares in all windows that may be open, to pass them to a peer or the
     /// database.
     pub(super) gives_up: bool,
@@ -132,6 +134,7 @@ impl ShareProtocol {
             skewed: false,
             is_first_disk: false,
             departs: false,
+            departure_lead_s: LEAD_S,
             gives_up: false,
             lease_id: None,
             stop: None,
@@ -337,7 +340,7 @@ impl ShareProtocol {
             true => {
                 // No share can grow to weights that lack this node's promise, and this is its last chance to make one.
                 self.promise_assignment(&mut next, now_s);
-                self.own_freed_share = Some(next.end_term(&self.me, now_s + LEAD_S));
+                self.own_freed_share = Some(next.end_term(&self.me, now_s + self.departure_lead_s));
             }
             false if next.standalone => self.take_whole_limit(&mut next),
             false => {
