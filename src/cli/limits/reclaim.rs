@@ -26,8 +26,11 @@ pub(super) async fn run(admin: NodeClient, is_json: bool) -> Result<String, Stri
             &format!("Reclaimed {:.0} % of the strict limits per {period}, less the counted requests\n", part * 100.0);
     }
     if text.is_empty() {
-        return Ok("No share of a strict limit was missing\n".to_owned());
+        text += "No share of a strict limit was missing\n";
     }
+
+    // Always said: a lost node may have had only borrowed permits, and one that is back with an empty disk has no time.
+    text += "Any permits that were lost with a node or disk are issued again, even if unreported requests used them\n";
     for (node, since_s) in &report.unknown_since {
         let since = utc_time(*since_s).unwrap_or_default();
         text +=

@@ -250,7 +250,9 @@ fn a_reclaim_returns_the_rights_of_removed_nodes_once() {
     // Neither a disk that turns up, nor another reclaim, brings the permits a second time.
     start(&mut fleet, 2..3);
     fleet.nodes[2].wait_for_log("received a share of strict limits");
-    assert_eq!(reclaim(&fleet.nodes[2]), (true, "No share of a strict limit was missing\n".to_owned()));
+    let (is_done, text) = reclaim(&fleet.nodes[2]);
+    assert!(is_done && text.starts_with("No share of a strict limit was missing\n"), "{text}");
+    assert!(text.contains("are issued again, even if unreported requests used them"), "{text}");
     assert_eq!(admitted(&fleet.nodes[2], "ann", 910), 900);
 
     fleet.nodes[2].kill();
