@@ -82,6 +82,13 @@ fn limits_are_never_exceeded_under_random_faults() {
     }
 }
 
+/// With this seed, all nodes have a debt, and pass three different limits to each other.
+#[test]
+#[ignore = "suite sim: simulates 5 minutes"]
+fn nodes_that_disagree_about_a_limit_send_a_bounded_number_of_frames() {
+    assert!(check(1_799_179_986, LONG_MS, 3.0).admitted > 0);
+}
+
 /// Runs for `minutes` after a warm-up of two minutes. Returns the fraction of the limit that was used per window: the
 /// mean and the minimum.
 fn used(world: &mut StrictRun, limit: u64, minutes: u64) -> (f64, f64) {

@@ -15,6 +15,8 @@ use crate::strict::faults::{MEMBERS, NODES, SUBJECTS};
 pub const BEGIN_MS: u64 = 1_795_519_380_000;
 /// Interval in ms at which requests arrive. All requests of an interval have the same time.
 pub const TICK_MS: u64 = 5;
+/// Maximum number of frames that all nodes together send per ms, on average since the start.
+const FRAMES_PER_MS_MAX: u64 = 5;
 /// Requests wait for a permit if their first limit is at most this, and for at most `WAIT_MS`.
 const SMALL_LIMIT: f64 = 50.0;
 pub const WAIT_MS: u64 = 1_000;
@@ -145,6 +147,8 @@ impl StrictRun {
     pub fn run_until(&mut self, until_ms: u64) {
         while self.now_ms() < until_ms {
             self.cluster.run_ms(TICK_MS);
+            let frames = self.cluster.frames_sent;
+            assert!(frames <= FRAMES_PER_MS_MAX * self.now_ms().max(10_000), "the nodes have sent {frames} frames");
             for node in 0..self.nodes.len() {
                 self.receive_changes(node);
                 self.nodes[node].latest_ms = self.nodes[node].latest_ms.max(self.cluster.unix_ms(node));

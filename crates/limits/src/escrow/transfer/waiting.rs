@@ -23,6 +23,16 @@ use crate::process::Now;
 /// Minimum number of peers that are asked at once for the permits of waiting hits. Their last reports of spare permits
 /// may be outdated, and a second try costs a round trip. With this value, up to five nodes need no second try.
 const DONORS_MIN: usize = 4;
+/// Maximum number of orders that a peer gets within the timeout of a request, unless it gives permits. While nodes
+/// disagree about a changed limit, each answer can cause new orders, so the frames would multiply without this bound.
+const UNFILLED_MAX: u32 = 32;
+
+/// Counts the orders to one peer until `until_ms`.
+#[derive(Clone, Copy, Default)]
+pub(super) struct UnfilledOrders {
+    count: u32,
+    until_ms: u64,
+}
 
 impl PermitTransfers {
     /// Returns requests to several peers for the permits that this window lacks: for its waiting hits, and for what it
@@ -46,10 +56,28 @@ impl PermitTransfers {
         let order =
             |(name, peer): (&String, &Peer)| (name.clone(), account.order_size(name, peer, lacking, permits.limit));
         let orders: Vec<_> = donors.into_iter().filter(is_due).map(order).collect();
-        orders
-            .into_iter()
-            .filter_map(|(donor, more)| self.request(id, donor, (permits.limit, more), true, now))
-            .collect()
+
+        let mut requests = Vec::new();
+        for (donor, more) in orders {
+            if self.count_order(id, &donor, now) {
+                requests.extend(self.request(id, donor, (permits.limit, more), true, now));
+            } else {
+                // The periodic check places the order later.
+                self.watched.insert(id);
+            }
+        }
+        requests
+    }
+
+    /// Counts an order to `donor`. Returns whether it is within `UNFILLED_MAX`.
+    fn count_order(&mut self, id: AccountId, donor: &str, now: Now) -> bool {
+        let (Some(account), Some(peer)) = (self.accounts.get_mut(&id), self.peers.get(donor)) else { return false };
+        let unfilled = account.unfilled.entry(donor.to_owned()).or_default();
+        if unfilled.until_ms <= now.mono_ms {
+            *unfilled = UnfilledOrders { count: 0, until_ms: now.mono_ms + peer.timeout_ms() };
+        }
+        unfilled.count = unfilled.count.saturating_add(1);
+        unfilled.count <= UNFILLED_MAX
     }
 
     /// If the window lacks no more permits, returns a request for 0 permits to each peer with an unfilled order, which
