@@ -30,7 +30,7 @@ pub(super) async fn run(admin: NodeClient, is_json: bool) -> Result<String, Stri
     }
 
     // Always said: a lost node may have had only borrowed permits, and one that is back with an empty disk has no time.
-    text += "Any permits that were lost with a node or disk are issued again, even if unreported requests used them\n";
+    text += "Clients can exceed their limits by any requests that a lost node or disk had not reported\n";
     for (node, since_s) in &report.unknown_since {
         let since = utc_time(*since_s).unwrap_or_default();
         text +=

@@ -252,7 +252,7 @@ fn a_reclaim_returns_the_rights_of_removed_nodes_once() {
     fleet.nodes[2].wait_for_log("received a share of strict limits");
     let (is_done, text) = reclaim(&fleet.nodes[2]);
     assert!(is_done && text.starts_with("No share of a strict limit was missing\n"), "{text}");
-    assert!(text.contains("are issued again, even if unreported requests used them"), "{text}");
+    assert!(text.contains("Clients can exceed their limits"), "{text}");
     assert_eq!(admitted(&fleet.nodes[2], "ann", 910), 900);
 
     fleet.nodes[2].kill();

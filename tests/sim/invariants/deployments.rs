@@ -1,4 +1,4 @@
-//! A deployment loses no permit, whichever second a window starts in. New nodes start and old ones stop in batches, at
+//! With a database, a deployment loses no permit, whichever second a window starts in. New nodes start and old ones stop in batches, at
 //! almost the same time, and one of the old nodes may be unable to reach the database.
 
 use tidegate_base::random::Random;
