@@ -26,6 +26,7 @@ mod handover;
 mod inquiry;
 mod limit_change;
 mod limit_field;
+mod order_budget;
 pub(super) mod period_field;
 mod request;
 mod settlement;
@@ -47,8 +48,8 @@ use crate::escrow::events::EscrowOutput;
 use crate::escrow::saved_account::SavedAccount;
 use crate::escrow::transfer::demand::Demand;
 use crate::escrow::transfer::inquiry::{Inquiries, answer_in};
+use crate::escrow::transfer::order_budget::OrderBudget;
 use crate::escrow::transfer::spent_field::spent_in;
-use crate::escrow::transfer::waiting::UnfilledOrders;
 use crate::process::Now;
 
 /// Maximum number of accounts. An account contains the transfers of one counter in one window. Without one, the counter
@@ -154,8 +155,8 @@ struct Account {
     spent: BTreeMap<String, u64>,
     /// The `wanted_total` of the last request to each peer, if that was an order: a request for waiting hits.
     ordered: BTreeMap<String, u64>,
-    /// By peer: the latest orders, since which it has given no permit.
-    unfilled: BTreeMap<String, UnfilledOrders>,
+    /// By peer: the orders that it has got since it last gave permits.
+    order_budgets: BTreeMap<String, OrderBudget>,
     /// Peers' requests for waiting hits that this node could not fill yet, the oldest first; at most one per peer.
     backorders: Vec<Backorder>,
     /// Time from which hits are refused without a wait. Set while permits are lacking and all peers report none.
@@ -336,7 +337,7 @@ impl PermitTransfers {
         let is_added = is_new && is_partner && self.counters.strict().receive(grant.key, window, more);
         if is_added {
             account.received.insert(process, grant.total);
-            account.unfilled.remove(peer);
+            account.order_budgets.remove(peer);
             self.stats.received += more;
             self.watched.insert(id);
         }

@@ -23,16 +23,6 @@ use crate::process::Now;
 /// Minimum number of peers that are asked at once for the permits of waiting hits. Their last reports of spare permits
 /// may be outdated, and a second try costs a round trip. With this value, up to five nodes need no second try.
 const DONORS_MIN: usize = 4;
-/// Maximum number of orders that a peer gets within the timeout of a request, unless it gives permits. While nodes
-/// disagree about a changed limit, each answer can cause new orders, so the frames would multiply without this bound.
-const UNFILLED_MAX: u32 = 32;
-
-/// Counts the orders to one peer until `until_ms`.
-#[derive(Clone, Copy, Default)]
-pub(super) struct UnfilledOrders {
-    count: u32,
-    until_ms: u64,
-}
 
 impl PermitTransfers {
     /// Returns requests to several peers for the permits that this window lacks: for its waiting hits, and for what it
@@ -59,7 +49,7 @@ impl PermitTransfers {
 
         let mut requests = Vec::new();
         for (donor, more) in orders {
-            if self.count_order(id, &donor, now) {
+            if self.take_order_budget(id, &donor, now) {
                 requests.extend(self.request(id, donor, (permits.limit, more), true, now));
             } else {
                 // The periodic check places the order later.
@@ -69,15 +59,10 @@ impl PermitTransfers {
         requests
     }
 
-    /// Counts an order to `donor`. Returns whether it is within `UNFILLED_MAX`.
-    fn count_order(&mut self, id: AccountId, donor: &str, now: Now) -> bool {
+    /// Counts an order to `donor`, and returns whether it may be sent now.
+    fn take_order_budget(&mut self, id: AccountId, donor: &str, now: Now) -> bool {
         let (Some(account), Some(peer)) = (self.accounts.get_mut(&id), self.peers.get(donor)) else { return false };
-        let unfilled = account.unfilled.entry(donor.to_owned()).or_default();
-        if unfilled.until_ms <= now.mono_ms {
-            *unfilled = UnfilledOrders { count: 0, until_ms: now.mono_ms + peer.timeout_ms() };
-        }
-        unfilled.count = unfilled.count.saturating_add(1);
-        unfilled.count <= UNFILLED_MAX
+        account.order_budgets.entry(donor.to_owned()).or_default().take(now.mono_ms, peer.timeout_ms())
     }
 
     /// If the window lacks no more permits, returns a request for 0 permits to each peer with an unfilled order, which
