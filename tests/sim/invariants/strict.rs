@@ -103,7 +103,7 @@ impl LimitCluster {
                 cluster.process(node).rights.writer(cluster.roster(node)).next(cluster.weights(node).as_ref()).is_some()
             };
             if is_due(self) && (self.world.database.is_none() || self.world.catch_up(node)) && is_due(self) {
-                // As a real node does, the writer takes a fresh look at its peers.
+                // A real node also rereads the state of its peers just before it writes weights.
                 self.exchange_permits(node);
                 let roster = self.roster(node);
                 let writer = self.enter(node).0.rights.begin_write(roster);

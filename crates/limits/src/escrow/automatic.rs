@@ -4,10 +4,10 @@
 //! absent node is frozen, and no node waits for it. Where that is not possible, nothing is written until the node is
 //! back.
 //!
-//! Weights that are replaced before their shares have grown leave a part of the limit without a holder, in the windows
-//! that start between the two changes. So a running node lets the previous change finish. A stopping node cannot wait,
-//! so with a database, nodes that stop together make their changes apply from the same second. Their shares are frozen
-//! meanwhile, because they may exit before they have promised.
+//! If a second change arrives after shares have shrunk for the first, but before they have grown, some windows never
+//! get the whole limit: those that start between the times from which the two changes apply. So a running node waits
+//! until the first change is complete. A stopping node cannot wait. With a database, it makes its change apply from the
+//! same second as the first. Other stopping nodes are frozen, because they may exit before they have promised it.
 //!
 //! *Automatic weights* list the nodes that get equal shares, each with its *term*, a number that grows when the node
 //! gets a new disk or rejoins. To *retire* a node is to list it as gone. A *freed share* is the share that a stopped
@@ -219,8 +219,11 @@ impl WeightsWriter {
     /// Returns the weights without this node, which has no share in windows that start at `departure_s` or later.
     /// `None` if they would block the shares of others.
     pub fn without_me(&self, stored: &ClusterWeights, departure_s: u64) -> Option<WeightsChange> {
-        let from_s = self.departure_from_s(stored, departure_s);
-        let listed = self.roster.without_me(&stored.listed, from_s).filter(|_| !self.is_outdated(Some(stored)))?;
+        if self.is_outdated(Some(stored)) {
+            return None;
+        }
+
+        let listed = self.roster.without_me(&stored.listed, self.departure_from_s(stored, departure_s))?;
         let mut next = ClusterWeights { listed, ..stored.clone() };
         self.freeze_absent(&mut next, Some(stored))?;
         Some(WeightsChange { weights: next, freed_shares: Vec::from_iter(self.own_freed_share.clone()) })
@@ -234,7 +237,7 @@ impl WeightsWriter {
     /// Returns the time from which the weights without this node apply. Between `departure_s` and that time, the node
     /// holds its share as an inherited one.
     fn departure_from_s(&self, stored: &ClusterWeights, departure_s: u64) -> u64 {
-        // With the embedded store, nothing can be inherited.
+        // With the embedded store, the node cannot keep its share past `departure_s`, so the weights apply from then.
         if self.own_freed_share.is_none() {
             return departure_s;
         }
@@ -311,7 +314,7 @@ impl WeightsWriter {
     fn freeze_absent(&self, next: &mut ClusterWeights, stored: Option<&ClusterWeights>) -> Option<()> {
         next.frozen.clear();
         let may_freeze = self.may_freeze && !self.is_outdated(stored);
-        let stored = stored.filter(|_| may_freeze).map(ShareAssignment::of_nodes);
+        let stored = if may_freeze { stored.map(ShareAssignment::of_nodes) } else { None };
 
         let listed: Vec<String> = next.listed.nodes.keys().cloned().collect();
         for node in listed {

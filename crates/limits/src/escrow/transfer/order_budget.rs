@@ -1,4 +1,5 @@
-//! Bounds the orders that a peer gets while it gives no permits.
+//! Limits how often this node asks a peer for permits while that peer gives none. An *order* is such a request, made
+//! for waiting clients or for a limit that this node has overspent.
 //!
 //! While nodes disagree about a changed limit, each answer can cause several new orders. Without a bound, the frames
 //! would multiply.
