@@ -37,9 +37,14 @@ impl Condition {
     pub fn generate(random: &mut Random, plugins: &[(&str, Instance)], requests: usize) -> Self {
         let at = random.below(plugins.len());
         // Transcoding waits for each plugin that may judge the body, even if that plugin is then skipped.
-        let delays_transcoder = ["post-function", "request-transformer-advanced"].contains(&plugins[at].0)
-            && plugins.iter().any(|(name, _)| name.starts_with("grpc-"));
-        let is_settled = delays_transcoder || random.chance(0.3);
+        let has = |prefix| plugins.iter().any(|(name, _)| name.starts_with(prefix));
+        let shows_delay = match plugins[at].0 {
+            "post-function" | "request-transformer-advanced" => true,
+            // The plugins for language models run before it. They accept the JSON, but not the converted call.
+            "request-termination" => has("ai-"),
+            _ => false,
+        };
+        let is_settled = (shows_delay && has("grpc-")) || random.chance(0.3);
         let (text, share) = random.pick(if is_settled { SETTLED } else { PENDING });
         let mut values = Vec::from_iter((0..requests).map(|_| random.chance(share)));
 
