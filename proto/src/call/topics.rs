@@ -77,6 +77,11 @@ pub const fn strict_shares<Share: Message>() -> Call<(), Option<Vec<Share>>> {
     Call { topic, request: Format::NOTHING, response: Format::BINCODE }
 }
 
+/// Tells the peer the ticket with which the caller waits to change the weights, and returns the peer's own.
+pub const fn strict_turn<Report: Message>() -> Call<u64, Report> {
+    Call { topic: finite("strict_turn", KIB, 2_000, Priority::Urgent), request: Format::JSON, response: Format::JSON }
+}
+
 /// Returns the rights of the peer for a reclaim; none if they may have changed since that has begun.
 pub const fn strict_holdings<Query: Message, Holdings: Message>() -> Call<Query, Option<Holdings>> {
     let topic = finite("strict_holdings", 64 * MIB, 20_000, Priority::Normal);

@@ -10,6 +10,7 @@ mod problems;
 mod rebalance;
 mod reclaim;
 mod stop;
+mod turn;
 mod weights;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -161,6 +162,7 @@ impl StrictLimits {
         handlers.on_read(peers::SHARES, &self.context, |context, ()| {
             context.escrow.read(|escrow, now| escrow.held_shares(now))
         });
+        handlers.on_read(turn::TURN, &self.context, |context, number| turn::answer(context, number));
         handlers.on(reclaim::HOLDINGS, &self.context, reclaim::holdings);
     }
 

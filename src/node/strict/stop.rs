@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::strict::context::StrictContext;
-use crate::node::strict::{deposits, handoff, peers, weights};
+use crate::node::strict::{deposits, handoff, turn, weights};
 
 /// Time limits for each exchange with the store, for a write of the file, and for a parcel that is on its way.
 const STORE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -59,7 +59,7 @@ async fn depart(context: &StrictContext) {
         return;
     }
 
-    let (is_reachable, roster) = tokio::join!(is_store_reachable(context), peers::answering_roster(context));
+    let (is_reachable, (_turn, roster)) = tokio::join!(is_store_reachable(context), turn::wait(context));
     let Some(stored) = context.stored_weights().automatic else { return };
     let has_trustee = !recipients(context).is_empty() || context.has_database() && is_reachable;
     let can_write = is_reachable && context.escrow.read(|escrow, _| escrow.writer(roster.clone())).can_depart(&stored);

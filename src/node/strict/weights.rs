@@ -6,19 +6,15 @@ use std::time::Duration;
 use tidegate_base::clock::unix_s;
 use tidegate_base::lock::Lock;
 use tidegate_cluster::core::weights_entity;
-use tidegate_limits::escrow::{WeightsChange, WeightsWriter};
+use tidegate_limits::escrow::{Roster, WeightsChange, WeightsWriter};
 use tidegate_store::ledger::WriteError;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::node::strict::context::{StoredWeights, StrictContext};
-use crate::node::strict::peers;
+use crate::node::strict::{peers, turn};
 
 /// Longest time between two comparisons of the weights with the members. Promises and freed shares cause no event.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
-/// Time for which a node leaves a change to each node with a lower id, for at most `TURNS_MAX` of them. So one node
-/// usually writes it.
-const TURN: Duration = Duration::from_millis(1_500);
-const TURNS_MAX: u32 = 4;
 /// Pause after a failed write.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -34,11 +30,8 @@ pub(super) async fn maintain(context: &StrictContext) {
         let writer = context.escrow.read(|escrow, _| escrow.writer(roster.clone()));
         let is_due = next_weights(context, &writer, &stored).is_some();
         due_since = is_due.then(|| due_since.unwrap_or_else(Instant::now));
-        let is_asked = stored.automatic.is_some_and(|weights| weights.listed.number == 0);
-        let before_me = roster.members.keys().take_while(|node| **node != roster.me && !is_asked).count();
-        let turns = u32::try_from(before_me).unwrap_or(u32::MAX).min(TURNS_MAX);
-        let turn = due_since.map(|since| since + TURN * turns);
-        if turn.is_some_and(|turn| turn <= Instant::now()) {
+        let write_at = due_since.map(|since| since + write_delay(context, &roster, &stored));
+        if write_at.is_some_and(|at| at <= Instant::now()) {
             due_since = None;
             if !write_next(context).await {
                 sleep(RETRY_PAUSE).await;
@@ -49,9 +42,18 @@ pub(super) async fn maintain(context: &StrictContext) {
         tokio::select! {
             _ = is_needed.changed() => {}
             () = members.next() => {}
-            () = sleep_until(turn.map_or(next_check, |turn| turn.min(next_check))) => {}
+            () = sleep_until(write_at.map_or(next_check, |at| at.min(next_check))) => {}
         }
     }
+}
+
+fn write_delay(context: &StrictContext, roster: &Roster, stored: &StoredWeights) -> Duration {
+    let stored = stored.automatic.as_ref();
+    // An operator has asked this node for the first weights, so no other node writes them.
+    if stored.is_some_and(|weights| weights.listed.number == 0) {
+        return Duration::ZERO;
+    }
+    Duration::from_millis(context.escrow.read(|escrow, _| escrow.write_delay_ms(roster, stored)))
 }
 
 /// Replaces the automatic weights with those that `decide` returns for the latest ones. Returns whether it has.
@@ -89,7 +91,7 @@ async fn write_next(context: &StrictContext) -> bool {
     if !is_first && context.has_database() && context.ledger.catch_up().await.is_err() {
         return false;
     }
-    let roster = if is_first { context.roster() } else { peers::answering_roster(context).await };
+    let (_turn, roster) = if is_first { (None, context.roster()) } else { turn::wait(context).await };
     let stored = context.stored_weights();
     let writer = context.escrow.change(|escrow, now| {
         let can_promise = is_first || escrow.held_shares(now).is_some();

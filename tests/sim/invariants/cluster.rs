@@ -109,6 +109,8 @@ impl LimitCluster {
                 corrects_clock: true,
                 loses_permits: false,
                 awaits_weights_request: false,
+                // No limit may depend on the turns, so some seeds go without them.
+                takes_turns: !seed.is_multiple_of(3),
             },
             processes: (0..count).map(|_| None).collect(),
             volumes: (0..count).map(|_| Arc::default()).collect(),

@@ -1,5 +1,5 @@
-//! With a database, a deployment loses no permit, whichever second a window starts in. New nodes start and old ones stop in batches, at
-//! almost the same time, and one of the old nodes may be unable to reach the database.
+//! A deployment loses no permit, whichever second a window starts in. New nodes start and old ones stop in batches, at
+//! almost the same time. If the cluster has a database, one of the old nodes may be unable to reach it.
 
 use tidegate_base::random::Random;
 use tidegate_limits::counter::strict::share::{SHARE_PLACES, Share};
@@ -13,6 +13,17 @@ use crate::random::Seeds;
 /// Time in ms in which nodes find each other and agree on weights.
 const SETTLING_MS: u64 = 15_000;
 const STEP_MS: u64 = 50;
+/// Time in ms for which a share has no holder while a node passes it to a peer. The sender writes its disk first.
+const REBALANCE_MS: u64 = 200;
+
+/// What orders the changes of the weights.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Order {
+    Database,
+    Turns,
+    /// Nothing, as in an embedded store whose nodes have waited too long. Only later windows have to be whole then.
+    Unordered,
+}
 
 #[derive(Debug)]
 struct Deployment {
@@ -24,30 +35,36 @@ struct Deployment {
     overlap_ms: u64,
     /// Time in ms within which all old nodes of a batch get their signals.
     spread_ms: u64,
+    order: Order,
     /// The old node that does not reach the database.
     without_database: Option<usize>,
 }
 
 impl Deployment {
-    fn random(random: &mut Random) -> Self {
+    fn random(random: &mut Random, order: Order) -> Self {
         let nodes = [2, 3, 3, 4, 8][random.below(5)];
         Self {
             nodes,
             batch: [nodes, nodes, nodes.div_ceil(3), 2][random.below(4)],
             overlap_ms: random.between(3_000, 12_000),
             spread_ms: [0, 300, 2_000, 8_000][random.below(4)],
-            without_database: random.chance(0.4).then(|| random.below(nodes)),
+            order,
+            without_database: (order == Order::Database && random.chance(0.4)).then(|| random.below(nodes)),
         }
     }
 
     /// Replaces all nodes. Returns the Unix times at which a window would start without the whole limit.
     fn incomplete_starts(&self, seed: u64, random: &mut Random) -> Vec<u64> {
         let month: AnyWindow = Window::at(Period::Month.into(), EPOCH_MS / 1_000);
-        let mut cluster = LimitCluster::unstarted(2 * self.nodes, seed, true, (month.end_s() - 20 * 86_400) * 1_000);
+        let start_ms = (month.end_s() - 20 * 86_400) * 1_000;
+        let mut cluster = LimitCluster::unstarted(2 * self.nodes, seed, self.order == Order::Database, start_ms);
+        cluster.options.takes_turns = self.order == Order::Turns;
         cluster.used_regions = self.nodes;
         cluster.start_all();
         cluster.run_ms(SETTLING_MS + LEAD_S * 1_000 + random.between(0, 10_000));
-        cluster.world.database.as_mut().unwrap().unreachable_from = self.without_database;
+        if let Some(database) = &mut cluster.world.database {
+            database.unreachable_from = self.without_database;
+        }
 
         let first_s = cluster.true_ms() / 1_000;
         for batch in Vec::from_iter(0..self.nodes).chunks(self.batch) {
@@ -66,9 +83,10 @@ impl Deployment {
         let mut incomplete = Vec::new();
         let stopped_s = cluster.true_ms() / 1_000;
         cluster.run_ms(SETTLING_MS);
-        for start_s in first_s..stopped_s + 3 * LEAD_S {
+        let whole_from_s = if self.order == Order::Unordered { stopped_s + 2 * LEAD_S } else { first_s };
+        for start_s in whole_from_s..stopped_s + 3 * LEAD_S {
             cluster.run_ms((start_s * 1_000).saturating_sub(cluster.true_ms()));
-            if cluster.places_at(start_s) != SHARE_PLACES {
+            if !cluster.run_until(REBALANCE_MS, |it| it.places_at(start_s) == SHARE_PLACES) {
                 incomplete.push(start_s);
             }
         }
@@ -85,13 +103,11 @@ impl LimitCluster {
     }
 }
 
-#[test]
-#[ignore = "suite sim: simulates 30 deployments"]
-fn a_random_deployment_leaves_every_window_its_whole_limit() {
+fn search(order: Order) {
     let mut broken = Vec::new();
     for seed in Seeds::search(0..30) {
         let mut random = Random(seed);
-        let deployment = Deployment::random(&mut random);
+        let deployment = Deployment::random(&mut random, order);
         let incomplete = deployment.incomplete_starts(seed, &mut random);
         if !incomplete.is_empty() {
             eprintln!("SEED={seed}: after {deployment:?}, shares are missing in windows that start at {incomplete:?}");
@@ -99,4 +115,22 @@ fn a_random_deployment_leaves_every_window_its_whole_limit() {
         }
     }
     assert!(broken.is_empty(), "the seeds that lose permits: {broken:?}");
+}
+
+#[test]
+#[ignore = "suite sim: simulates 30 deployments"]
+fn a_random_deployment_with_a_database_leaves_every_window_its_whole_limit() {
+    search(Order::Database);
+}
+
+#[test]
+#[ignore = "suite sim: simulates 30 deployments"]
+fn a_random_deployment_with_the_embedded_store_leaves_every_window_its_whole_limit() {
+    search(Order::Turns);
+}
+
+#[test]
+#[ignore = "suite sim: simulates 30 deployments"]
+fn concurrent_changes_of_an_embedded_store_lose_no_share_for_good() {
+    search(Order::Unordered);
 }

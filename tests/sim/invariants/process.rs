@@ -16,7 +16,7 @@ use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::counter::{CounterOptions, Counters};
 use tidegate_limits::escrow::{
     Escrow, EscrowIdentity, EscrowInput, EscrowOutput, EscrowState, Now, PROMISE, PersistedShares, Promise,
-    StoredLeases, StrictFacts,
+    StoredLeases, StrictFacts, Ticket,
 };
 use tidegate_limits::in_flight::InFlightSender;
 use tidegate_limits::sync::{CounterSync, PartitionPolicy, SyncIdentity, SyncInput, SyncOptions};
@@ -52,6 +52,8 @@ pub struct ProcessOptions {
     pub loses_permits: bool,
     /// Whether a cluster with the embedded store has no weights until a move asks for them.
     pub awaits_weights_request: bool,
+    /// Whether nodes with the embedded store wait for their turn to change the weights. Those of release 0.5.0 do not.
+    pub takes_turns: bool,
 }
 
 /// The counter sync, with the time at which it is called.
@@ -80,6 +82,10 @@ pub struct LimitProcess {
     /// By peer.
     pub in_flight_streams: BTreeMap<usize, InFlightStream>,
     pub stopping: Option<Stopping>,
+    /// Monotonic time since which a change of the weights is due.
+    pub write_due_since_ms: Option<u64>,
+    /// Set while the process waits for its turn to change the weights, or has it.
+    pub ticket: Option<Ticket>,
     /// Whether a regular stop looks for a peer that takes all permits.
     pub seeks_recipient: bool,
     /// What peers know about its permits, and the monotonic time at which that is renewed.
@@ -168,6 +174,8 @@ impl LimitCluster {
             in_flight,
             in_flight_streams: BTreeMap::new(),
             stopping: None,
+            write_due_since_ms: None,
+            ticket: None,
             seeks_recipient: true,
             published: None,
             tending_ms: 0,

@@ -1,6 +1,8 @@
 //! What a node does for strict limits: it writes the weights to the configuration, and passes its permits on when it
 //! stops.
 
+use std::collections::BTreeMap;
+
 use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::strict::ConfiguredLimit;
@@ -98,17 +100,57 @@ impl LimitCluster {
         self.poll_escrow(node);
         // Not every node notices a change in the same round. An operator's request for the first weights is served at once.
         let is_first = self.world.database.is_none() && self.weights(node).is_none_or(|it| it.listed.number == 0);
-        if self.world.network.random.chance(0.2) || is_first {
+        let has_queue = self.has_writer_queue() && !is_first;
+        if has_queue || self.world.network.random.chance(0.2) || is_first {
             let is_due = |cluster: &Self| {
                 cluster.process(node).rights.writer(cluster.roster(node)).next(cluster.weights(node).as_ref()).is_some()
             };
             if is_due(self) && (self.world.database.is_none() || self.world.catch_up(node)) && is_due(self) {
+                if has_queue && !(self.has_delayed_write(node) && self.has_turn(node)) {
+                    return;
+                }
                 // A real node also rereads the state of its peers just before it writes weights.
                 self.exchange_permits(node);
                 let roster = self.roster(node);
                 let writer = self.enter(node).0.rights.begin_write(roster);
                 self.write_weights(node, |stored| writer.next(stored));
             }
+            self.end_turn(node);
+        }
+    }
+
+    fn has_writer_queue(&self) -> bool {
+        self.world.database.is_none() && self.options.takes_turns
+    }
+
+    /// Returns whether the node has left the change that is due to other members for long enough.
+    fn has_delayed_write(&mut self, node: usize) -> bool {
+        let delay_ms = self.process(node).rights.write_delay_ms(&self.roster(node), self.weights(node).as_ref());
+        let (process, now) = self.enter(node);
+        *process.write_due_since_ms.get_or_insert(now.mono_ms) + delay_ms <= now.mono_ms || process.ticket.is_some()
+    }
+
+    /// Joins the queue of writers, and returns whether the node may change the weights now.
+    fn has_turn(&mut self, node: usize) -> bool {
+        let (process, now) = self.enter(node);
+        let ticket = *process.ticket.get_or_insert_with(|| process.rights.take_ticket(now));
+        let mut reports = BTreeMap::new();
+        for member in self.world.view(node).nodes.into_iter().skip(1).filter(|it| it.state == MemberState::Alive) {
+            let report = self.callee(node, &member.node_id).map(|peer| {
+                // Not with `enter`, which has the peer polled: two waiting nodes would wake each other forever.
+                let report = self.processes[peer].as_mut().unwrap().rights.answer_writer(ticket.number);
+                report.with_stored(self.weights(peer).as_ref())
+            });
+            reports.insert(member.node_id, report);
+        }
+        self.process(node).rights.is_turn(ticket, &reports, self.weights(node).as_ref(), now)
+    }
+
+    fn end_turn(&mut self, node: usize) {
+        let process = self.enter(node).0;
+        process.write_due_since_ms = None;
+        if let Some(ticket) = process.ticket.take() {
+            process.rights.return_ticket(ticket);
         }
     }
 
@@ -124,6 +166,7 @@ impl LimitCluster {
 
     pub fn begin_stop(&mut self, node: usize) {
         self.respond(node, u64::MAX);
+        self.end_turn(node);
         let (process, now) = self.enter(node);
         process.waiting.clear();
         process.slots.clear();
@@ -151,7 +194,12 @@ impl LimitCluster {
                 self.enter(node).0.rights.save(now);
                 Step::Save
             }
-            Step::Notice if elapsed_ms >= NOTICE_MS => self.depart(node),
+            Step::Notice if elapsed_ms >= NOTICE_MS => {
+                if self.has_writer_queue() && !self.has_turn(node) {
+                    return;
+                }
+                self.depart(node)
+            }
             Step::Departure { can_write } if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
                 if let Some(departure_s) = process.rights.departure_s().filter(|_| can_write) {
                     let roster = self.roster(node);
@@ -205,6 +253,7 @@ impl LimitCluster {
     }
 
     fn give_up(&mut self, node: usize) -> Step {
+        self.end_turn(node);
         let (heirs, stopping) = self.heirs(node);
         let has_receiver = !heirs.is_empty() || self.world.catch_up(node);
         let (process, now) = self.enter(node);

@@ -9,6 +9,7 @@ use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 use tidegate_limits::counter::consumption::anchors::AnchorSightings;
 use tidegate_limits::counter::consumption::credits::CreditRecord;
 use tidegate_limits::counter::strict::InheritedShare;
+use tidegate_limits::escrow::WriterReport;
 use tidegate_limits::escrow::reclaim::{Holdings, HoldingsQuery};
 use tidegate_proto::call::{Call, Extent, topics};
 use tidegate_store::ledger::near_peers::WRITE;
@@ -58,6 +59,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::METERING),
         check(topics::STRICT_BEQUEST),
         check(topics::strict_shares::<InheritedShare>()),
+        check(topics::strict_turn::<WriterReport>()),
         check(topics::strict_holdings::<HoldingsQuery, Holdings>()),
         check(topics::STRICT_BEGIN),
         check(topics::IN_FLIGHT),

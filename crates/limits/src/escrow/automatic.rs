@@ -6,8 +6,9 @@
 //!
 //! If a second change arrives after shares have shrunk for the first, but before they have grown, some windows never
 //! get the whole limit: those that start between the times from which the two changes apply. So a running node waits
-//! until the first change is complete. A stopping node cannot wait. With a database, it makes its change apply from the
-//! same second as the first. Other stopping nodes are frozen, because they may exit before they have promised it.
+//! until the first change is complete. With the embedded store, so does a stopping node (`writer_queue`). With a
+//! database, it makes its change apply from the same second as the first instead, and other stopping nodes are frozen,
+//! because they may exit before they have promised it.
 //!
 //! *Automatic weights* list the nodes that get equal shares, each with its *term*, a number that grows when the node
 //! gets a new disk or rejoins. To *retire* a node is to list it as gone. A *freed share* is the share that a stopped
@@ -257,7 +258,7 @@ impl WeightsWriter {
 
     /// Whether the weights were just written, and a node has not taken its new share yet. Another change now would
     /// leave that share without a holder for some windows.
-    fn is_growing(&self, stored: &ClusterWeights) -> bool {
+    pub(super) fn is_growing(&self, stored: &ClusterWeights) -> bool {
         let version = Some(ShareAssignment::of_nodes(stored).version());
         let written_s = stored.listed.from_s.saturating_sub(LEAD_S);
         let lags = |node: &String| self.grown.get(node).is_some_and(|grown| *grown < version);

@@ -27,6 +27,7 @@ mod status;
 mod stop;
 mod transfer;
 pub mod weights;
+mod writer_queue;
 
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ pub use crate::escrow::problems::StrictFacts;
 pub use crate::escrow::problems::Surroundings;
 pub use crate::escrow::status::StrictStatus;
 pub use crate::escrow::transfer::TransferStats;
+pub use crate::escrow::writer_queue::{Ticket, WriterReport};
 pub use crate::process::Now;
 
 #[doc(hidden)]
@@ -59,6 +61,7 @@ use crate::escrow::lease_log::Leases;
 use crate::escrow::relay::{Arrival, Relays};
 use crate::escrow::share_protocol::ShareProtocol;
 use crate::escrow::transfer::{PermitTransfers, family_field, key_id};
+use crate::escrow::writer_queue::Tickets;
 
 #[doc(hidden)]
 pub use crate::escrow::{
@@ -127,6 +130,7 @@ pub struct Escrow {
     /// Start time of the current write of `strict.json`; `None` if no write is under way.
     writing_since_ms: Option<u64>,
     has_database: bool,
+    tickets: Tickets,
     peers: Vec<EscrowPeer>,
     relays: Relays,
     /// Time since which the shares of this node and its reachable peers add up to less than a whole limit.
@@ -196,6 +200,7 @@ impl Escrow {
             unsent: Vec::new(),
             writing_since_ms: None,
             has_database: false,
+            tickets: Tickets::default(),
             peers: Vec::new(),
             relays: Relays::default(),
             short_since_ms: None,

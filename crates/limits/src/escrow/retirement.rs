@@ -100,8 +100,9 @@ impl Escrow {
 
     /// Removes the freed shares of absent nodes, and returns them in a parcel for the peer with the lowest id.
     ///
-    /// This happens only if the weights list a further absent node whose share cannot be frozen. One change must then
-    /// retire all absent nodes together, so one node needs all their freed shares.
+    /// This happens only if the weights list a further absent node whose share cannot be frozen, or if changes of an
+    /// embedded store have conflicted. One change must then retire all absent nodes together, so one node needs all
+    /// their freed shares.
     pub(super) fn freed_shares_to_gather(&mut self) -> Option<(String, Parcel)> {
         let assignment = self.shares.assignment().filter(|_| !self.freed_shares.is_empty())?;
         let writers = self.peers.iter().filter(|peer| peer.takes_parcels() && peer.term().is_some());
@@ -111,7 +112,10 @@ impl Escrow {
         let has_freed_share = |node: &String| self.freed_shares.iter().any(|freed| freed.node_id == *node);
         let blocks = |node: &String| is_absent(node) && !has_freed_share(node) && !assignment.is_frozen(node);
         let is_settled = self.shares.settled().is_some_and(|settled| settled.version == assignment.version());
-        if self.has_database && is_settled || !assignment.nodes().any(blocks) {
+        // After a conflict, the store may list absent nodes that this node's assignment does not.
+        let is_undone = |freed: &FreedShare| freed.is_retiring && freed.is_open_in(assignment.automatic_weights());
+        let has_conflict = !self.has_database && self.freed_shares.iter().any(is_undone);
+        if self.has_database && is_settled || !(has_conflict || assignment.nodes().any(blocks)) {
             return None;
         }
 
@@ -125,7 +129,20 @@ impl Escrow {
     /// have been removed without noticing.
     pub(super) fn take_own_freed_share(&mut self) {
         let Some(assignment) = self.shares.assignment().filter(|_| self.is_holding()) else { return };
-        self.freed_shares.retain(|freed| assignment.is_automatic() && freed.is_open_in(assignment.automatic_weights()));
+        let is_settled = self.shares.settled().is_some_and(|settled| settled.version == assignment.version());
+        let weights = assignment.automatic_weights();
+        self.freed_shares.retain_mut(|freed| {
+            if !assignment.is_automatic() {
+                return false;
+            }
+            if freed.is_open_in(weights) {
+                return true;
+            }
+            // In the embedded store, a concurrent change that still lists the node can replace these weights until
+            // they are settled. The freed share is then needed to retire the node again.
+            freed.is_retiring = true;
+            !self.has_database && !is_settled && !weights.nodes.contains_key(&freed.node_id)
+        });
 
         let former_term = self.shares.persisted().history.former_term;
         let is_own =

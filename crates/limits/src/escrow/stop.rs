@@ -2,8 +2,9 @@
 //!
 //! The caller takes these steps in order, and polls between them:
 //!
-//! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
-//!    without the node. If it cannot, the node that gets the permits writes these weights (`retirement`).
+//! 1. With automatic weights, `depart` ends the node's term. With the embedded store, the caller first waits for its
+//!    turn (`writer_queue`). Once `departure_s` is known, it writes weights without the node. If it cannot, the node
+//!    that gets the permits writes these weights (`retirement`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all permits for the first recipient that takes them, or else for the database. So the permits stay
 //!    usable even if this node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to
