@@ -24,10 +24,19 @@ use crate::process::Now;
 impl Escrow {
     /// Begins to leave the weights: the node gives up its share in windows that start about `LEAD_S` from now. With
     /// `has_recipient`, also calls `give_up`. Returns `false`, and changes nothing, if the node cannot leave, for
-    /// example because the weights are not automatic.
+    /// example because the weights are not automatic, or if it `stops_with_all_peers`.
     pub fn depart(&mut self, has_recipient: bool) -> bool {
         self.shares.departure_lead_s = if self.has_database { LEAD_S - EARLY_DEPARTURE_S } else { LEAD_S };
-        !self.is_closed && self.shares.depart() && (!has_recipient || self.give_up())
+        if self.is_closed || self.stops_with_all_peers() {
+            return false;
+        }
+        self.shares.depart() && (!has_recipient || self.give_up())
+    }
+
+    /// Whether all nodes of an embedded store are stopping. Each then keeps its share. If they left one by one, the last
+    /// would have the whole limit, and the others could admit nothing after a restart until it is back too.
+    pub(super) fn stops_with_all_peers(&self) -> bool {
+        !self.has_database && !self.peers.is_empty() && self.peers.iter().all(|peer| peer.is_stopping)
     }
 
     /// Closes the counters, and gives up the shares in all windows that may be open, so that a peer or the database can

@@ -107,11 +107,16 @@ impl Escrow {
         now: Now,
     ) -> bool {
         let Some(stored) = stored else { return true };
-        // While a listed node is unreachable, no change can be written, so there is nothing to wait for.
+        // There is nothing to wait for if no change can be written: a listed node is unreachable, or all nodes stop.
         let is_blocked =
             reports.iter().any(|(node, report)| report.is_none() && stored.listed.nodes.contains_key(node));
-        if is_blocked || ticket.deadline_ms <= now.mono_ms {
+        if is_blocked || self.stops_with_all_peers() || ticket.deadline_ms <= now.mono_ms {
             return true;
+        }
+        // If the peers that stay are all still starting, a stopping node has nobody to give its permits to yet.
+        let mut staying = self.peers.iter().filter(|peer| !peer.is_stopping).peekable();
+        if staying.peek().is_some() && staying.all(|peer| peer.facts.is_none()) {
+            return false;
         }
 
         let mut writer = self.writer(self.roster(now));
