@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::strict::context::StrictContext;
-use crate::node::strict::{deposits, handoff, turn, weights};
+use crate::node::strict::{deposits, handoff, peers, turn, weights};
 
 /// Time limits for each exchange with the store, for a write of the file, and for a parcel that is on its way.
 const STORE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -50,6 +50,9 @@ async fn save(context: &StrictContext) {
 
 /// Ends the term of this node, if it can take itself out of the automatic weights or leave that to another node.
 async fn depart(context: &StrictContext) {
+    context.escrow.change(|escrow, _| escrow.announce_exit());
+    peers::exchange(context);
+
     let rtt_ms = context.peers().iter().filter_map(|(peer, _)| peer.rtt_ms).reduce(f64::max);
     if let Some(rtt_ms) = rtt_ms {
         // Otherwise two nodes would give their permits to each other, and both would be gone before they arrive.

@@ -11,7 +11,7 @@ use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::relay::Link;
 use crate::harness::signal::Signal;
 use crate::harness::time_limits::WAIT_MAX;
-use crate::rate_limits::strict_automatic::{add_limit, admitted, problem, until_settled};
+use crate::rate_limits::strict_automatic::{add_limit, admitted, until_settled};
 use crate::rate_limits::strict_survival::start;
 
 const NODES: [usize; 3] = [0, 1, 2];
@@ -157,35 +157,4 @@ fn nodes_that_stop_together_change_the_weights_one_after_another() {
     listed.sort_unstable();
     assert_eq!(listed, [2, 3, 4]);
     until_settled(&fleet, &[0, 1]);
-}
-
-#[test]
-fn the_nodes_that_return_after_a_stop_of_all_have_their_shares() {
-    let backend = Backend::responding_ok();
-    let mut fleet = distant_nodes().started();
-    fleet.nodes[0].admin_ok("POST", "/cluster/strict", &Value::Null);
-    add_limit(&fleet.nodes[0], &backend, "month", 12);
-    until_settled(&fleet, &NODES);
-
-    // The drain lets each node know that the others stop too, however late it gets its own signal.
-    for node in &fleet.nodes {
-        node.run("drain");
-    }
-    let is_draining = |node: &Value| node["draining"] == true;
-    let sees_drains =
-        |fleet: &Fleet, node| fleet.cluster_view(node)["nodes"].as_array().unwrap().iter().all(is_draining);
-    fleet.until("the drains are not known", |fleet| NODES.iter().all(|node| sees_drains(fleet, *node)));
-    fleet.nodes.iter().for_each(|node| node.signal(Signal::TERM));
-    for node in &mut fleet.nodes {
-        assert_eq!(node.wait_for_exit(WAIT_MAX), Some(0));
-    }
-
-    start(&mut fleet, 0..2);
-    fleet.until("the nodes do not confirm their shares", |fleet| {
-        (0..2).all(|node| problem(&fleet.nodes[node], "strict_unconfirmed").is_none())
-    });
-    let writes = NODES.map(|node| fleet.nodes[node].log().matches("wrote the weights of strict limits").count());
-    assert_eq!(writes, [1, 0, 0]);
-    let admitted = admitted(&fleet.nodes[0], "ann", 12);
-    assert!(admitted.abs_diff(8) <= 1, "{admitted} is not two of three shares, rounded");
 }

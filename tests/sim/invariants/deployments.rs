@@ -134,3 +134,19 @@ fn a_random_deployment_with_the_embedded_store_leaves_every_window_its_whole_lim
 fn concurrent_changes_of_an_embedded_store_lose_no_share_for_good() {
     search(Order::Unordered);
 }
+
+#[test]
+fn the_nodes_that_return_after_all_have_stopped_still_have_their_shares() {
+    for absent in 0..3 {
+        let mut cluster = LimitCluster::unstarted(3, 1, false, EPOCH_MS);
+        cluster.start_all();
+        cluster.run_ms(SETTLING_MS);
+        (0..3).for_each(|node| cluster.begin_stop(node));
+        assert!(cluster.run_until(SETTLING_MS, |it| it.running().is_empty()));
+
+        (0..3).filter(|node| *node != absent).for_each(|node| cluster.start(node));
+        cluster.run_ms(3 * LEAD_S * 1_000);
+        let places = cluster.places_at(cluster.true_ms() / 1_000);
+        assert!(places.abs_diff(SHARE_PLACES / 3 * 2) <= 1, "{places} places without node {absent}");
+    }
+}

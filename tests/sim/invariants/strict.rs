@@ -172,7 +172,9 @@ impl LimitCluster {
         process.slots.clear();
         process.persister.stop(now);
         process.metering.persister.stop(now);
+        process.rights.announce_exit();
         process.stopping = Some(Stopping { step: Step::Notice, since_ms: now.mono_ms });
+        self.exchange_permits(node);
     }
 
     /// Begins a zero-downtime restart: the process saves all its permits on the disk, and gives none to a peer.

@@ -41,6 +41,7 @@ impl Escrow {
             lease_id: self.shares.persisted().history.leases,
             settled: self.shares.persisted().history.settled,
             cut_from: cut.take(CUTS_MAX).map(|peer| peer.node_id.clone()).collect(),
+            is_exiting: self.is_exiting,
         }
     }
 

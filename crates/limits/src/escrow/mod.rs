@@ -131,6 +131,7 @@ pub struct Escrow {
     writing_since_ms: Option<u64>,
     has_database: bool,
     tickets: Tickets,
+    is_exiting: bool,
     peers: Vec<EscrowPeer>,
     relays: Relays,
     /// Time since which the shares of this node and its reachable peers add up to less than a whole limit.
@@ -201,6 +202,7 @@ impl Escrow {
             writing_since_ms: None,
             has_database: false,
             tickets: Tickets::default(),
+            is_exiting: false,
             peers: Vec::new(),
             relays: Relays::default(),
             short_since_ms: None,

@@ -18,6 +18,9 @@ pub struct EscrowState {
     pub(super) settled: Option<Promise>,
     /// The running nodes to which the node has no direct connection.
     pub(super) cut_from: BTreeSet<String>,
+    /// Whether the node has closed its proxy and is about to exit. `EscrowPeer::is_stopping` is also true during a drain,
+    /// which an operator can end.
+    pub(super) is_exiting: bool,
 }
 
 /// A running peer that uses the same store.

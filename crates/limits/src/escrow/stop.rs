@@ -2,9 +2,9 @@
 //!
 //! The caller takes these steps in order, and polls between them:
 //!
-//! 1. With automatic weights, `depart` ends the node's term. With the embedded store, the caller first waits for its
-//!    turn (`writer_queue`). Once `departure_s` is known, it writes weights without the node. If it cannot, the node
-//!    that gets the permits writes these weights (`retirement`).
+//! 1. The caller calls `announce_exit`, and with the embedded store waits for its turn (`writer_queue`). With automatic
+//!    weights, `depart` then ends the node's term. Once `departure_s` is known, the caller writes weights without the
+//!    node. If it cannot, the node that gets the permits writes these weights (`retirement`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all permits for the first recipient that takes them, or else for the database. So the permits stay
 //!    usable even if this node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to
@@ -17,11 +17,17 @@ use crate::escrow::Escrow;
 use crate::escrow::automatic::{EARLY_DEPARTURE_S, LEAD_S};
 use crate::escrow::handoff::{Handoff, Parcel};
 use crate::escrow::inheritance::INHERITED_MAX;
+use crate::escrow::peers::EscrowPeer;
 use crate::escrow::persisted::{SHARES_MAX, is_needed};
 use crate::escrow::transfer::key_id;
 use crate::process::Now;
 
 impl Escrow {
+    /// Makes `standing` tell the peers that this node is about to exit.
+    pub fn announce_exit(&mut self) {
+        self.is_exiting = true;
+    }
+
     /// Begins to leave the weights: the node gives up its share in windows that start about `LEAD_S` from now. With
     /// `has_recipient`, also calls `give_up`. Returns `false`, and changes nothing, if the node cannot leave, for
     /// example because the weights are not automatic, or if it `stops_with_all_peers`.
@@ -36,7 +42,8 @@ impl Escrow {
     /// Whether all nodes of an embedded store are stopping. Each then keeps its share. If they left one by one, the last
     /// would have the whole limit, and the others could admit nothing after a restart until it is back too.
     pub(super) fn stops_with_all_peers(&self) -> bool {
-        !self.has_database && !self.peers.is_empty() && self.peers.iter().all(|peer| peer.is_stopping)
+        let is_exiting = |peer: &EscrowPeer| peer.standing.as_ref().is_some_and(|standing| standing.is_exiting);
+        !self.has_database && !self.peers.is_empty() && self.peers.iter().all(is_exiting)
     }
 
     /// Closes the counters, and gives up the shares in all windows that may be open, so that a peer or the database can

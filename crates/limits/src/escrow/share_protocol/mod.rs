@@ -28,8 +28,8 @@ use crate::escrow::status::StrictStatus;
 /// written every 10 s while strict limits are in use.
 const RENEWAL_S: u64 = 5;
 /// Time in seconds after the start of the process that is allowed for loading existing weights. An assignment that
-/// arrives within it counts as older than the process. A node that is alone in its weights also waits this long, in
-/// case a peer reports that the node was removed.
+/// arrives within it counts as older than the process. A node also waits this long for a report that it was removed,
+/// unless it has peers in its weights and all of them agree with it.
 const DISCOVERY_S: u64 = 3;
 /// Maximum number of peers whose promises are remembered.
 const PROMISES_MAX: usize = 2_000;
@@ -466,7 +466,9 @@ impl ShareProtocol {
         let nodes = &self.persisted.nodes;
         let agreeing = nodes.iter().filter(|node| self.promised_from(node, promised.version).is_some()).count();
         let is_latest = self.assignment.as_ref().is_some_and(|assignment| assignment.version() <= promised.version);
-        is_latest && agreeing * 2 > nodes.len() && (agreeing > 1 || now_s >= self.started_s + DISCOVERY_S)
+        // Nodes that were removed together agree with each other, and may meet before the node that removed them answers.
+        let has_heard_all = agreeing > 1 && agreeing == nodes.len();
+        is_latest && agreeing * 2 > nodes.len() && (has_heard_all || now_s >= self.started_s + DISCOVERY_S)
     }
 
     /// Gives a standalone node the whole limit also in windows that began before its first start, once it is certain

@@ -2,7 +2,7 @@
 
 use crate::escrow::EscrowInput;
 use crate::escrow::automatic::Roster;
-use crate::escrow::tests::{Node, at, automatic_pair, node, roster};
+use crate::escrow::tests::{Node, agree, at, automatic_pair, node, roster};
 use crate::escrow::weights::AutomaticWeights;
 
 #[test]
@@ -58,4 +58,28 @@ fn a_node_that_has_left_derives_no_weights_from_its_embedded_store_until_a_peer_
     assert!(!writes(&b, &second));
     b.set_automatic(&third, 60_000);
     assert!(writes(&b, &third));
+}
+
+#[test]
+fn removed_nodes_that_meet_each_other_first_open_no_window() {
+    let [mut a, mut b, mut c] = ["a", "b", "c"].map(|name| node(name, 1, None, 0, false));
+    let first = roster(&[&a, &b, &c], 0).next_weights(None).unwrap_or_default();
+    agree(&mut [&mut a, &mut b, &mut c], &first, 0);
+    let removed = [("b".to_owned(), 1), ("c".to_owned(), 1)].into();
+    let second = Roster { removed, ..roster(&[&a], 5_000) }.next_weights(Some(&first)).unwrap_or_default();
+    let restart = || {
+        let [mut b, mut c] =
+            [("b", &b), ("c", &c)].map(|(name, old)| node(name, 2, old.disk.as_deref(), 60_000, false));
+        agree(&mut [&mut b, &mut c], &first, 60_000);
+        b
+    };
+
+    let mut informed = restart();
+    informed.set_automatic(&second, 60_100);
+    assert_eq!(informed.admit(30, 65_000, 30), 0);
+
+    // If the third node stays silent, the majority goes on without it.
+    let mut uninformed = restart();
+    uninformed.poll(63_000);
+    assert!(uninformed.admit(30, 65_000, 30) > 0);
 }
