@@ -3,7 +3,7 @@
 #     docker build -t tidegate --build-arg TIDEGATE_COMMIT=$(git rev-parse --short HEAD) .
 #     docker run -p 8000:8000 -p 127.0.0.1:8001:8001 -e TIDEGATE_ADMIN_LISTEN=0.0.0.0:8001 -v tidegate:/data tidegate
 
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 WORKDIR /src
 COPY . .
 # Optional: the commit that `tidegate version` shows.

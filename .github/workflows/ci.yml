@@ -47,7 +47,7 @@ jobs:
     # The suites install Debian's packages. --init reaps the processes that the tests kill. The look-alike of Fly.io
     # needs namespaces, cgroups and /dev/net/tun.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init --shm-size 1g --privileged --cgroupns host --sysctl net.ipv6.conf.all.disable_ipv6=0
     env:
       SUITE: ${{ matrix.suite }}
@@ -59,6 +59,12 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add rustfmt clippy
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v5
+        with:
+          node-version-file: tests/lints/package.json
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-nextest@0.9.132

@@ -17,7 +17,7 @@ jobs:
   crates:
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     steps:
       - uses: actions/checkout@v4
         with:
@@ -46,7 +46,7 @@ jobs:
     timeout-minutes: 150
     # The binary needs at least the C library of the system that builds it.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init
     steps:
       - uses: actions/checkout@v4

@@ -135,7 +135,7 @@ fn report(problems: Vec<String>) -> Result<(), CommandFailure> {
 }
 
 fn failure(problems: Vec<String>) -> CommandFailure {
-    let now = jiff::Zoned::now().strftime("%Y/%m/%d %H:%M:%S").to_string();
+    let now = jiff::ZonedDateTime::now().strftime("%Y/%m/%d %H:%M:%S").to_string();
     for problem in &problems {
         print_error(&format!("{now} [error] {problem}\n"));
     }

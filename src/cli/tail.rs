@@ -162,7 +162,7 @@ fn request_line(
         &reported.request;
     let time = jiff::Timestamp::from_millisecond(time_ms.cast_signed()).ok().map_or_else(String::new, |time| {
         let format = if with_date { "%Y-%m-%d %H:%M:%S" } else { "%H:%M:%S%.3f" };
-        time.to_zoned(jiff::tz::TimeZone::system()).strftime(format).to_string()
+        time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime(format).to_string()
     });
     let responder = reported.cause.as_ref().map(responder);
 

@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from kit.fly.admin import EVERYWHERE, create, secrets
 from kit.fly.machines import App, Machine
@@ -19,8 +19,6 @@ INDEXED_MAX = 100_000
 # The number of changes that the log keeps.
 LOGGED = 100_000
 CREATED_AT = 1_767_225_600
-
-Item = TypeVar("Item")
 
 
 def name(number: int | str) -> str:
@@ -35,7 +33,7 @@ def key_of(customer: str) -> str:
     return f"key-of-{customer}"
 
 
-def by_zipf(random: Random, ranked: Sequence[Item]) -> Item:
+def by_zipf[Item](random: Random, ranked: Sequence[Item]) -> Item:
     """Draws by Zipf's law: the logarithm of the rank is uniform."""
     rank: float = (len(ranked) + 1) ** random.random()
     return ranked[int(rank) - 1]

@@ -9,15 +9,13 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 # Maximum time for each wait, in seconds. Generous, because the machine may be busy.
 WAIT_S = 90
 # Ports that no other test uses, if a test runs the script.
 SPARE_PORTS = [int(port) for port in os.environ.get("SPARE_PORTS", "").split()]
-
-Item = TypeVar("Item")
 
 
 class Process(subprocess.Popen[bytes]):
@@ -147,6 +145,6 @@ def sleep_until(moment: float) -> None:
     time.sleep(max(0, moment - time.time()))
 
 
-def at_once(action: Callable[[Item], None], items: Iterable[Item]) -> None:
+def at_once[Item](action: Callable[[Item], None], items: Iterable[Item]) -> None:
     with ThreadPoolExecutor() as pool:
         list(pool.map(action, list(items)))

@@ -7,7 +7,7 @@ from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptio
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from subprocess import TimeoutExpired
-from typing import NamedTuple, NoReturn, TypeVar
+from typing import NamedTuple, NoReturn
 
 from kit.calls import CALL_ERRORS
 from kit.load.exchange import Outcome
@@ -33,8 +33,7 @@ class Figure(NamedTuple):
         return text if self.bound is None else f"{text}; at most {self.bound:g}: {'holds' if self.holds else 'FAILED'}"
 
 
-AnyBench = TypeVar("AnyBench")
-Row = Callable[[AnyBench], Iterator[Figure]]
+type Row[AnyBench] = Callable[[AnyBench], Iterator[Figure]]
 
 
 def failures_among(subject: str, outcomes: Sequence[Outcome], bound: float | None = 0) -> Figure:
@@ -52,7 +51,7 @@ def percentile_s(outcomes: Sequence[Outcome], percent: int) -> float:
     return sorted(outcome.took_s for outcome in outcomes)[(len(outcomes) - 1) * percent // 100]
 
 
-def parser_for(description: str, rows: Mapping[str, Row[AnyBench]]) -> ArgumentParser:
+def parser_for[AnyBench](description: str, rows: Mapping[str, Row[AnyBench]]) -> ArgumentParser:
     def known(name: str) -> str:
         if name not in rows:
             raise ArgumentTypeError(f"no row is named {name}: choose from {', '.join(rows)}")
@@ -64,7 +63,7 @@ def parser_for(description: str, rows: Mapping[str, Row[AnyBench]]) -> ArgumentP
     return parser
 
 
-def measure_all(rows: Mapping[str, Row[AnyBench]], bench: AnyBench, options: Namespace) -> NoReturn:
+def measure_all[AnyBench](rows: Mapping[str, Row[AnyBench]], bench: AnyBench, options: Namespace) -> NoReturn:
     """Ends the process, with status 1 unless all figures are within their bounds."""
     failed = [name for name in options.rows or rows if not measure(name, rows[name], bench)]
     print(f"FAILED: {', '.join(failed)}; the logs are in {options.logs}" if failed else "all rows hold", flush=True)
@@ -72,7 +71,7 @@ def measure_all(rows: Mapping[str, Row[AnyBench]], bench: AnyBench, options: Nam
     os._exit(1 if failed else 0)
 
 
-def measure(name: str, row: Row[AnyBench], bench: AnyBench) -> bool:
+def measure[AnyBench](name: str, row: Row[AnyBench], bench: AnyBench) -> bool:
     """Prints the figures of a row, and returns whether all are within their bounds."""
     print(f"{name}: {row.__doc__}", flush=True)
     began = time.monotonic()

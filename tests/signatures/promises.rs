@@ -48,7 +48,7 @@ impl<'a> PromiseReader<'a> {
             let scope = Scope { own_type: Some(&block.self_ty), ..Scope::new(self.workspace, module) };
             let scope = scope.with(&block.generics);
             match &block.trait_ {
-                Some((_, implemented, _)) => promises.add_implementation(&scope, implemented, block, &is_named),
+                Some((implemented, _)) => promises.add_implementation(&scope, implemented, block, &is_named),
                 None => promises.add_methods(&scope, block),
             }
         }

@@ -3,8 +3,8 @@
 use quote::ToTokens;
 use syn::punctuated::Punctuated;
 use syn::{
-    FnArg, GenericArgument, GenericParam, Generics, Item, Lifetime, PathArguments, ReturnType, Token, Type,
-    TypeParamBound, WherePredicate,
+    FnArg, GenericArgument, GenericParam, Generics, Item, Lifetime, PathArguments, Receiver, ReceiverKind, ReturnType,
+    Safety, Token, Type, TypeParamBound, WherePredicate, parse_quote,
 };
 
 use crate::workspace::{Namespace, Target, Workspace, segments};
@@ -79,11 +79,11 @@ impl<'a> Scope<'a> {
     pub fn write_function(&self, function: &syn::Signature, out: &mut Signature) {
         let scope = self.with(&function.generics);
         out.push(if function.asyncness.is_some() { "async " } else { "" });
-        out.push(if function.unsafety.is_some() { "unsafe fn(" } else { "fn(" });
+        out.push(if matches!(function.safety, Safety::Unsafe(_)) { "unsafe fn(" } else { "fn(" });
         out.list(&function.inputs, ", ", |input, out| match input {
             FnArg::Receiver(receiver) => {
                 out.push("self: ");
-                scope.write_type(&receiver.ty, out);
+                scope.write_type(&type_of(receiver), out);
             }
             FnArg::Typed(parameter) => scope.write_type(&parameter.ty, out),
         });
@@ -115,7 +115,7 @@ impl<'a> Scope<'a> {
                     self.write_path(&parameter.ident.clone().into(), out);
                     out.push(": ");
                     self.write_bounds(parameter.bounds.iter().chain(in_clause), out);
-                    if let Some(default) = &parameter.default {
+                    if let Some((_, default)) = &parameter.default {
                         out.push(" = ");
                         self.write_type(default, out);
                     }
@@ -137,7 +137,7 @@ impl<'a> Scope<'a> {
         });
         out.list(bounds, " + ", |bound, out| match bound {
             TypeParamBound::Trait(bound) => {
-                out.push(&text_of(&bound.modifier));
+                out.push(&text_of(&bound.maybe));
                 self.write_path(&bound.path, out);
             }
             other => out.push(&text_of(other)),
@@ -178,7 +178,7 @@ impl<'a> Scope<'a> {
                 out.push("dyn ");
                 self.write_bounds(&bounded.bounds, out);
             }
-            Type::BareFn(function) => {
+            Type::FnPtr(function) => {
                 out.push("fn");
                 self.write_tuple(function.inputs.iter().map(|input| &input.ty), out);
                 self.write_output(&function.output, out);
@@ -221,7 +221,7 @@ impl<'a> Scope<'a> {
             PathArguments::None => {}
             PathArguments::AngleBracketed(list) => self.write_angle_bracketed(&list.args, out),
             PathArguments::Parenthesized(function) => {
-                self.write_tuple(&function.inputs, out);
+                self.write_tuple(function.inputs.iter().map(|input| &input.ty), out);
                 self.write_output(&function.output, out);
             }
         }
@@ -280,4 +280,13 @@ fn is_static(lifetime: &Lifetime) -> bool {
 
 fn text_of(code: &impl ToTokens) -> String {
     code.to_token_stream().to_string()
+}
+
+/// Returns the type of `self`, also if it is written in short, as in `&mut self`.
+fn type_of(receiver: &Receiver) -> Type {
+    match &receiver.kind {
+        ReceiverKind::Reference(_, lifetime, mutability) => parse_quote!(&#lifetime #mutability Self),
+        ReceiverKind::Typed(_, written) => (**written).clone(),
+        _ => parse_quote!(Self),
+    }
 }

@@ -10,7 +10,9 @@ nextest_version=0.9.132
 deny_version=0.22.2
 keycloak_version=26.4.7
 mdbook_version=0.5.2
-go_version=1.26.8
+go_version=1.27.5
+node_version=26
+python_version=$(<.python-version)
 oauth2_proxy_version=7.15.6
 # conda-forge publishes later than the project does.
 oauth2_proxy_conda_version=7.15.1
@@ -19,10 +21,9 @@ declare -A debian_packages=(
     [apache2]=apache2-bin [buildah]=buildah [c++]=g++ [ca-certificates]=ca-certificates [cc]='gcc libc6-dev'
     [chromium]=chromium [curl]=curl [debootstrap]=debootstrap [dig]=bind9-dnsutils [dnsmasq]=dnsmasq-base
     [dpkg-shlibdeps]=dpkg-dev [git]=git [gofmt]=golang-go [gunicorn]=gunicorn [h2load]=nghttp2-client [haproxy]=haproxy
-    [ip]=iproute2 [jq]=jq [luacheck]=lua-check [make]=make [mvn]=maven [nginx]=nginx [npm]=npm [openssl]=openssl
-    [pebble]=pebble [pgbouncer]=pgbouncer [postgres]=postgresql [prometheus]=prometheus [python3]=python3
+    [ip]=iproute2 [jq]=jq [luacheck]=lua-check [make]=make [mvn]=maven [nginx]=nginx [openssl]=openssl
+    [pebble]=pebble [pgbouncer]=pgbouncer [postgres]=postgresql [prometheus]=prometheus
     [redis-server]=redis-server [shellcheck]=shellcheck [slapd]=slapd [systemd-analyze]=systemd [valgrind]=valgrind
-    [venv]=python3-venv
 )
 
 # The files that list the packages of Python and npm.
@@ -50,7 +51,7 @@ tools_of() {
                 ;;
             machines) tools_of python3 ip tun postgres pgbouncer openssl ;;
             deck) tools_of go ;;
-            python-*) echo venv "$need" ;;
+            python-*) echo python3 "$need" ;;
             npm-*) echo npm "$need" ;;
             go) echo gofmt go ;;
             keycloak) echo mvn keycloak ;;
@@ -79,7 +80,8 @@ is_present() {
         nextest) cargo nextest --version ;;
         ca-certificates) compgen -G '/etc/ssl/certs/*' ;;
         postgres) [ -n "${PG_BIN:-}" ] || type -P initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' ;;
-        venv) python3 -c 'import ensurepip, venv' ;;
+        python3) is_at_least "$python_version" "$(python3 --version | cut -d ' ' -f 2)" && python3 -c 'import ensurepip' ;;
+        npm) is_at_least "$node_version" "$(node --version | tr -d v)" && type -P npm ;;
         python-* | npm-*) cmp "${manifests[$1]}" "$(folder_of "$1")/$1.installed" ;;
         go) is_go_recent ;;
         keycloak) [ -e "$tmp/keycloak/$keycloak_version" ] ;;
@@ -93,12 +95,15 @@ can_create_tun() {
     unshare "${as_user[@]}" --net --mount --pid --ipc --fork --mount-proc ip tuntap add mode tun
 }
 
+# is_at_least NEEDED PRESENT: compares two versions.
+is_at_least() { printf '%s\n' "$1" "$2" | sort --version-sort --check=quiet; }
+
 # Whether the Go in PATH can build the module without another toolchain.
 is_go_recent() {
     local needed present
     needed=$(sed -n 's/^go //p' "$go_module/go.mod")
     present=$(GOTOOLCHAIN=local go env GOVERSION) || return
-    printf '%s\n' "$needed" "${present#go}" | sort --version-sort --check=quiet
+    is_at_least "$needed" "${present#go}"
 }
 
 # Installs packages without starting or enabling their servers, because the tests start their own.
@@ -179,6 +184,17 @@ install_prebuilt() {
         ln -sf "../$1/bin/$1" "$tmp/tools/bin"
 }
 
+# install_interpreter PACKAGE VERSION PROGRAM...: Debian's Python and Node.js are too old, so these precede them in PATH.
+install_interpreter() {
+    local program
+    micromamba create --quiet --yes --prefix "$tmp/tools/$1" --channel conda-forge "$1=$2"
+    mkdir -p "$tmp/interpreters"
+    for program in "${@:3}"; do
+        ln -sf "../tools/$1/bin/$program" "$tmp/interpreters"
+    done
+    hash -r
+}
+
 # install_cargo_tool NAME VERSION OPTION...
 install_cargo_tool() {
     install_prebuilt "$1" "$2" ||
@@ -196,6 +212,8 @@ install_oauth2_proxy() {
 install_tool() {
     case $1 in
         python-* | npm-*) install_manifest "$1" ;;
+        python3) install_interpreter python "$python_version" python3 ;;
+        npm) install_interpreter nodejs "$node_version" node npm ;;
         go) install_go ;;
         keycloak) install_keycloak ;;
         oauth2-proxy) install_oauth2_proxy ;;
@@ -212,6 +230,8 @@ origin_of() {
         tun) echo '/dev/net/tun, and root or user namespaces' ;;
         cargo | rustfmt | cargo-clippy) echo 'install Rust with the components rustfmt and clippy' ;;
         postgres) echo "Debian's package postgresql; or put initdb into PATH, or name its folder in PG_BIN" ;;
+        python3) echo "Python $python_version with venv; put it into PATH, or install micromamba, which fetches it" ;;
+        npm) echo "Node.js $node_version with npm; put it into PATH, or install micromamba, which fetches it" ;;
         python-* | npm-*) echo "the packages of ${manifests[$1]}, into the target folder" ;;
         go | keycloak | oauth2-proxy | nextest | cargo-deny | mdbook) echo 'into the target folder' ;;
         *) echo "Debian's package ${debian_packages[$1]}" ;;

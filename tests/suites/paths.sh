@@ -9,6 +9,6 @@ python=$tmp/python/bin/python
 go_module=tests/counterparts/go
 last_release=$(<tests/releases/latest)
 released_program=${RELEASED_PROGRAM:-$tmp/tidegate-$last_release}
-PATH=$tmp/go-toolchain/bin:$PATH:/usr/sbin:$tmp/tools/bin
+PATH=$tmp/go-toolchain/bin:$tmp/interpreters:$PATH:/usr/sbin:$tmp/tools/bin
 
 step() { printf '\n== %s\n' "$*"; }

@@ -166,7 +166,7 @@ class Handler(BaseHTTPRequestHandler):
             length = int(self.headers.get("Content-Length", ""))
             if 0 <= length <= MAX_BODY_BYTES:
                 return json.loads(self.rfile.read(length))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
         raise Refusal(HTTPStatus.BAD_REQUEST, f"send JSON of up to {MAX_BODY_BYTES} bytes, with Content-Length")
 

@@ -41,7 +41,7 @@ impl Server {
         let address = listener.local_addr().unwrap();
         let (sender, requests) = mpsc::unbounded_channel();
         let task = tokio::spawn(async move {
-            for connection in 1.. {
+            for connection in 1..usize::MAX {
                 let (stream, _) = listener.accept().await.unwrap();
                 let (sender, tls) = (sender.clone(), tls.clone());
                 tokio::spawn(async move {

@@ -17,7 +17,7 @@ where
     N: for<'a> FormatFields<'a> + 'static,
 {
     fn format_event(&self, context: &FmtContext<'_, S, N>, mut line: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        let now = jiff::Zoned::now();
+        let now = jiff::ZonedDateTime::now();
         write!(line, "{} [{}] ", now.strftime("%Y/%m/%d %H:%M:%S"), level_name(*event.metadata().level()))?;
         context.format_fields(Writer::new(&mut OneLine(line.by_ref())), event)?;
         // The fields of the task or the call in which the event happened.

@@ -74,7 +74,7 @@ class Certificate:
     subject: dict
     # Certificates with the same owner and kind of key have the same key.
     owner: str
-    issuer: "Certificate | None" = None
+    issuer: Certificate | None = None
     key_kind: str = "SECP256R1"
     version: int = 3
     serial: int = 7

@@ -62,7 +62,7 @@ def main() -> int:
                 check(console)
                 assert not console.errors, console.errors
                 print(f"ok     {name} ({time.monotonic() - start:.1f} s)", flush=True)
-            except (AssertionError, Error):
+            except AssertionError, Error:
                 failures += 1
                 print(f"FAILED {name}\n{traceback.format_exc()}", flush=True)
             # A live page would take CPU time from the next check.

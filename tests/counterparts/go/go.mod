@@ -1,6 +1,6 @@
 module tidegate.test/clients
 
-go 1.26.4
+go 1.27.0
 
 require (
 	github.com/blang/semver/v4 v4.0.0
@@ -9,7 +9,7 @@ require (
 	github.com/kong/go-database-reconciler v1.42.0
 	github.com/kong/go-kong v0.77.0
 	github.com/samber/lo v1.53.0
-	github.com/stretchr/testify v1.11.1
+	github.com/stretchr/testify v1.12.1
 	google.golang.org/grpc v1.86.0
 )
 

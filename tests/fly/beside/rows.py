@@ -7,7 +7,7 @@ from argparse import Namespace
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from kit.fly.gauges import MB
 from kit.load.client import Protocol
@@ -31,8 +31,7 @@ QUIET_KB = {"HTTP/1.1": 11, "HTTP/2": 11, "HTTP/1.1 with TLS": 19, "HTTP/2 with 
 WEBSOCKET_KB = {"HTTP/1.1": 12, "HTTP/1.1 with TLS": 20}
 MARGIN = 1.25
 
-Result = TypeVar("Result")
-Trial = Callable[[Target], Coroutine[Any, Any, Result]]
+type Trial[Result] = Callable[[Target], Coroutine[Any, Any, Result]]
 
 
 class Bench:
@@ -47,7 +46,9 @@ class Bench:
         gateways = [TIDEGATE] if self.options.no_nginx else [NGINX, TIDEGATE]
         return [Setup(gateway, protocol) for protocol in protocols for gateway in gateways]
 
-    def run(self, trial: Trial[Result], setups: Sequence[Setup], at_once: int) -> Iterator[tuple[Setup, Result]]:
+    def run[Result](
+        self, trial: Trial[Result], setups: Sequence[Setup], at_once: int
+    ) -> Iterator[tuple[Setup, Result]]:
         """Runs a trial with a new gateway for each setup. Only trials that mostly wait should run at once."""
 
         def run_with(gateway: Gateway) -> Result:
@@ -173,7 +174,7 @@ def excessive_client(bench: Bench, protocols: list[Protocol], keeps_alive: bool)
             yield Figure(f"{setup}: those that failed or took over {LATE_S} s", 100 * late / len(outcomes), "%")
 
 
-def run_trial(trial: Trial[Result], target: Target) -> Result:
+def run_trial[Result](trial: Trial[Result], target: Target) -> Result:
     """Not `asyncio.run`, which waits for whatever the trial has left open. The process ends next."""
     return asyncio.new_event_loop().run_until_complete(trial(target))
 

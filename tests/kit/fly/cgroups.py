@@ -24,7 +24,7 @@ class Cgroup(NamedTuple):
     def is_version_2(self) -> bool:
         return self.memory == self.cpu
 
-    def child(self, name: str) -> "Cgroup":
+    def child(self, name: str) -> Cgroup:
         return Cgroup(self.memory / name, self.cpu / name)
 
     def create(self) -> None:

@@ -84,7 +84,7 @@ class Machine:
     # That of the latest start.
     process: Process
 
-    def __init__(self, app: "App", region: str, volume: Path | None = None):
+    def __init__(self, app: App, region: str, volume: Path | None = None):
         """Creates a stopped Machine, on a new volume or on that of a destroyed Machine."""
         self.app = app
         self.region = region

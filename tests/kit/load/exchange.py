@@ -77,7 +77,7 @@ class Exchange:
 class Connection(asyncio.BufferedProtocol, ABC):
     """Accepts exchanges while it is still connecting."""
 
-    def __init__(self, on_change: Callable[["Connection"], None]):
+    def __init__(self, on_change: Callable[[Connection], None]):
         """`on_change` is called when an exchange or the connection has ended."""
         self.on_change = on_change
         self.transport: asyncio.Transport | None = None

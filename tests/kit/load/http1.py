@@ -22,7 +22,7 @@ GREETING = b"\x81\x85\0\0\0\0hello"
 class Http1(Connection):
     exchange: Exchange | None = None
     # Reads the response of `exchange`, and yields whenever it needs more input.
-    reader: Generator[None, None, None]
+    reader: Generator[None]
     is_reusable = True
     # Whether the end of the connection is the regular end of the response.
     reads_to_end = False
@@ -73,7 +73,7 @@ class Http1(Connection):
             else:
                 self.close()
 
-    def read_response(self, exchange: Exchange) -> Generator[None, None, None]:
+    def read_response(self, exchange: Exchange) -> Generator[None]:
         head = (yield from self.read_until(b"\r\n\r\n")).lower()
         exchange.status = int(head[9:12])
         if retry_after := RETRY_AFTER.search(head):
@@ -102,7 +102,7 @@ class Http1(Connection):
         del self.input[: length + len(delimiter)]
         return text
 
-    def read_body(self, exchange: Exchange, left_bytes: int) -> Generator[None, None, None]:
+    def read_body(self, exchange: Exchange, left_bytes: int) -> Generator[None]:
         while left_bytes:
             if not self.input:
                 yield

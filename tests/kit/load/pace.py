@@ -7,24 +7,23 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 TICK_S = 0.01
 # A load that is behind its schedule lets other tasks run after this many actions.
 CATCH_UP_MAX = 200
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
-
-async def open_load(send: Callable[[int], Awaitable[Result]], per_s: float, count: int) -> list[Result]:
+async def open_load[Result](send: Callable[[int], Awaitable[Result]], per_s: float, count: int) -> list[Result]:
     """Calls `send` with each number below `count`."""
     pending: list[asyncio.Future[Result]] = []
     await repeat(lambda number: pending.append(asyncio.ensure_future(send(number))), per_s, count)
     return await asyncio.gather(*pending)
 
 
-async def closed_load(send: Callable[[Item], Awaitable[Result]], items: Iterable[Item], clients: int) -> list[Result]:
+async def closed_load[Item, Result](
+    send: Callable[[Item], Awaitable[Result]], items: Iterable[Item], clients: int
+) -> list[Result]:
     """Each client sends one item at a time."""
     remaining = iter(items)
 
@@ -34,7 +33,7 @@ async def closed_load(send: Callable[[Item], Awaitable[Result]], items: Iterable
     return await joined(run_client() for _ in range(clients))
 
 
-def during(seconds: float, make: Callable[[], Item]) -> Iterator[Item]:
+def during[Item](seconds: float, make: Callable[[], Item]) -> Iterator[Item]:
     """Yields the items of a closed load that lasts this long."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
@@ -61,12 +60,12 @@ async def eventually(condition: Callable[[], bool], limit_s: float) -> bool:
     return False
 
 
-async def joined(calls: Iterable[Awaitable[list[Result]]]) -> list[Result]:
+async def joined[Result](calls: Iterable[Awaitable[list[Result]]]) -> list[Result]:
     """Awaits all calls at once, and concatenates their results."""
     return [result for results in await asyncio.gather(*calls) for result in results]
 
 
-def in_background(work: Coroutine[Any, Any, Result]) -> Future[Result]:
+def in_background[Result](work: Coroutine[Any, Any, Result]) -> Future[Result]:
     """Runs a load or a service for code that blocks."""
     return asyncio.run_coroutine_threadsafe(work, background_loop())
 

@@ -83,7 +83,7 @@ impl FlyApp {
     pub fn place(&self, regions: [Option<&str>; 3]) {
         let running = || self.machines.iter().zip(regions).filter_map(|(machine, region)| Some((machine, region?)));
         // In pieces, as a long text is sent.
-        let text = |text: String| vec![RData::TXT(TXT::from_bytes(text.as_bytes().chunks(7).collect()))];
+        let text = |text: String| vec![RData::TXT(TXT::try_new(text.as_bytes().chunks(7)).unwrap())];
         let machines: Vec<_> = running().map(|(machine, region)| format!("m-{} {region}", machine.region)).collect();
         self.names.set("vms.shop.internal", text(machines.join(",")));
         self.names.set("regions.shop.internal", text(Vec::from_iter(regions.into_iter().flatten()).join(",")));

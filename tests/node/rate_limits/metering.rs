@@ -146,7 +146,7 @@ fn a_day_whose_only_file_is_damaged_is_not_final_until_the_file_is_restored() {
 
 /// Sets the clock to some seconds before the end of the month, and returns the periods of this month and of the next.
 pub fn approach_month_end(clock: &Clock, seconds: u64) -> (Duration, [String; 2]) {
-    let first = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).date().first_of_month();
+    let first = jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC).date().first_of_month();
     let [start, end, later] = [1, 2, 3].map(|months| first + jiff::Span::new().months(months));
     let end_s = jiff::tz::Offset::UTC.to_timestamp(end.into()).unwrap().as_second().unsigned_abs();
     clock.set_offset(Duration::from_secs(end_s - seconds) - std::time::UNIX_EPOCH.elapsed().unwrap());

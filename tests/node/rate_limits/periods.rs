@@ -19,7 +19,7 @@ use crate::rollouts;
 /// Returns the Unix time of a date in the next year, or some `years` after that.
 fn date_s(years: i16, month: i8, day: i8) -> u64 {
     let year = TimeZone::UTC.to_datetime(Timestamp::now()).year() + 1 + years;
-    jiff::civil::date(year, month, day).to_zoned(TimeZone::UTC).unwrap().timestamp().as_second().unsigned_abs()
+    jiff::civil::date(year, month, day).to_zoned_datetime(TimeZone::UTC).unwrap().timestamp().as_second().unsigned_abs()
 }
 
 fn move_to(clock: &Clock, month: i8, day: i8) {

@@ -98,7 +98,7 @@ fn view(database: &Database, at: &str) -> Vec<String> {
 
 /// The clock of nodes only moves forward.
 fn next_year() -> i16 {
-    Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).year() + 1
+    Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC).year() + 1
 }
 
 fn set_time(clock: &Clock, time: &str) {

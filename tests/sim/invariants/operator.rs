@@ -298,9 +298,7 @@ impl LimitCluster {
                     self.failing_until_ms = self.failing_until_ms.min(now_ms);
                 }
             }
-            (DatabaseFault::Dump, _) => {
-                self.dump = Some((database.clone(), self.counts.clone())).filter(|_| database.up)
-            }
+            (DatabaseFault::Dump, _) => self.dump = database.up.then(|| (database.clone(), self.counts.clone())),
             (DatabaseFault::Restored, None) => {}
             (DatabaseFault::Restored, Some((backup, counts))) => {
                 let is_up = database.up;

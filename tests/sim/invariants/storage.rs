@@ -110,13 +110,13 @@ impl PersisterHost for Host {
 
     fn append(&mut self, books: &[Checkpoint]) -> bool {
         let mut volume = self.volume.lock().unwrap();
-        self.appended = Some(self.appended.unwrap() + books.len()).filter(|_| !volume.is_full);
+        self.appended = (!volume.is_full).then_some(self.appended.unwrap() + books.len());
         self.appended.inspect(|_| volume.counts.extend(books.iter().flat_map(Checkpoint::encode))).is_some()
     }
 
     fn rewrite(&mut self, book: &Checkpoint) -> bool {
         let mut volume = self.volume.lock().unwrap();
-        self.appended = Some(0).filter(|_| !volume.is_full);
+        self.appended = (!volume.is_full).then_some(0);
         self.appended.inspect(|_| volume.counts = book.encode()).is_some()
     }
 }

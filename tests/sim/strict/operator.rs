@@ -115,7 +115,7 @@ impl StrictRun {
         let first = StrictWeights { epoch: 0, weights: [(world.nodes[node].name.clone(), 1.0)].into(), gone: None };
         let may_replace = world.catch_up(node) && world.network.random.chance(0.05);
         let joining_node = world.nodes[world.network.random.below(NODES)].name.clone();
-        let first = Some(first).filter(|_| may_replace && self.cluster.weights(node).is_some());
+        let first = (may_replace && self.cluster.weights(node).is_some()).then_some(first);
         let Some(last) = self.cluster.manual_weights(node).or(first) else { return };
         let mut names: Vec<String> = last.weights.into_keys().chain([joining_node]).collect();
         let status = self.cluster.processes[node].as_ref().map(|process| process.rights.status());

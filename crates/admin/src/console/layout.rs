@@ -1,6 +1,6 @@
 //! The frame around the pages, and the pages that need no session: sign-in, refusals, and the closed console.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::console::assets::{ICON, SCRIPT, STYLE};
 use crate::console::page::{ApiAnswer, PageDocument, Section};
@@ -47,7 +47,7 @@ const NAVIGATION: &[(Section, &str, &str, &str)] = &[
 ];
 
 /// Returns a page in the frame. `notice`: the result of the form that led here.
-pub(super) fn framed(visit: &Visit, page: &PageDocument, notice: Option<&(Tone, String)>) -> Markup {
+pub(super) fn framed(visit: &Visit, page: &PageDocument, notice: Option<&(Tone, String)>) -> Html {
     let main = html! {
         main #content .stack tabindex="-1" data-updates[page.is_live] {
             (heading(visit, page))
@@ -80,7 +80,7 @@ pub(super) fn error(answer: &ApiAnswer) -> PageDocument {
 }
 
 /// Returns the form that asks for the token. `next`: the page to open afterwards.
-pub(super) fn sign_in(next: &str, has_failed: bool) -> Markup {
+pub(super) fn sign_in(next: &str, has_failed: bool) -> Html {
     let form = html! {
         form.stack method="post" action="/console/sign-in" {
             input type="hidden" name="next" value=(next);
@@ -103,7 +103,7 @@ pub(super) fn sign_in(next: &str, has_failed: bool) -> Markup {
 }
 
 /// Returns the page of a console that shows nothing because no token is set.
-pub(super) fn closed() -> Markup {
+pub(super) fn closed() -> Html {
     let content = html! {
         p { "The console can change the whole gateway, so on this address it opens only with a token. Set one, and restart the node:" }
         pre { "export TIDEGATE_ADMIN_TOKEN=$(openssl rand -hex 32)" }
@@ -115,15 +115,15 @@ pub(super) fn closed() -> Markup {
 }
 
 /// Returns the page for a request that was not executed.
-pub(super) fn refused(reason: &str) -> Markup {
+pub(super) fn refused(reason: &str) -> Html {
     gate("Nothing was changed", html! { p { (reason) } p { a href="/console" { "Open the console" } } })
 }
 
-fn gate(title: &str, content: Markup) -> Markup {
+fn gate(title: &str, content: Html) -> Html {
     document(title, html! { main.gate { (brand()) div.card.stack { h1 { (title) } (content) } } })
 }
 
-fn document(title: &str, body: Markup) -> Markup {
+fn document(title: &str, body: Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -141,11 +141,11 @@ fn document(title: &str, body: Markup) -> Markup {
     }
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! { span.brand { img src=(ICON.href) alt="" width="24" height="24"; "tidegate" } }
 }
 
-fn side(visit: &Visit, current: Option<Section>) -> Markup {
+fn side(visit: &Visit, current: Option<Section>) -> Html {
     let node = &visit.handles().queries;
     let is_readable = |(_, _, href, _): &(Section, &str, &str, &str)| visit.may_open(href);
     html! {
@@ -174,7 +174,7 @@ fn side(visit: &Visit, current: Option<Section>) -> Markup {
     }
 }
 
-fn heading(visit: &Visit, page: &PageDocument) -> Markup {
+fn heading(visit: &Visit, page: &PageDocument) -> Html {
     html! {
         div.heading {
             div.titles {

@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use http::StatusCode;
 use http::header::HeaderName;
-use maud::Markup;
+use maud::Html;
 use tidegate_admin_http::reply::Reply;
 use tidegate_admin_http::reply_stream::ReplyStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -34,14 +34,14 @@ const BEGIN: &[u8] = b"retry: 500\n\n";
 const HEARTBEAT: &[u8] = b"event: heartbeat\ndata:\n\n";
 
 /// Returns the content of a page, now and whenever it differs from the last one. Ends if the page no longer exists.
-pub(super) fn updates(visit: Visit, first: Markup) -> BoxStream<'static, Markup> {
-    let later = stream::unfold((visit, first.0.clone()), |(visit, shown)| async move {
+pub(super) fn updates(visit: Visit, first: Html) -> BoxStream<'static, Html> {
+    let later = stream::unfold((visit, first.clone().into_string()), |(visit, shown)| async move {
         loop {
             sleep(UPDATE_INTERVAL).await;
             let Ok(Page::Document(document)) = routes::respond(&visit).await else { return None };
-            if document.content.0 != shown {
-                let shown = document.content.0.clone();
-                return Some((document.content, (visit, shown)));
+            let content = document.content.clone().into_string();
+            if content != shown {
+                return Some((document.content, (visit, content)));
             }
         }
     });
@@ -50,8 +50,9 @@ pub(super) fn updates(visit: Visit, first: Markup) -> BoxStream<'static, Markup>
 
 /// Responds with one event for each item. Its data is a JSON string, because markup can contain line breaks. `place` is
 /// held until the stream ends.
-pub(super) fn respond(items: BoxStream<'static, Markup>, place: OwnedSemaphorePermit) -> Reply {
-    let events = items.map(|item| Some(Bytes::from(format!("data: {}\n\n", serde_json::Value::from(item.0)))));
+pub(super) fn respond(items: BoxStream<'static, Html>, place: OwnedSemaphorePermit) -> Reply {
+    let events =
+        items.map(|item| Some(Bytes::from(format!("data: {}\n\n", serde_json::Value::from(item.into_string())))));
     let heartbeats = stream::unfold(place, |place| async {
         sleep(HEARTBEAT_INTERVAL).await;
         Some((Some(Bytes::from_static(HEARTBEAT)), place))

@@ -2,7 +2,7 @@
 
 use futures_util::stream::BoxStream;
 use http::{HeaderMap, StatusCode};
-use maud::{Markup, Render};
+use maud::{Html, ToHtml};
 use serde_json::{Value, json};
 use tidegate_admin_http::reply::Reply;
 use tidegate_admin_http::typed::{InvalidArgument, TypedBody};
@@ -39,7 +39,7 @@ pub(crate) enum Page {
         href: String,
         notice: Option<(Tone, String)>,
     },
-    Feed(BoxStream<'static, Markup>),
+    Feed(BoxStream<'static, Html>),
     /// A response of the Admin API that the browser saves.
     File(Box<Reply>),
 }
@@ -49,11 +49,11 @@ pub(crate) struct PageDocument {
     /// `None` for errors, which belong to no section.
     pub section: Option<Section>,
     pub title: String,
-    pub content: Markup,
-    pub lead: Option<Markup>,
+    pub content: Html,
+    pub lead: Option<Html>,
     /// Names and addresses of the pages above this one.
     pub parents: Vec<(String, String)>,
-    pub actions: Option<Markup>,
+    pub actions: Option<Html>,
     pub status: StatusCode,
     pub is_live: bool,
 }
@@ -70,7 +70,7 @@ pub(crate) struct ApiAnswer {
 
 impl Page {
     /// Creates a page. The frame shows `title` as the first heading.
-    pub(crate) fn new(section: Section, title: impl Into<String>, content: Markup) -> Self {
+    pub(crate) fn new(section: Section, title: impl Into<String>, content: Html) -> Self {
         Self::Document(Box::new(PageDocument { section: Some(section), ..PageDocument::new(title.into(), content) }))
     }
 
@@ -80,7 +80,7 @@ impl Page {
     }
 
     /// Sends each item as a server-sent event. The script adds it to the element whose `data-feed` names this path.
-    pub(crate) fn feed(items: BoxStream<'static, Markup>) -> Self {
+    pub(crate) fn feed(items: BoxStream<'static, Html>) -> Self {
         Self::Feed(items)
     }
 
@@ -93,8 +93,8 @@ impl Page {
     }
 
     /// Adds a line below the first heading.
-    pub(crate) fn lead(self, sentence: impl Render) -> Self {
-        self.with(|document| document.lead = Some(sentence.render()))
+    pub(crate) fn lead(self, sentence: impl ToHtml) -> Self {
+        self.with(|document| document.lead = Some(sentence.to_html()))
     }
 
     /// Adds a link to a page above this one.
@@ -103,7 +103,7 @@ impl Page {
     }
 
     /// Adds buttons beside the first heading.
-    pub(crate) fn actions(self, buttons: Markup) -> Self {
+    pub(crate) fn actions(self, buttons: Html) -> Self {
         self.with(|document| document.actions = Some(buttons))
     }
 
@@ -125,7 +125,7 @@ impl Page {
 }
 
 impl PageDocument {
-    pub(crate) fn new(title: String, content: Markup) -> Self {
+    pub(crate) fn new(title: String, content: Html) -> Self {
         let parents = Vec::new();
         let status = StatusCode::OK;
         Self { section: None, title, content, lead: None, parents, actions: None, status, is_live: false }

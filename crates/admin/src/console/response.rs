@@ -12,7 +12,7 @@ use http::header::{
     REFERRER_POLICY, SET_COOKIE, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, StatusCode};
-use maud::Markup;
+use maud::Html;
 use tidegate_admin_http::reply::Reply;
 use tidegate_admin_http::server::service::OwnPagesOnly;
 
@@ -54,7 +54,7 @@ pub(super) fn for_own_pages(mut reply: Reply) -> Reply {
 }
 
 /// Returns a page, compressed if the request permits it.
-pub(super) fn html(status: StatusCode, page: Markup, request: &HeaderMap) -> Reply {
+pub(super) fn html(status: StatusCode, page: Html, request: &HeaderMap) -> Reply {
     let reply = of_type(status, "text/html; charset=utf-8", page.into_string());
     let compressed = accepts_gzip(request).then(|| gzip(reply.body(), Compression::fast())).flatten();
     compressed.into_iter().fold(reply, with_gzip)

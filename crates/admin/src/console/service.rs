@@ -8,7 +8,7 @@ use futures_util::stream::BoxStream;
 use http::header::{ACCEPT, CONTENT_LENGTH, ORIGIN, REFERER, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{Method, StatusCode, Uri};
-use maud::Markup;
+use maud::Html;
 use percent_encoding::percent_decode_str;
 use tidegate_access::token::TokenSecret;
 use tidegate_admin_http::query::{QueryArguments, link};
@@ -211,7 +211,7 @@ fn document(visit: &Visit, page: &PageDocument, head: &Parts) -> Reply {
     if notice.is_some() { response::without_notice(reply) } else { reply }
 }
 
-fn stream(items: BoxStream<'static, Markup>, places: &Arc<Semaphore>) -> Reply {
+fn stream(items: BoxStream<'static, Html>, places: &Arc<Semaphore>) -> Reply {
     match places.clone().try_acquire_owned() {
         Ok(place) => live::respond(items, place),
         Err(_) => reply::message(StatusCode::SERVICE_UNAVAILABLE, "too many pages are open: close some of them"),

@@ -9,7 +9,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Method, Request, StatusCode};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tidegate_access::right::Right;
@@ -81,12 +81,12 @@ impl Visit {
     }
 
     /// Returns a link to a page, or only its text if the visitor may not open it.
-    pub(crate) fn link(&self, href: &str, text: impl Render) -> Markup {
+    pub(crate) fn link(&self, href: &str, text: impl ToHtml) -> Html {
         html! { @if self.may_open(href) { a href=(href) { (text) } } @else { (text) } }
     }
 
     /// Returns a button that leads to the form for a block with this `consumer`, `subject` or `ip`.
-    pub(crate) fn block_button(&self, field: &str, value: &str) -> Markup {
+    pub(crate) fn block_button(&self, field: &str, value: &str) -> Html {
         let href = link("/console/config/blocks/new", &[(field, Some(value))]);
         html! { @if self.may_configure() && self.may_open(&href) { a.button.danger href=(href) { "Block" } } }
     }
@@ -177,12 +177,12 @@ impl Visit {
     }
 
     /// Returns a form that posts to `action`, or nothing if the visitor may not write.
-    pub(crate) fn post_form(&self, action: &str, content: Markup) -> Markup {
+    pub(crate) fn post_form(&self, action: &str, content: Html) -> Html {
         html! { @if self.may_write() { form method="post" action=(action) { (self.csrf_field()) (content) } } }
     }
 
     /// Returns the hidden field that every posted form needs.
-    pub(crate) fn csrf_field(&self) -> Markup {
+    pub(crate) fn csrf_field(&self) -> Html {
         html! { input type="hidden" name="csrf" value=(self.session.csrf); }
     }
 

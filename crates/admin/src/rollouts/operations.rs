@@ -185,7 +185,7 @@ impl RolloutCall<'_> {
                 return Err(reply::bad_request(&text).into());
             }
             match (survey.ending().or_else(|| survey.absent_node(&stages)), survey.other_changes(digest)) {
-                (None, None) => break (survey.members().count(), Some(digest).filter(|_| !survey.is_store_shared)),
+                (None, None) => break (survey.members().count(), (!survey.is_store_shared).then_some(digest)),
                 (None, Some(_)) if begun.elapsed() < PATIENCE => sleep(RETRY_PAUSE).await,
                 (Some(why), _) | (None, Some(why)) => return Err(refused(&why)),
             }

@@ -76,7 +76,7 @@ pub(crate) async fn single(
     if rollout.course.state() == RolloutState::Running {
         let survey = survey(handles, about(rollout.id)).await;
         rollout = find(handles, caller, name)?;
-        answers = Some(survey).filter(|_| rollout.course.state() == RolloutState::Running);
+        answers = (rollout.course.state() == RolloutState::Running).then_some(survey);
     }
     let course = &rollout.course;
     let at_end = course.commit.map(|(_, figures)| figures).filter(|_| course.state() == RolloutState::Committed);

@@ -86,7 +86,7 @@ async fn pages_of_other_sites_change_and_read_nothing() {
                 }
                 let answer = node.send(browser_request("GET /consumers", "", "", &headers)).await;
                 assert!(!is_readable(&answer, &headers), "{settings}: {page}: {answer:?}");
-                assert_eq!(answer.header("vary"), Some("Origin").filter(|_| answer.status == 200), "{answer:?}");
+                assert_eq!(answer.header("vary"), (answer.status == 200).then_some("Origin"), "{answer:?}");
             }
             let preflight = [headers, &[("access-control-request-method", "DELETE")][..]].concat();
             let answer = node.send(browser_request("OPTIONS /consumers/ann", "", "", &preflight)).await;

@@ -70,10 +70,12 @@ impl SessionTicket {
     pub(crate) fn encode(&self) -> [u8; ENCODED_LEN] {
         let mut bytes = [0; ENCODED_LEN];
         let ids = [self.id, self.consumer, self.credential];
-        for (part, id) in bytes.chunks_exact_mut(16).zip(ids) {
+        for (part, id) in bytes.as_chunks_mut::<16>().0.iter_mut().zip(ids) {
             part.copy_from_slice(id.as_bytes());
         }
-        for (part, time) in bytes[48..].chunks_exact_mut(8).zip([self.created_s, self.renewed_s, self.used_s]) {
+        for (part, time) in
+            bytes[48..].as_chunks_mut::<8>().0.iter_mut().zip([self.created_s, self.renewed_s, self.used_s])
+        {
             part.copy_from_slice(&time.to_be_bytes());
         }
         bytes

@@ -139,7 +139,7 @@ impl AddressHealth {
 
     /// Counts a request that begins, unless `max` requests are in progress.
     pub(super) fn try_begin(&self, max: u32) -> bool {
-        self.active.fetch_update(AcqRel, Acquire, |active| (active < max).then_some(active + 1)).is_ok()
+        self.active.try_update(AcqRel, Acquire, |active| (active < max).then_some(active + 1)).is_ok()
     }
 
     /// Counts a request that has ended.
@@ -177,7 +177,7 @@ impl AddressHealth {
             let state = HealthState::from_bits(bits);
             Some(next(state)).filter(|next| *next != state).map(HealthState::to_bits)
         };
-        let before = HealthState::from_bits(self.state.fetch_update(AcqRel, Acquire, change).ok()?);
+        let before = HealthState::from_bits(self.state.try_update(AcqRel, Acquire, change).ok()?);
         let is_available = next(before).is_available();
         if is_available == before.is_available() {
             return None;

@@ -21,7 +21,7 @@ pub struct QueuePlace<'a>(&'a CapacityQueue);
 impl CapacityQueue {
     /// Adds a request. Returns `None` if `max` requests are waiting.
     pub fn enter(&self, max: u32) -> Option<QueuePlace<'_>> {
-        let entered = self.waiting.fetch_update(AcqRel, Acquire, |waiting| (waiting < max).then_some(waiting + 1));
+        let entered = self.waiting.try_update(AcqRel, Acquire, |waiting| (waiting < max).then_some(waiting + 1));
         entered.ok().map(|_| QueuePlace(self))
     }
 

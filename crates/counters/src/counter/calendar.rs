@@ -231,11 +231,11 @@ mod tests {
         /// Up to the year 9999, where the date library ends; windows of a second end in 2106.
         #[test]
         fn starts_agree_with_a_date_library(now_s in 0_u64..253_300_000_000) {
-            let date = Timestamp::from_second(i64::try_from(now_s).unwrap()).unwrap().to_zoned(TimeZone::UTC);
-            let second = |zoned: &jiff::Zoned| u64::try_from(zoned.timestamp().as_second()).unwrap();
+            let date = Timestamp::from_second(i64::try_from(now_s).unwrap()).unwrap().to_zoned_datetime(TimeZone::UTC);
+            let second = |zoned: &jiff::ZonedDateTime| u64::try_from(zoned.timestamp().as_second()).unwrap();
             let units = [(Period::Minute, Unit::Minute), (Period::Hour, Unit::Hour), (Period::Day, Unit::Day)];
             for (period, unit) in units {
-                let round = jiff::ZonedRound::new().smallest(unit).mode(jiff::RoundMode::Trunc);
+                let round = jiff::ZonedDateTimeRound::new().smallest(unit).mode(jiff::RoundMode::Trunc);
                 prop_assert_eq!(Window::at(period, now_s).start_s(), second(&date.round(round).unwrap()));
             }
             let month = date.first_of_month().unwrap().start_of_day().unwrap();

@@ -76,7 +76,7 @@ impl Cells {
         if admitted {
             for cell in subject_cells {
                 let raised = estimate.saturating_add(amount).min(0xffff_ffff);
-                let _ = cell.fetch_update(Relaxed, Relaxed, |old| match current(old) {
+                let _ = cell.try_update(Relaxed, Relaxed, |old| match current(old) {
                     true => (count(old) < raised).then_some(old >> 32 << 32 | raised),
                     false => Some(number << 32 | raised),
                 });

@@ -55,7 +55,7 @@ pub fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let second_member = || {
         let (_, sequence) = Any::from_der(&der).ok()?;
         let (rest, version) = Any::from_der(sequence.data).ok()?;
-        Some(Any::from_der(rest).ok()?.1.tag()).filter(|_| version.tag() == Tag::Integer)
+        (version.tag() == Tag::Integer).then_some(Any::from_der(rest).ok()?.1.tag())
     };
     match second_member() {
         Some(Tag::Sequence) => Ok(PrivateKeyDer::Pkcs8(der.into())),

@@ -54,7 +54,7 @@ impl Escrow {
         let held = |(period, families): (&AnyPeriod, &BTreeMap<CounterFamily, u64>)| {
             let window = Window::at(*period, now.cluster_ms / 1000);
             let is_lost = lost.contains(window) || families.keys().any(|family| recorded.is_lost(*family, window));
-            let own = Some(self.shares.share(window.start_s())).filter(|_| !is_lost);
+            let own = (!is_lost).then(|| self.shares.share(window.start_s()));
             let shares = inherited.iter().map(|share| share.in_window(window)).chain(own);
             (period.code(), shares.map(|share| share.bounds().1 - share.bounds().0).fold(0, u32::saturating_add))
         };

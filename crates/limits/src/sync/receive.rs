@@ -69,9 +69,9 @@ impl CounterSync {
         if let Some(source) = self.sources.source_mut(index) {
             source.last_frame_ms = now_ms;
             source.unanswered_ms = None;
-            for period in 0..6 {
+            for (period, watermark) in source.watermarks.iter_mut().enumerate() {
                 if counts.complete_periods & (1 << period) != 0 {
-                    source.watermarks[period] = source.watermarks[period].max(at_ms);
+                    *watermark = at_ms.max(*watermark);
                 }
             }
         }

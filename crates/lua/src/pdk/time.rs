@@ -3,7 +3,7 @@
 use jiff::civil::DateTime;
 use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use mlua::Lua;
 use tidegate_base::clock::unix_ms;
 
@@ -33,7 +33,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
 
 /// Returns the current time in the zone of the system.
 pub(super) fn local_time(format: &str) -> String {
-    Zoned::now().strftime(format).to_string()
+    ZonedDateTime::now().strftime(format).to_string()
 }
 
 fn format_time(lua: &Lua, arguments: &LuaArguments, format: &str) -> LuaResult {
@@ -48,5 +48,5 @@ fn parse_http_time(text: &str) -> Option<i64> {
     let date = text.split_whitespace().skip(1).collect::<Vec<_>>().join(" ");
     let parse = |format| strtime::parse(format, &date).and_then(|parsed| parsed.to_datetime()).ok();
     let time: DateTime = HTTP_FORMATS.into_iter().find_map(parse)?;
-    Some(time.to_zoned(TimeZone::UTC).ok()?.timestamp().as_second())
+    Some(time.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp().as_second())
 }

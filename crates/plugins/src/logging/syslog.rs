@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use serde::Deserialize;
 use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 use tidegate_core::plugin::entry::LogEntry;
@@ -95,7 +95,7 @@ impl SyslogSink {
         Self { socket: socket.into(), facility, severities: config.severities }
     }
 
-    fn message(&self, entry: &LogEntry, severity: Severity, now: &Zoned) -> String {
+    fn message(&self, entry: &LogEntry, severity: Severity, now: &ZonedDateTime) -> String {
         let priority = (self.facility << 3) + severity as u8;
         let time = now.strftime("%b %e %H:%M:%S");
         let process = std::process::id();
@@ -105,7 +105,7 @@ impl SyslogSink {
 
 impl Sink<Arc<LogEntry>> for SyslogSink {
     fn deliver(&self, batch: LogBatch) -> BoxFuture<'static, Result<(), String>> {
-        let now = Zoned::now();
+        let now = ZonedDateTime::now();
         let message = |entry: &Arc<LogEntry>| Some(self.message(entry, self.severities.of_entry(entry)?, &now));
         let messages = batch.iter().filter_map(message).collect::<Vec<_>>();
         let path = self.socket.clone();
@@ -153,7 +153,7 @@ mod tests {
             "client_errors_severity": "info", "server_errors_severity": "info"});
         let sink = SyslogSink::new(&serde_json::from_value(config).unwrap(), "unused".as_ref());
         let entry = log_entry(|http| http.request.query = "a=%0D%0A%00<13>forged".into());
-        let message = sink.message(&entry, Severity::Notice, &Zoned::now());
+        let message = sink.message(&entry, Severity::Notice, &ZonedDateTime::now());
         assert!(message.contains(r"\r\n\u0000<13>forged") && !message.contains(char::is_control), "{message}");
     }
 }

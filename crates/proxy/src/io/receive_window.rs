@@ -53,7 +53,7 @@ impl WindowBudget {
 
     /// Takes `bytes`, or the rest if that is less. Returns the number taken.
     fn take(&self, bytes: usize) -> usize {
-        let before = self.0.fetch_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(bytes)));
+        let before = self.0.try_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(bytes)));
         before.map_or(0, |left| left.min(bytes))
     }
 

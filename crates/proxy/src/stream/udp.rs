@@ -126,7 +126,9 @@ impl UdpListener {
     fn read(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
         let Some(wildcard) = &self.wildcard else {
             let (len, addr) = self.socket.try_recv_from(buffer)?;
-            return Ok(RecvMeta { addr, len, stride: len, ..RecvMeta::default() });
+            let mut meta = RecvMeta::default();
+            (meta.addr, meta.len, meta.stride) = (addr, len, len);
+            return Ok(meta);
         };
         let mut meta = [RecvMeta::default()];
         wildcard.recv((&self.socket).into(), &mut [IoSliceMut::new(buffer)], &mut meta)?;

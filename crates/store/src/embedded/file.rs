@@ -21,7 +21,7 @@ const CACHE_BYTES: usize = 4 << 20;
 /// Creates the file at `path`, unless it exists.
 pub fn create_if_missing(path: &Path) -> Result<(), StoreError> {
     let format = |file: &mut File| {
-        let backend = FileBackend::new(file.try_clone()?).map_err(io::Error::other)?;
+        let backend = FileBackend::new(file.try_clone()?);
         Builder::new().create_with_backend(backend).map(drop).map_err(io::Error::other)
     };
     let create = || if path.try_exists()? { Ok(()) } else { durable_file::replace_with(path, format).map(drop) };
@@ -34,7 +34,7 @@ pub fn replace(path: &Path, fill: impl FnOnce(&Database) -> Result<(), redb::Err
     let path = fs::canonicalize(path)?;
     let write = |file: &mut File| {
         fchown(&*file, Some(old.uid()), None)?;
-        let backend = FileBackend::new(file.try_clone()?).map_err(io::Error::other)?;
+        let backend = FileBackend::new(file.try_clone()?);
         let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(backend);
         fill(&database.map_err(io::Error::other)?).map_err(io::Error::other)
     };

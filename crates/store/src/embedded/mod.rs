@@ -212,8 +212,8 @@ mod tests {
     use std::io;
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use redb::StorageBackend;
     use redb::backends::FileBackend;
+    use redb::{BackendError, StorageBackend};
     use tidegate_entity::{Entity, Kind};
     use uuid::Uuid;
 
@@ -230,30 +230,30 @@ mod tests {
     }
 
     impl StorageBackend for FullDisk {
-        fn len(&self) -> io::Result<u64> {
+        fn len(&self) -> Result<u64, BackendError> {
             self.0.len()
         }
 
-        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
             self.0.read(offset, out)
         }
 
-        fn set_len(&self, len: u64) -> io::Result<()> {
+        fn set_len(&self, len: u64) -> Result<(), BackendError> {
             self.check_space()?;
             self.0.set_len(len)
         }
 
-        fn sync_data(&self) -> io::Result<()> {
+        fn sync_data(&self) -> Result<(), BackendError> {
             self.check_space()?;
             self.0.sync_data()
         }
 
-        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
             self.check_space()?;
             self.0.write(offset, data)
         }
 
-        fn close(&self) -> io::Result<()> {
+        fn close(&self) -> Result<(), BackendError> {
             self.0.close()
         }
     }
@@ -265,7 +265,7 @@ mod tests {
         let (file, switch) = (path.clone(), full.clone());
         let open = move || {
             let file = std::fs::File::options().read(true).write(true).create(true).truncate(false).open(&file)?;
-            Ok(Database::builder().create_with_backend(FullDisk(FileBackend::new(file)?, switch.clone()))?)
+            Ok(Database::builder().create_with_backend(FullDisk(FileBackend::new(file), switch.clone()))?)
         };
         let (store, _) = EmbeddedStore::start(path, "node", open).unwrap();
         let service = |number: u128| {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use redb::{Database, ReadableDatabase, TableError};
+use redb::{Database, ReadableDatabase, ReadableTable, TableError};
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 

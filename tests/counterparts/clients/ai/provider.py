@@ -64,7 +64,7 @@ def serve(answer: Callable[[Call], Awaitable[None]]) -> str:
                 length = int(head.lower().partition("content-length:")[2].split()[0])
                 await answer(Call(head, json.loads(await reader.readexactly(length)), reader, writer))
                 await writer.drain()
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             pass
         finally:
             writer.close()

@@ -1,7 +1,7 @@
 // The Pebble with profiles and renewal information, which that of Debian 12 lacks.
 module tidegate.test/pebble
 
-go 1.26.4
+go 1.27.0
 
 tool github.com/letsencrypt/pebble/v2/cmd/pebble
 

@@ -1,6 +1,6 @@
 //! The pages beside the history: the last calls that have written through any node, and writes that contradict each other.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_access::right::Right;
 use tidegate_access::secret_fields::is_secret_of;
 use tidegate_entity::Kind;
@@ -92,7 +92,7 @@ pub(crate) async fn conflicts(visit: &Visit) -> Outcome {
 }
 
 /// Returns the links between the history and these pages, if the visitor may open them.
-pub(super) fn tabs(visit: &Visit, current: &str) -> Markup {
+pub(super) fn tabs(visit: &Visit, current: &str) -> Html {
     let tab = |(text, href): (&'static str, &str)| (text, href.to_owned(), href == current);
     let tabs = [("Changes", "/console/history"), ("Audit log", CHANGES), ("Conflicts", CONFLICTS)].map(tab);
     html! { @if visit.may_read(Right::CLUSTER) { (parts::tabs("History", &tabs)) } }
@@ -111,7 +111,7 @@ fn searched_text(stored: StoredEntities<'_>, AuditRow { entry, actor }: &AuditRo
     texts.map(|text| text.to_lowercase()).collect::<Vec<_>>().join("\n")
 }
 
-fn change(stored: StoredEntities<'_>, AuditRow { entry, actor }: &AuditRow) -> Markup {
+fn change(stored: StoredEntities<'_>, AuditRow { entry, actor }: &AuditRow) -> Html {
     let (tone, verb) = match entry.method.as_str() {
         "POST" => (Tone::Good, "created"),
         "DELETE" => (Tone::Bad, "deleted"),
@@ -150,7 +150,7 @@ fn change(stored: StoredEntities<'_>, AuditRow { entry, actor }: &AuditRow) -> M
     }
 }
 
-fn contested_key(stored: StoredEntities<'_>, ShownConflict { kind, key, winner, losers }: &ShownConflict) -> Markup {
+fn contested_key(stored: StoredEntities<'_>, ShownConflict { kind, key, winner, losers }: &ShownConflict) -> Html {
     html! {
         tr {
             td { (kind_name(kind)) }
@@ -167,7 +167,7 @@ fn contested_key(stored: StoredEntities<'_>, ShownConflict { kind, key, winner, 
     }
 }
 
-fn dangling_reference(stored: StoredEntities<'_>, reference: &ShownReference) -> Markup {
+fn dangling_reference(stored: StoredEntities<'_>, reference: &ShownReference) -> Html {
     html! {
         tr {
             td { (kind_name(reference.kind)) }
@@ -183,7 +183,7 @@ fn kind_name(name: &str) -> &str {
 }
 
 /// Returns a link to an entity, and its id: entities in a conflict have the same name.
-fn entity(stored: StoredEntities<'_>, kind: &str, id: Uuid) -> Markup {
+fn entity(stored: StoredEntities<'_>, kind: &str, id: Uuid) -> Html {
     html! {
         @if let Some(view) = Kind::named(kind).and_then(KindView::of) { (stored.link(view.kind, id)) }
         div.mono.muted { (id) }

@@ -1,6 +1,6 @@
 //! The page Explain: what the gateway would do with a request, as a chain of steps.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 use tidegate_entity::Kind;
 
@@ -56,7 +56,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
 }
 
 /// Returns the steps for a client that gets the changes of a rollout; `None` if the rollout has ended meanwhile.
-async fn with_rollout(visit: &Visit, name: Option<&str>) -> Option<Markup> {
+async fn with_rollout(visit: &Visit, name: Option<&str>) -> Option<Html> {
     let mut staged = visit.clone();
     staged.caller = header::reading(visit.handles(), &visit.caller, name?).ok()?;
     let explanation = visit.get::<Explanation>(&api_path(visit, visit.argument("url")?, name)).await.ok()?;
@@ -73,7 +73,7 @@ fn api_path(visit: &Visit, url: &str, rollout: Option<&str>) -> String {
 }
 
 /// `refusal` is the error of the Admin API. It is shown at the field of the argument that it is about.
-fn form(visit: &Visit, refusal: Option<&ApiAnswer>) -> Markup {
+fn form(visit: &Visit, refusal: Option<&ApiAnswer>) -> Html {
     let about = refusal.and_then(ApiAnswer::invalid_argument);
     let message = refusal.map(ApiAnswer::message);
     let invalid = |name: &str| (about == Some(name)).then_some("true");
@@ -122,7 +122,7 @@ fn form(visit: &Visit, refusal: Option<&ApiAnswer>) -> Markup {
 }
 
 /// Warns if a recorded request was served by another route than the explained one.
-fn other_route_notice(visit: &Visit, explanation: &Explanation) -> Markup {
+fn other_route_notice(visit: &Visit, explanation: &Explanation) -> Html {
     let is_named = |route: &NamedEntity, key: &str| route.name.as_deref() == Some(key) || route.id.to_string() == key;
     let is_explained = |key: &str| explanation.route.as_ref().is_some_and(|route| is_named(route, key));
     let Some(served) = visit.argument(SERVED_BY).filter(|served| !is_explained(served)) else { return html! {} };
@@ -138,7 +138,7 @@ fn other_route_notice(visit: &Visit, explanation: &Explanation) -> Markup {
     parts::notice(Tone::Warn, sentence)
 }
 
-fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
+fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Html {
     let Explanation { request, route, service, consumer, note, result, candidates, plugins, upstream, .. } =
         explanation;
     html! {
@@ -194,7 +194,7 @@ fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
     }
 }
 
-fn targets(stored: StoredEntities<'_>, upstream: &ExplainedUpstream) -> Markup {
+fn targets(stored: StoredEntities<'_>, upstream: &ExplainedUpstream) -> Html {
     let mut targets = Vec::new();
     for tried in &upstream.targets {
         match tried {

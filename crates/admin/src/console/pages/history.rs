@@ -1,7 +1,7 @@
 //! The page History: who changed what, the differences of one entry, and going back after a dry run.
 
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_access::right::Right;
 use tidegate_admin_http::query::link;
@@ -129,7 +129,7 @@ pub(crate) async fn go_back(visit: &Visit, id: &str, way: &str) -> Outcome {
     Ok(Page::new(Section::History, verb, content).parent("History", PATH).status(answer.status))
 }
 
-fn confirmation(visit: &Visit, planned: &HistoryReturn, (entry, way, verb): (&str, &str, &str)) -> Markup {
+fn confirmation(visit: &Visit, planned: &HistoryReturn, (entry, way, verb): (&str, &str, &str)) -> Html {
     let action = format!("{entry}/{way}");
     let shown = planned.changes.len().min(PAGE_SIZE);
     html! {
@@ -166,7 +166,7 @@ fn confirmation(visit: &Visit, planned: &HistoryReturn, (entry, way, verb): (&st
     }
 }
 
-fn selection_form(visit: &Visit, action: &str) -> Markup {
+fn selection_form(visit: &Visit, action: &str) -> Html {
     html! {
         form.toolbar method="post" action=(action) {
             (visit.csrf_field())
@@ -182,7 +182,7 @@ fn selection_form(visit: &Visit, action: &str) -> Markup {
     }
 }
 
-fn left_out_card(visit: &Visit, planned: &HistoryReturn, action: &str) -> Markup {
+fn left_out_card(visit: &Visit, planned: &HistoryReturn, action: &str) -> Html {
     let more = planned.left_out_count.saturating_sub(PAGE_SIZE);
     let content = html! {
         @for left in planned.left_out.iter().take(PAGE_SIZE) { div { (subject(&left.entity)) ": " (left.why()) } }
@@ -199,7 +199,7 @@ fn left_out_card(visit: &Visit, planned: &HistoryReturn, action: &str) -> Markup
 }
 
 /// Passes fields of the posted form on to the next one.
-fn hidden_fields(visit: &Visit, names: &[&str]) -> Markup {
+fn hidden_fields(visit: &Visit, names: &[&str]) -> Html {
     html! {
         @for name in names {
             @if let Some(value) = visit.field(name) { input type="hidden" name=(name) value=(value); }
@@ -207,7 +207,7 @@ fn hidden_fields(visit: &Visit, names: &[&str]) -> Markup {
     }
 }
 
-fn refusal(answer: &ApiAnswer, entry: &str) -> Markup {
+fn refusal(answer: &ApiAnswer, entry: &str) -> Html {
     let conflicts = answer.body["conflicts"].as_array().into_iter().flatten().take(PAGE_SIZE);
     html! {
         (parts::notice(Tone::Bad, parts::text(answer.message())))
@@ -224,7 +224,7 @@ fn refusal(answer: &ApiAnswer, entry: &str) -> Markup {
     }
 }
 
-fn filter_form(visit: &Visit) -> Markup {
+fn filter_form(visit: &Visit) -> Html {
     let option = |name: &str, value: &str, text: &str| {
         html! { option value=(value) selected[visit.argument(name).unwrap_or_default() == value] { (text) } }
     };
@@ -252,7 +252,7 @@ fn filter_form(visit: &Visit) -> Markup {
     }
 }
 
-fn row(entry: &ShownEntry) -> Markup {
+fn row(entry: &ShownEntry) -> Html {
     let hidden = entry.count.saturating_sub(entry.changes.len().min(ROW_LINES_MAX));
     html! {
         tr {
@@ -289,7 +289,7 @@ fn row(entry: &ShownEntry) -> Markup {
 }
 
 /// Returns the differences of one entity. `before` and `after` are the headings of its two states.
-pub(super) fn change_card(visit: &Visit, change: &ShownChange, before: &str, after: &str) -> Markup {
+pub(super) fn change_card(visit: &Visit, change: &ShownChange, before: &str, after: &str) -> Html {
     let entity = &change.entity;
     let stored = StoredEntities(visit);
     let view =
@@ -313,7 +313,7 @@ pub(super) fn change_card(visit: &Visit, change: &ShownChange, before: &str, aft
     }
 }
 
-fn difference(FieldDifference { field, before, after }: &FieldDifference) -> Markup {
+fn difference(FieldDifference { field, before, after }: &FieldDifference) -> Html {
     html! {
         tr.difference {
             th scope="row" { (parts::text(field)) }
@@ -323,7 +323,7 @@ fn difference(FieldDifference { field, before, after }: &FieldDifference) -> Mar
     }
 }
 
-fn operation(change: &ShownChange) -> Markup {
+fn operation(change: &ShownChange) -> Html {
     let tone = match change.operation.known() {
         Some(ChangeOperation::Created) => Tone::Good,
         Some(ChangeOperation::Deleted) => Tone::Bad,
@@ -332,7 +332,7 @@ fn operation(change: &ShownChange) -> Markup {
     parts::badge(tone, change.operation.as_str())
 }
 
-fn subject(entity: &ChangedEntity) -> Markup {
+fn subject(entity: &ChangedEntity) -> Html {
     html! {
         (singular(&entity.kind))
         @if let Some(name) = &entity.name { " " strong { (parts::name(name)) } }

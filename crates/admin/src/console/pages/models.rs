@@ -1,6 +1,6 @@
 //! The page of language models: tokens and cost by model and by consumer.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 
 use crate::answers::models::{ConsumerRow, ModelFigures, ModelReport, ModelRow};
@@ -41,14 +41,14 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     Ok(Page::new(Section::Models, "Models", content).actions(parts::tabs("Period", &PERIODS.map(tab))).live())
 }
 
-fn by_model(rows: &[ModelRow]) -> Markup {
+fn by_model(rows: &[ModelRow]) -> Html {
     let rows = html! {
         @for row in rows { tr { th scope="row" { (parts::name(&row.model)) } (cells(row)) } }
     };
     parts::table("By model", &["Model", "Provider", ">Calls", ">Prompt", ">Completion", ">Cost"], rows)
 }
 
-fn by_consumer(rows: &[ConsumerRow]) -> Markup {
+fn by_consumer(rows: &[ConsumerRow]) -> Html {
     let rows = html! {
         @for ConsumerRow { row, consumer } in rows {
             tr {
@@ -68,7 +68,7 @@ fn by_consumer(rows: &[ConsumerRow]) -> Markup {
 }
 
 /// Returns the cells with the provider and the usage of a row.
-fn cells(row: &ModelRow) -> Markup {
+fn cells(row: &ModelRow) -> Html {
     html! {
         td.muted { (parts::name(&row.provider)) }
         @for count in [row.usage.requests, row.usage.prompt_tokens, row.usage.completion_tokens] {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 
 use crate::console::parts::units;
@@ -40,7 +40,7 @@ impl Paging {
     }
 
     /// Returns the range of rows, and links to other pages at `path` that keep the other arguments.
-    pub(super) fn links(&self, visit: &Visit, path: &str) -> Markup {
+    pub(super) fn links(&self, visit: &Visit, path: &str) -> Html {
         let kept = visit.query.pairs().iter().filter(|(name, _)| name != "page" && name != "saved");
         let mut query = form_urlencoded::Serializer::new(String::new());
         let query = query.extend_pairs(kept).finish();
@@ -69,7 +69,7 @@ impl Paging {
 }
 
 /// Returns the form for the argument `q`. `kept`: other arguments that the search keeps.
-pub(super) fn search_form(visit: &Visit, path: &str, label: &str, kept: &[(&str, &str)]) -> Markup {
+pub(super) fn search_form(visit: &Visit, path: &str, label: &str, kept: &[(&str, &str)]) -> Html {
     html! {
         form.search role="search" action=(path) {
             input type="search" name="q" value=[visit.argument("q")] placeholder=(label) aria-label=(label);

@@ -1,6 +1,6 @@
 //! The page of all routes with the protections that apply to each.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 
 use crate::answers::route_table::{ListedRoute, RouteAccess, RoutePlugin, RouteTable};
@@ -52,7 +52,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
 }
 
 /// Returns a button that leads to the page, if the visitor may open it.
-pub(super) fn button(visit: &Visit) -> Markup {
+pub(super) fn button(visit: &Visit) -> Html {
     html! { @if visit.may_open(PATH) { a.button href=(PATH) { "Which routes are open?" } } }
 }
 
@@ -66,7 +66,7 @@ fn access_word(route: &ListedRoute) -> &'static str {
     }
 }
 
-fn row(route: &ListedRoute) -> Markup {
+fn row(route: &ListedRoute) -> Html {
     let (tone, word) = match route.access.known() {
         Some(RouteAccess::Open) if route.intended && !route.has_hole() => (Tone::Neutral, "Public"),
         Some(RouteAccess::Protected) if !route.exposed_by.is_empty() => (Tone::Bad, "Exposed"),
@@ -103,7 +103,7 @@ fn row(route: &ListedRoute) -> Markup {
     }
 }
 
-fn described(plugin: &RoutePlugin) -> Markup {
+fn described(plugin: &RoutePlugin) -> Html {
     html! {
         a href={ "/console/config/plugins/" (plugin.id) } { (parts::text(&plugin.name)) }
         " (" (plugin.scope) ")"

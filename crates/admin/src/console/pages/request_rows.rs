@@ -1,6 +1,6 @@
 //! The table of single requests with their causes, which several pages show.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 use tidegate_core::traffic::cause::{RequestCause, Responder};
 use tidegate_core::traffic::requests::{ReportedRequest, ShownRequest};
@@ -25,7 +25,7 @@ pub(super) fn row(
     node: &str,
     region: &str,
     list: &str,
-) -> Markup {
+) -> Html {
     let reason = cause.as_ref().and_then(|cause| cause.reason.as_deref());
     let is_incomplete =
         reason.is_some() && cause.as_ref().is_some_and(|it| it.answered_by == Responder::Service || it.is_incomplete());
@@ -90,7 +90,7 @@ pub(super) fn row(
 }
 
 /// A plugin links to its history, because it may have been changed or deleted since the request.
-fn responder(cause: &RequestCause) -> Markup {
+fn responder(cause: &RequestCause) -> Html {
     html! {
         @match (cause.answered_by, cause.plugin.as_deref().zip(cause.plugin_id)) {
             (Responder::Plugin, Some((name, id))) => { a href={ "/console/history?entity=" (id) } { (parts::name(name)) } }
@@ -103,7 +103,7 @@ fn responder(cause: &RequestCause) -> Markup {
 }
 
 /// Returns a fact for each try. Tries in a row with the same address and outcome share one.
-fn tries(cause: &RequestCause) -> Markup {
+fn tries(cause: &RequestCause) -> Html {
     let runs = cause.tries.chunk_by(|one, other| (one.address, &one.outcome) == (other.address, &other.outcome));
     html! {
         @for run in runs {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 use tidegate_core::traffic::requests::FeedEvent;
 use tidegate_core::traffic::with_rollout::WithRollout;
@@ -133,7 +133,7 @@ pub(crate) async fn failures(visit: &Visit) -> Outcome {
     })
 }
 
-pub(super) fn failure_table(visit: &Visit, list: &FailureList) -> Markup {
+pub(super) fn failure_table(visit: &Visit, list: &FailureList) -> Html {
     if list.data.is_empty() {
         return parts::empty("No failures", html! { "The running nodes have kept no such request." });
     }
@@ -146,13 +146,13 @@ pub(super) fn failure_table(visit: &Visit, list: &FailureList) -> Markup {
 }
 
 /// Returns the links between the two pages, which keep the filters. `current`: the path of this one.
-fn tabs(visit: &Visit, current: &str) -> Markup {
+fn tabs(visit: &Visit, current: &str) -> Html {
     let tab = |(text, path): (&'static str, &str)| (text, filtered(visit, path, None), path == current);
     parts::tabs("Requests", &[("Live", PATH), ("Last failures", FAILURES_PATH)].map(tab))
 }
 
 /// `refusal` is the error of the Admin API, if the filters have caused one.
-fn filter_form(visit: &Visit, path: &str, filters: &[Filter], refusal: Option<&ApiAnswer>) -> Markup {
+fn filter_form(visit: &Visit, path: &str, filters: &[Filter], refusal: Option<&ApiAnswer>) -> Html {
     html! {
         form.toolbar.filters action=(path) {
             @for (name, label, example) in filters {
@@ -177,7 +177,7 @@ fn filtered(visit: &Visit, path: &str, added: Option<(&str, &str)>) -> String {
     link(path, &filters.chain(added.map(|(name, value)| (name, Some(value)))).collect::<Vec<_>>())
 }
 
-fn row(visit: &Visit, event: &serde_json::Result<NodeEvent<WithRollout<FeedEvent>>>) -> Markup {
+fn row(visit: &Visit, event: &serde_json::Result<NodeEvent<WithRollout<FeedEvent>>>) -> Html {
     let note = match event {
         Ok(NodeEvent { node, region, event: WithRollout { item: FeedEvent::Request(request), rollout, user } }) => {
             return request_rows::row(visit, request, rollout.as_deref(), user.as_deref(), node, region, PATH);

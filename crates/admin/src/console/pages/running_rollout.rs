@@ -1,6 +1,6 @@
 //! The notice about the running rollout, on the pages where someone looks for the cause of failures.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::answers::rollout_notice::RolloutNotice;
 use crate::console::page::{Page, Section};
@@ -19,7 +19,7 @@ pub(crate) fn add_to(mut page: Page, visit: &Visit) -> Page {
     page
 }
 
-pub(super) fn banner(visit: &Visit, rollout: &RolloutNotice) -> Markup {
+pub(super) fn banner(visit: &Visit, rollout: &RolloutNotice) -> Html {
     let content = html! {
         (parts::text(&parts::sentence(&rollout.message)))
         @if let Some(name) = rollout.name.as_ref().filter(|_| !visit.is_anonymous()) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -18,10 +18,10 @@ const WAIT: Duration = Duration::from_secs(1);
 const COLUMNS: [&str; 9] = ["Limit", "Plan", "From", "To", ">Included", ">Credited", ">Used", ">Excess", "State"];
 
 /// Empty for a consumer without a plan.
-pub(super) async fn card(visit: &Visit, consumer: Uuid) -> Markup {
+pub(super) async fn card(visit: &Visit, consumer: Uuid) -> Html {
     let running = read(visit, consumer, None).await;
     if running.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
     let earlier = join_all(running.iter().map(|row| read(visit, consumer, Some(row)))).await;
     let rows = html! { @for row in running.iter().chain(earlier.iter().flatten()) { (line(row)) } };
@@ -40,7 +40,7 @@ async fn read(visit: &Visit, consumer: Uuid, before: Option<&StatementRow>) -> V
     }
 }
 
-fn line(row: &StatementRow) -> Markup {
+fn line(row: &StatementRow) -> Html {
     html! {
         tr {
             th scope="row" { (parts::name(&row.limit_name)) }

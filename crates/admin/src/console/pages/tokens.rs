@@ -1,7 +1,7 @@
 //! The page of named tokens: their list, and the form for a new one, whose secret only the response to the form shows.
 
 use http::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use tidegate_access::token::Role;
 use tidegate_admin_http::query::link;
@@ -68,7 +68,7 @@ fn submitted(visit: &Visit) -> Value {
     json!({ "name": visit.field("name"), "role": visit.field("role"), "ttl": ttl, "scope": (!scope.is_empty()).then_some(scope) })
 }
 
-fn secret(token: &Value) -> Markup {
+fn secret(token: &Value) -> Html {
     html! {
         section.card {
             h2 { "The token " (parts::name(text(&token["name"]))) }
@@ -79,7 +79,7 @@ fn secret(token: &Value) -> Markup {
     }
 }
 
-fn table(visit: &Visit, listed: &Value) -> Markup {
+fn table(visit: &Visit, listed: &Value) -> Html {
     let mut tokens: Vec<&Value> = listed["data"].as_array().into_iter().flatten().collect();
     if tokens.is_empty() {
         let way = match visit.handles().ledger.store().writable() {
@@ -101,7 +101,7 @@ fn table(visit: &Visit, listed: &Value) -> Markup {
     }
 }
 
-fn row(visit: &Visit, token: &Value) -> Markup {
+fn row(visit: &Visit, token: &Value) -> Html {
     let name = text(&token["name"]);
     let question = format!("Delete the token {}? Its clients lose their access at once.", parts::visible(name));
     html! {
@@ -139,7 +139,7 @@ fn row(visit: &Visit, token: &Value) -> Markup {
 }
 
 /// `keeps_entries`: whether the form shows what was submitted.
-fn form(visit: &Visit, keeps_entries: bool) -> Markup {
+fn form(visit: &Visit, keeps_entries: bool) -> Html {
     let entry = |name: &str| visit.field(name).filter(|_| keeps_entries);
     let content = html! {
         div.token-fields {

@@ -2,7 +2,7 @@
 
 use futures_util::future::try_join;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 use tidegate_base::order::Order;
 
@@ -104,14 +104,14 @@ impl<'a> Selection<'a> {
         link(path, &[("window", Some(self.window)), ("sort", sort), ("region", self.region)])
     }
 
-    fn window_tabs(self, path: &str) -> Markup {
+    fn window_tabs(self, path: &str) -> Html {
         let tab = |(window, name)| (name, Self { window, ..self }.link(path), window == self.window);
         parts::tabs("Period", &WINDOWS.map(tab))
     }
 }
 
 /// Returns the choice of a region, if there is one to make.
-fn region_form(visit: &Visit, selection: Selection<'_>) -> Markup {
+fn region_form(visit: &Visit, selection: Selection<'_>) -> Html {
     let members = visit.handles().cluster.view().nodes;
     let mut regions: Vec<&str> = members.iter().map(|member| member.region.as_str()).chain(selection.region).collect();
     regions.sort_unstable();
@@ -134,7 +134,7 @@ fn region_form(visit: &Visit, selection: Selection<'_>) -> Markup {
 }
 
 /// Returns the totals of a timeline, and its chart.
-fn overview(timeline: &TimelineReport) -> Markup {
+fn overview(timeline: &TimelineReport) -> Html {
     let (StatusCounts { requests, client_errors, server_errors, .. }, recorded_s) =
         (timeline.total, timeline.recorded_s);
     let errors =
@@ -155,7 +155,7 @@ fn overview(timeline: &TimelineReport) -> Markup {
     }
 }
 
-fn ranking(routes: &[RouteRow], timeline: &TimelineReport, selection: Selection<'_>) -> Markup {
+fn ranking(routes: &[RouteRow], timeline: &TimelineReport, selection: Selection<'_>) -> Html {
     if routes.is_empty() {
         let next_step = html! {
             "Send a request to the proxy, or " a href="/console/config/routes" { "look at the routes" } "."
@@ -184,7 +184,7 @@ fn ranking(routes: &[RouteRow], timeline: &TimelineReport, selection: Selection<
     }
 }
 
-fn regions(route: &RouteRow, timeline: &TimelineReport) -> Markup {
+fn regions(route: &RouteRow, timeline: &TimelineReport) -> Html {
     let rows = html! {
         @for row in by_requests(route) {
             tr { th scope="row" { (parts::name(&row.region)) } (figures(&row.figures, route.figures.requests, timeline)) }
@@ -194,7 +194,7 @@ fn regions(route: &RouteRow, timeline: &TimelineReport) -> Markup {
 }
 
 /// Returns the cells of a route or region. The bar is full at `whole` requests.
-fn figures(row: &TrafficFigures, whole: u64, timeline: &TimelineReport) -> Markup {
+fn figures(row: &TrafficFigures, whole: u64, timeline: &TimelineReport) -> Html {
     let TrafficFigures { requests, client_errors, server_errors, .. } = *row;
     let counts = StatusCounts { requests, client_errors, server_errors, refused: 0 };
     html! {
@@ -211,7 +211,7 @@ fn figures(row: &TrafficFigures, whole: u64, timeline: &TimelineReport) -> Marku
 }
 
 /// Returns the three regions with the most requests of a route, each with its part.
-fn busiest_regions(route: &RouteRow) -> Markup {
+fn busiest_regions(route: &RouteRow) -> Html {
     let regions = by_requests(route);
     html! {
         @for (at, region) in regions.iter().take(3).enumerate() {
@@ -229,14 +229,14 @@ fn by_requests(route: &RouteRow) -> Vec<&RegionRow> {
     regions
 }
 
-fn latencies(timeline: &TimelineReport) -> Markup {
+fn latencies(timeline: &TimelineReport) -> Html {
     let bucket = |&LatencyBucket { below_ms, requests }| {
         (format!("{} – {}", units::millis(below_ms / 2.0), units::millis(below_ms)), requests, "accent")
     };
     distribution("Latency", &timeline.latencies.iter().map(bucket).collect::<Vec<_>>())
 }
 
-fn statuses(timeline: &TimelineReport) -> Markup {
+fn statuses(timeline: &TimelineReport) -> Html {
     let status = |(&status, &count): (&u16, &u64)| {
         let reason = StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
         let layer = &LAYERS[usize::from(status >= 400) + usize::from(status >= 500)];
@@ -246,7 +246,7 @@ fn statuses(timeline: &TimelineReport) -> Markup {
 }
 
 /// Returns a table with a bar for each name, number of requests and class.
-fn distribution(label: &str, rows: &[(String, u64, &str)]) -> Markup {
+fn distribution(label: &str, rows: &[(String, u64, &str)]) -> Html {
     let counts = || rows.iter().map(|(_, count, _)| *count);
     let all = counts().sum();
     let most = counts().max().unwrap_or_default();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join;
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 use tidegate_base::order::Order;
 use tidegate_core::traffic::cause::Responder;
@@ -85,7 +85,7 @@ pub(crate) async fn set_health(visit: &Visit, upstream: &str, target: &str, heal
     Ok(Page::redirect(&back).notice(Tone::Good, &sentence))
 }
 
-fn nothing_found(visit: &Visit, is_search: bool) -> Markup {
+fn nothing_found(visit: &Visit, is_search: bool) -> Html {
     if is_search {
         return parts::empty("No upstream has such a name", html! { a href=(PATH) { "Show all upstreams" } });
     }
@@ -99,7 +99,7 @@ fn nothing_found(visit: &Visit, is_search: bool) -> Markup {
 }
 
 /// Returns the last error of each service, whether or not it has an upstream. Errors of plugins are left out.
-fn last_errors(failures: &FailureList) -> Markup {
+fn last_errors(failures: &FailureList) -> Html {
     let mut seen = BTreeSet::new();
     let errors = failures.data.iter().filter_map(|failure| {
         let request = &failure.event.item.request;
@@ -125,7 +125,7 @@ fn last_errors(failures: &FailureList) -> Markup {
 }
 
 /// Returns an upstream with its targets. `nodes`: how many have reported; `is_alone`: whether the page has no others.
-fn card(visit: &Visit, upstream: &ShownUpstream, nodes: usize, is_alone: bool) -> Markup {
+fn card(visit: &Visit, upstream: &ShownUpstream, nodes: usize, is_alone: bool) -> Html {
     let id = upstream.id;
     let mut targets: Vec<_> = upstream.targets.iter().collect();
     // Problems come first only if not all targets fit, so that a row stays in its place when its button is pressed.
@@ -174,7 +174,7 @@ fn card(visit: &Visit, upstream: &ShownUpstream, nodes: usize, is_alone: bool) -
     }
 }
 
-fn availability(targets: &[ShownTarget], nodes: usize) -> Markup {
+fn availability(targets: &[ShownTarget], nodes: usize) -> Html {
     let available = targets.iter().filter(|target| !is_down(target, nodes) && target.weight != 0).count();
     let tone = match available {
         0 => Tone::Bad,
@@ -185,7 +185,7 @@ fn availability(targets: &[ShownTarget], nodes: usize) -> Markup {
 }
 
 /// Returns the state of what protects the targets: the circuit breaker and the retry budget.
-fn protection(upstream: &ShownUpstream) -> Markup {
+fn protection(upstream: &ShownUpstream) -> Html {
     let used = upstream.retry_budget_used;
     let refused = upstream.refused_retries;
     html! {
@@ -206,7 +206,7 @@ fn protection(upstream: &ShownUpstream) -> Markup {
     }
 }
 
-fn buttons(visit: &Visit, upstream: Uuid, target: &ShownTarget, is_alone: bool) -> Markup {
+fn buttons(visit: &Visit, upstream: Uuid, target: &ShownTarget, is_alone: bool) -> Html {
     let button = |health: &str, text: &str| {
         let label = format!("Mark {} as {health}", parts::visible(&target.target));
         let button = html! { button.small name=[is_alone.then_some("alone")] value="1" aria-label=(label) { (text) } };
@@ -220,7 +220,7 @@ fn is_down(target: &ShownTarget, nodes: usize) -> bool {
     target.problems.iter().filter(|problem| problem.state != TargetProblem::Degraded).count() >= nodes
 }
 
-fn health(target: &ShownTarget, nodes: usize, is_checked: bool) -> Markup {
+fn health(target: &ShownTarget, nodes: usize, is_checked: bool) -> Html {
     match PROBLEMS.iter().find(|(state, _)| target.problems.iter().any(|problem| problem.state == *state)) {
         Some((_, name)) => parts::badge(if is_down(target, nodes) { Tone::Bad } else { Tone::Warn }, name),
         None if target.weight == 0 => parts::badge(Tone::Neutral, "Disabled"),
@@ -230,7 +230,7 @@ fn health(target: &ShownTarget, nodes: usize, is_checked: bool) -> Markup {
 }
 
 /// Returns the nodes for which the health holds, by their regions.
-fn witnesses(ShownTarget { problems, .. }: &ShownTarget, nodes: usize) -> Markup {
+fn witnesses(ShownTarget { problems, .. }: &ShownTarget, nodes: usize) -> Html {
     if problems.is_empty() || problems.len() >= nodes {
         return html! { span.nowrap { "All nodes" } };
     }

@@ -6,7 +6,7 @@ use futures_util::future::{join, try_join};
 use jiff::civil::Date;
 use jiff::tz::Offset;
 use jiff::{Span, ToSpan};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 use tidegate_base::clock::unix_s;
 use tidegate_counters::usage::entry::UsageCounts;
@@ -85,15 +85,15 @@ pub(crate) async fn csv(visit: &Visit) -> Outcome {
 }
 
 /// Returns the statements and the current month of a consumer, if usage is recorded.
-pub(super) async fn card(visit: &Visit, consumer: Uuid) -> Markup {
+pub(super) async fn card(visit: &Visit, consumer: Uuid) -> Html {
     if !visit.handles().live.load().is_some_and(|snapshot| snapshot.limits.is_metered) {
-        return Markup::default();
+        return Html::default();
     }
     let (statements, month) = join(statements::card(visit, consumer), month_card(visit, consumer)).await;
     html! { (statements) (month) }
 }
 
-async fn month_card(visit: &Visit, consumer: Uuid) -> Markup {
+async fn month_card(visit: &Visit, consumer: Uuid) -> Html {
     let view = UsageView { first: this_month(), consumer: Some(consumer.to_string()) };
     let days = tokio::time::timeout(CARD_WAIT, visit.get::<UsageReport>(&view.report(&[("by", "day")]))).await;
     let content = html! {
@@ -131,11 +131,11 @@ impl UsageView {
         )
     }
 
-    fn download(&self, class: &str) -> Markup {
+    fn download(&self, class: &str) -> Html {
         html! { a class=(class) href=(self.link("/console/usage/csv")) download { "Download CSV" } }
     }
 
-    fn chart(&self, days: &UsageReport) -> Markup {
+    fn chart(&self, days: &UsageReport) -> Html {
         let units_on = |date: Date| {
             let day = Some(date.to_string());
             let row = days.data.iter().find(|row| row.day == day);
@@ -146,7 +146,7 @@ impl UsageView {
     }
 
     /// Returns the largest consumers, or the services of one.
-    fn table(&self, rows: &[UsageReportRow], all_units: u64) -> Markup {
+    fn table(&self, rows: &[UsageReportRow], all_units: u64) -> Html {
         let (title, first) =
             if self.consumer.is_some() { ("By service", "Service") } else { ("Largest consumers", "Consumer") };
         let rows = html! {
@@ -162,7 +162,7 @@ impl UsageView {
         html! { section.card.shares { h2 { (title) } (table) } }
     }
 
-    fn heading(&self, row: &UsageReportRow) -> Markup {
+    fn heading(&self, row: &UsageReportRow) -> Html {
         let consumer = row.consumer_id.map(|id| id.to_string());
         let view = Self { first: self.first, consumer: consumer.clone() };
         let service =
@@ -194,6 +194,6 @@ fn total(report: &UsageReport) -> UsageCounts {
     total
 }
 
-fn notices(report: &UsageReport) -> Markup {
+fn notices(report: &UsageReport) -> Html {
     html! { @for sentence in report.warnings() { (parts::notice(Tone::Warn, html! { "Incomplete: " (parts::text(&sentence)) })) } }
 }

@@ -1,6 +1,6 @@
 //! Charts and bars. They are SVG, because the content security policy permits no inline styles.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::answers::timeline::{StatusCounts, TimelineReport};
 use crate::console::parts;
@@ -22,7 +22,7 @@ pub(crate) struct ChartLayer {
 }
 
 /// Returns the rates of a timeline as stacked columns. The time before the nodes started is left out.
-pub(crate) fn timeline(label: &str, timeline: &TimelineReport, layers: &[ChartLayer]) -> Markup {
+pub(crate) fn timeline(label: &str, timeline: &TimelineReport, layers: &[ChartLayer]) -> Html {
     let steps = &timeline.steps;
     let step_s = timeline.step_s.max(1);
     let shown = (timeline.recorded_s.max(PERIOD_MIN_S).div_ceil(step_s) as usize).min(steps.len());
@@ -51,7 +51,7 @@ pub(crate) fn timeline(label: &str, timeline: &TimelineReport, layers: &[ChartLa
 }
 
 /// Returns one column for each amount, with its name. `unit` is the word after an amount.
-pub(crate) fn amounts(label: &str, unit: &str, amounts: &[(String, u64)]) -> Markup {
+pub(crate) fn amounts(label: &str, unit: &str, amounts: &[(String, u64)]) -> Html {
     let top = round_up(amounts.iter().map(|(_, amount)| *amount).fold(2, u64::max) as f64);
     let last = amounts.len().saturating_sub(1);
     let total = amounts.iter().map(|(_, amount)| amount).sum();
@@ -75,7 +75,7 @@ pub(crate) fn amounts(label: &str, unit: &str, amounts: &[(String, u64)]) -> Mar
 
 /// Returns a bar whose pieces are parts of its whole length, from 0 to 1, each with the class of its colour. The figures
 /// must also stand beside it.
-pub(crate) fn bar<'a>(pieces: impl IntoIterator<Item = (f64, &'a str)>) -> Markup {
+pub(crate) fn bar<'a>(pieces: impl IntoIterator<Item = (f64, &'a str)>) -> Html {
     let placed = pieces.into_iter().scan(0.0, |end: &mut f64, (length, class)| {
         let start = std::mem::replace(end, (*end + length).min(1.0));
         Some((start * 100.0, (*end - start) * 100.0, class))
@@ -89,7 +89,7 @@ pub(crate) fn bar<'a>(pieces: impl IntoIterator<Item = (f64, &'a str)>) -> Marku
     }
 }
 
-fn column(at: usize, rates: &[f64], layers: &[ChartLayer], top: f64) -> Markup {
+fn column(at: usize, rates: &[f64], layers: &[ChartLayer], top: f64) -> Html {
     let present = || rates.iter().zip(layers).filter(|(rate, _)| **rate > 0.0);
     let stacked = present().scan(100.0, |y: &mut f64, (rate, layer)| {
         let height = (rate / top * 100.0).max(0.8);
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn pieces_of_a_bar_end_with_it() {
-        let bar = bar([(0.75, "a"), (0.0, "b"), (0.5, "c"), (0.5, "d")]).0;
+        let bar = bar([(0.75, "a"), (0.0, "b"), (0.5, "c"), (0.5, "d")]).into_string();
         assert_eq!(bar.matches("<rect").count(), 2);
         assert!(bar.contains(r#"class="c" x="75.0%" width="25.0%""#), "{bar}");
     }

@@ -3,7 +3,7 @@
 pub(super) mod chart;
 pub(super) mod units;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::answers::shared::NamedEntity;
@@ -33,20 +33,20 @@ impl Tone {
     }
 }
 
-pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
+pub(crate) fn badge(tone: Tone, text: &str) -> Html {
     html! { span.badge.(tone.class()) { (text) } }
 }
 
-pub(crate) fn notice(tone: Tone, content: impl Render) -> Markup {
+pub(crate) fn notice(tone: Tone, content: impl ToHtml) -> Html {
     html! { div.notice.(tone.class()) { div { (content) } } }
 }
 
-pub(crate) fn card(title: &str, content: Markup) -> Markup {
+pub(crate) fn card(title: &str, content: Html) -> Html {
     html! { section.card { h2 { (title) } (content) } }
 }
 
 /// Returns a table that scrolls sideways if it is too wide. A column whose name begins with `>` has numbers.
-pub(crate) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
+pub(crate) fn table(label: &str, columns: &[&str], rows: Html) -> Html {
     html! {
         div.scroll role="group" aria-label=(label) tabindex="0" {
             table {
@@ -62,38 +62,38 @@ pub(crate) fn table(label: &str, columns: &[&str], rows: Markup) -> Markup {
 }
 
 /// Returns what stands in place of an empty list.
-pub(crate) fn empty(title: &str, next_step: Markup) -> Markup {
+pub(crate) fn empty(title: &str, next_step: Html) -> Html {
     html! { div.empty { strong { (title) } div { (next_step) } } }
 }
 
 /// Returns a name that a user has chosen, on one line. It cannot change the direction of the text around it.
-pub(crate) fn name(text: &str) -> Markup {
+pub(crate) fn name(text: &str) -> Html {
     let text = visible(text);
     html! { bdi.name title=[(text.len() > SHORT_NAME_LEN).then_some(&text)] { (text) } }
 }
 
 /// Returns the name of an entity, or else its id.
-pub(crate) fn entity_name(entity: &NamedEntity) -> Markup {
+pub(crate) fn entity_name(entity: &NamedEntity) -> Html {
     name(entity.name.as_deref().unwrap_or(&entity.id.to_string()))
 }
 
 /// As `name`, for a text that is shown whole.
-pub(crate) fn text(text: &str) -> Markup {
+pub(crate) fn text(text: &str) -> Html {
     html! { bdi.text { (visible(text)) } }
 }
 
 /// Returns the condition of a plugin, with its line breaks.
-pub(crate) fn condition(condition: &str) -> Markup {
+pub(crate) fn condition(condition: &str) -> Html {
     html! { code.condition { (text(condition.trim())) } }
 }
 
 /// Returns a text that is meant to be pasted elsewhere, with a button that copies it. `what` names it for screen readers.
-pub(crate) fn copyable(id: &str, what: &str, value: &str) -> Markup {
+pub(crate) fn copyable(id: &str, what: &str, value: &str) -> Html {
     html! { div.copyable { pre id=(id) { (text(value)) } (copy_button(what, value)) } }
 }
 
 /// Returns a button that the script shows.
-pub(crate) fn copy_button(what: &str, value: &str) -> Markup {
+pub(crate) fn copy_button(what: &str, value: &str) -> Html {
     html! {
         button.small type="button" data-copy=(value) hidden {
             span aria-live="polite" { "Copy" } span.visually-hidden { " " (visible(what)) }
@@ -125,18 +125,18 @@ pub(crate) fn visible(text: &str) -> String {
 }
 
 /// Returns a point in time in UTC. The script shows it in the zone of the browser.
-pub(crate) fn time(unix_ms: u64) -> Markup {
+pub(crate) fn time(unix_ms: u64) -> Html {
     let at = i64::try_from(unix_ms / 1000).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     html! { @if let Some(at) = at { time datetime=(at) { (at.strftime("%Y-%m-%d %H:%M:%S UTC")) } } }
 }
 
 /// Returns a large figure, for a `div.stats`.
-pub(crate) fn stat(label: &str, value: impl Render, detail: impl Render) -> Markup {
+pub(crate) fn stat(label: &str, value: impl ToHtml, detail: impl ToHtml) -> Html {
     html! { div.stat { span.label { (label) } strong { (value) } span.detail { (detail) } } }
 }
 
 /// Returns links between the variants of a page: text, address, and whether it is the current one.
-pub(crate) fn tabs(label: &str, items: &[(&str, String, bool)]) -> Markup {
+pub(crate) fn tabs(label: &str, items: &[(&str, String, bool)]) -> Html {
     html! {
         nav.tabs aria-label=(label) {
             @for (text, href, is_current) in items {
@@ -147,7 +147,7 @@ pub(crate) fn tabs(label: &str, items: &[(&str, String, bool)]) -> Markup {
 }
 
 /// Returns a warning if an answer of the Admin API lacks the figures of some nodes.
-pub(crate) fn missing_nodes(nodes: &[String]) -> Markup {
+pub(crate) fn missing_nodes(nodes: &[String]) -> Html {
     let sentence = html! { "The figures lack these nodes, which did not answer: " (text(&nodes.join(", "))) "." };
     html! { @if !nodes.is_empty() { (notice(Tone::Warn, sentence)) } }
 }
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn names_stay_text() {
-        assert_eq!(name("<script>").0, r#"<bdi class="name">&lt;script&gt;</bdi>"#);
+        assert_eq!(name("<script>").into_string(), r#"<bdi class="name">&lt;script&gt;</bdi>"#);
         assert_eq!(visible("a\u{202e}b\u{0}שלום"), "a<U+202E>b<U+0000>שלום");
     }
 }

@@ -107,7 +107,8 @@ fn is_random_key(text: &str) -> bool {
     let hex = || {
         let digits = text.chars().map(|digit| digit.to_digit(16).and_then(|digit| u8::try_from(digit).ok()));
         let digits: Vec<u8> = digits.collect::<Option<_>>()?;
-        (digits.len() == 64).then(|| digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect::<Vec<u8>>())
+        (digits.len() == 64)
+            .then(|| digits.as_chunks().0.iter().map(|[high, low]| high << 4 | low).collect::<Vec<u8>>())
     };
     let base64 = || {
         let text = text.trim_end_matches('=');

@@ -107,7 +107,9 @@ impl Formatter {
     fn update_stamps(&mut self, at: SystemTime) {
         let second = Duration::from_secs(at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
         self.second = UNIX_EPOCH + second..UNIX_EPOCH + second + Duration::from_secs(1);
-        let time = Timestamp::try_from(self.second.start).unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(self.zone.clone());
+        let time = Timestamp::try_from(self.second.start)
+            .unwrap_or(Timestamp::UNIX_EPOCH)
+            .to_zoned_datetime(self.zone.clone());
         self.stamps = ["%d/%b/%Y:%H:%M:%S %z", "%Y-%m-%dT%H:%M:%S%:z"].map(|format| time.strftime(format).to_string());
     }
 }

@@ -397,7 +397,7 @@ impl Counter {
     pub(crate) fn share(&self) -> bool {
         let shared = |old: CounterMetadata| CounterMetadata { consistency: Consistency::Cluster, dirty: false, ..old };
         let change = |word| Some(CounterMetadata::unpack(word)).filter(|old| old.consistency == Consistency::Local);
-        self.metadata.fetch_update(AcqRel, Relaxed, |word| change(word).map(|old| shared(old).pack())).is_ok()
+        self.metadata.try_update(AcqRel, Relaxed, |word| change(word).map(|old| shared(old).pack())).is_ok()
     }
 
     pub(crate) fn set_named(&self) {
@@ -472,5 +472,5 @@ fn naming_threshold(limit: u64) -> u64 {
 }
 
 fn update(word: &AtomicU64, change: impl Fn(u64) -> u64) {
-    let _ = word.fetch_update(AcqRel, Relaxed, |old| Some(change(old)));
+    let _ = word.try_update(AcqRel, Relaxed, |old| Some(change(old)));
 }

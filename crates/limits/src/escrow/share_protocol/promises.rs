@@ -64,7 +64,7 @@ impl ShareProtocol {
             let share = assignment.share(&self.me);
             next.change_share(settled.from_s.max(own_s).max(next.history.floor_s), |_| share);
         }
-        next.history.settled = Some(settled).filter(|_| assignment.is_automatic());
+        next.history.settled = assignment.is_automatic().then_some(settled);
     }
 
     /// Returns the assignment's version with the latest `from_s` of all promises for it; `None` until every listed node

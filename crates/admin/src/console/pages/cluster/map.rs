@@ -1,6 +1,6 @@
 //! The map of the cluster: a mark for each region, and lines from the region of this node to the others.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::console::assets::WORLD;
 use crate::console::pages::cluster::places::{self, RegionPlace, WORLD_HEIGHT};
@@ -47,7 +47,7 @@ struct Mark<'a> {
 type Area = [f64; 4];
 
 /// Returns the map, and below it the regions whose place is unknown. `caption` explains a map with several marks.
-pub(super) fn render(regions: &[RegionSummary<'_>], caption: &str) -> Markup {
+pub(super) fn render(regions: &[RegionSummary<'_>], caption: &str) -> Html {
     let found = regions.iter().map(|region| (region, places::find(region.name)));
     let placed: Vec<_> = found.clone().filter_map(|(region, place)| Some((region, place?))).collect();
     let unknown: Vec<_> = found.filter_map(|(region, place)| place.is_none().then_some(region)).collect();
@@ -134,7 +134,7 @@ fn marks<'a>(
 }
 
 /// Returns an arc between two marks. It is dashed if the region is unreachable.
-fn line(from: &Mark<'_>, to: &Mark<'_>) -> Markup {
+fn line(from: &Mark<'_>, to: &Mark<'_>) -> Html {
     let across = to.x - from.x;
     let down = to.y - from.y;
     let bend = 0.18 * across.signum();
@@ -145,7 +145,7 @@ fn line(from: &Mark<'_>, to: &Mark<'_>) -> Markup {
 }
 
 /// Returns a dot for a region whose nodes are alive, a triangle if some are not, and a cross if none is.
-fn symbol(Mark { region, city, x, y, radius }: &Mark<'_>) -> Markup {
+fn symbol(Mark { region, city, x, y, radius }: &Mark<'_>) -> Html {
     html! {
         g.mark.(region.tone().class()).own[region.is_own] transform=(format!("translate({x:.0} {y:.0})")) {
             title { (parts::visible(region.name)) ", " (city) ": " (units::counted(region.nodes, "node")) " · " (region.figures()) }
@@ -159,7 +159,7 @@ fn symbol(Mark { region, city, x, y, radius }: &Mark<'_>) -> Markup {
 }
 
 /// Puts the label of each mark where it covers the least of other marks and labels.
-fn labels(marks: &[Mark<'_>], is_detailed: bool) -> Markup {
+fn labels(marks: &[Mark<'_>], is_detailed: bool) -> Html {
     let mut taken: Vec<Area> =
         marks.iter().map(|mark| [mark.x - 5.0, mark.y - 5.0, mark.x + 5.0, mark.y + 5.0]).collect();
     let mut label = |mark: &Mark<'_>| {
@@ -217,7 +217,7 @@ fn overlap(one: &Area, other: &Area) -> f64 {
 }
 
 /// Returns the row of the regions that are not on the map.
-fn elsewhere(regions: &[&RegionSummary<'_>], is_map_blank: bool) -> Markup {
+fn elsewhere(regions: &[&RegionSummary<'_>], is_map_blank: bool) -> Html {
     html! {
         div.elsewhere {
             span.hint { "Not on the map" }

@@ -8,7 +8,7 @@ mod places;
 use std::collections::BTreeMap;
 
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_base::order::Order;
 use tidegate_base::problem_codes::CONFIGURATIONS_DIFFER;
 use tidegate_cluster::core::databases::DatabaseRelation;
@@ -58,7 +58,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
 }
 
 /// Leads from an empty gateway to its first service.
-fn first_step(visit: &Visit) -> Markup {
+fn first_step(visit: &Visit) -> Html {
     const PUBLISH: &str = "/console/config/publish";
     let is_empty =
         visit.handles().ledger.read(|catalog| catalog.count(Kind::SERVICES) + catalog.count(Kind::ROUTES) == 0);
@@ -79,7 +79,7 @@ pub(super) async fn labelled_map(
     visit: &Visit,
     caption: &str,
     label_of: impl Fn(&str) -> (Tone, String),
-) -> Result<Markup, ApiAnswer> {
+) -> Result<Html, ApiAnswer> {
     let cluster = visit.get::<ClusterReport>("/cluster").await?;
     let mut regions = regions(&Vec::from_iter(&cluster.nodes), &cluster.me, None);
     for region in &mut regions {
@@ -133,7 +133,7 @@ fn problems(cluster: &ClusterReport, nodes: &[&ShownMember]) -> Vec<(Tone, Strin
     reported.chain([silent, indirect, degraded].into_iter().flatten().map(|text| (Tone::Warn, text))).collect()
 }
 
-fn per_node_limits(limits: &PerNodeLimits) -> Markup {
+fn per_node_limits(limits: &PerNodeLimits) -> Html {
     let rows = html! {
         @for limit in &limits.plugins {
             tr {
@@ -153,7 +153,7 @@ fn per_node_limits(limits: &PerNodeLimits) -> Markup {
     }
 }
 
-fn stats(cluster: &ClusterReport, regions: usize, traffic: Option<&TimelineReport>) -> Markup {
+fn stats(cluster: &ClusterReport, regions: usize, traffic: Option<&TimelineReport>) -> Html {
     let members = cluster.nodes.iter().filter(|node| node.state != MemberState::Left).count();
     let alive = cluster.nodes.iter().filter(|node| is_alive(node)).count();
     let agreement = match cluster.converged {
@@ -176,7 +176,7 @@ fn stats(cluster: &ClusterReport, regions: usize, traffic: Option<&TimelineRepor
     }
 }
 
-fn table(visit: &Visit, nodes: &[&ShownMember], me: &str, traffic: Option<&TimelineReport>) -> Markup {
+fn table(visit: &Visit, nodes: &[&ShownMember], me: &str, traffic: Option<&TimelineReport>) -> Html {
     let newest = nodes.iter().filter(|node| is_alive(node)).map(|node| node.revision).max().unwrap_or_default();
     let has_addresses = !visit.is_anonymous() && nodes.len() > 1;
     let has_buttons = visit.may_write() && nodes.iter().any(|node| has_ended(node));
@@ -204,7 +204,7 @@ fn table(visit: &Visit, nodes: &[&ShownMember], me: &str, traffic: Option<&Timel
     parts::table("Nodes", &columns, rows)
 }
 
-fn remove_button(visit: &Visit, id: &str) -> Markup {
+fn remove_button(visit: &Visit, id: &str) -> Html {
     let question = format!("Remove the node {}? Do this only if it is gone for good.", parts::visible(id));
     html! {
         form method="post" action={ "/console/nodes/" (segment(id)) "/remove" } data-confirm=(question) {
@@ -232,7 +232,7 @@ fn rtt_ms(node: &ShownMember, me: &str) -> Option<f64> {
     node.rtt_ms.filter(|_| is_alive(node) && node.node_id != me)
 }
 
-fn state_badge(node: &ShownMember) -> Markup {
+fn state_badge(node: &ShownMember) -> Html {
     let silence = html! { span.muted { " silent for " (units::span(node.last_heard_ms / 1000)) } };
     match node.state.known() {
         Some(MemberState::Alive) if node.draining => parts::badge(Tone::Warn, "Draining"),
@@ -245,7 +245,7 @@ fn state_badge(node: &ShownMember) -> Markup {
 }
 
 /// Returns how far the node's configuration is behind the newest one.
-fn lag(node: &ShownMember, newest: Revision) -> Markup {
+fn lag(node: &ShownMember, newest: Revision) -> Html {
     match newest.number.saturating_sub(node.revision.number) {
         _ if node.state == MemberState::Left => html! { (UNKNOWN) },
         _ if node.database == Some(Word::Known(DatabaseRelation::Other)) => parts::badge(Tone::Bad, "Other database"),

@@ -1,6 +1,6 @@
 //! The names of the plugin `acme`, above the list of certificates.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_access::right::Right;
 use tidegate_base::order::Order;
 use tidegate_snapshot::acme::NameState;
@@ -13,9 +13,9 @@ use crate::console::visit::Visit;
 const NAMES_MAX: usize = 100;
 
 /// Returns a table of the names, the failing ones first; nothing if there are none.
-pub(super) async fn names(visit: &Visit) -> Markup {
+pub(super) async fn names(visit: &Visit) -> Html {
     if !visit.may_read(Right::CLUSTER) {
-        return Markup::default();
+        return Html::default();
     }
     let answer = match visit.get::<AcmeNames>("/acme/names").await {
         Ok(answer) => answer,
@@ -47,7 +47,7 @@ pub(super) async fn names(visit: &Visit) -> Markup {
     html! { @if !names.is_empty() { (parts::card("Ordered by ACME", table)) } }
 }
 
-fn badge(state: NameState) -> Markup {
+fn badge(state: NameState) -> Html {
     let (tone, text) = match state {
         NameState::Valid => (Tone::Good, "Valid"),
         NameState::OwnCertificate => (Tone::Good, "Your certificate"),

@@ -1,6 +1,6 @@
 //! The names and the validity of a certificate.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_entity::syntax::pem;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
@@ -44,12 +44,12 @@ impl CertificateFacts {
         })
     }
 
-    pub(super) fn badge(&self, now_s: i64) -> Markup {
+    pub(super) fn badge(&self, now_s: i64) -> Html {
         let (tone, text) = validity(self.not_before_s, self.not_after_s, now_s);
         parts::badge(tone, &text)
     }
 
-    pub(super) fn facts(&self, now_s: i64) -> Markup {
+    pub(super) fn facts(&self, now_s: i64) -> Html {
         let time = |unix_s: i64| parts::time(unix_s.max(0).unsigned_abs().saturating_mul(1_000));
         html! {
             dl.facts {

@@ -1,6 +1,6 @@
 //! The state and the plan of a consumer, for its page and for lists.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_access::right::Right;
 use tidegate_entity::Kind;
 use uuid::Uuid;
@@ -13,7 +13,7 @@ pub(super) fn is_blocked(stored: StoredEntities<'_>, consumer: Uuid) -> bool {
     !stored.of_consumer(Kind::BLOCKS, consumer).is_empty()
 }
 
-pub(super) fn state(stored: StoredEntities<'_>, consumer: Uuid) -> Markup {
+pub(super) fn state(stored: StoredEntities<'_>, consumer: Uuid) -> Html {
     if is_blocked(stored, consumer) {
         parts::badge(Tone::Bad, "Blocked")
     } else if credential_kinds().all(|kind| stored.of_consumer(kind, consumer).is_empty()) {
@@ -24,7 +24,7 @@ pub(super) fn state(stored: StoredEntities<'_>, consumer: Uuid) -> Markup {
 }
 
 /// Returns links to the consumer groups, whose plugins are the plans.
-pub(super) fn plan(stored: StoredEntities<'_>, consumer: Uuid) -> Markup {
+pub(super) fn plan(stored: StoredEntities<'_>, consumer: Uuid) -> Html {
     let memberships = stored.of_consumer(Kind::CONSUMER_GROUP_CONSUMERS, consumer);
     html! {
         div.values {

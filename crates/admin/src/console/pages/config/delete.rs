@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
@@ -121,7 +121,7 @@ async fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str
 }
 
 /// Names the consumer and the group of an entity, whose own title may be the same for all customers.
-fn owners(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Markup {
+fn owners(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Html {
     html! {
         @for (field, kind, word) in [("consumer", Kind::CONSUMERS, " of "), ("consumer_group", Kind::CONSUMER_GROUPS, " in ")] {
             @if let Some(id) = foreign_id(&entity.doc[field]) { (word) (stored.link(kind, id)) }
@@ -156,7 +156,7 @@ fn by_kind(rejection: &Rejection) -> Option<&'static KindView> {
     if let Rejection::StillReferenced { by, .. } = rejection { KindView::of(*by) } else { None }
 }
 
-fn named(stored: StoredEntities<'_>, kind: Kind, ids: &[Uuid]) -> Markup {
+fn named(stored: StoredEntities<'_>, kind: Kind, ids: &[Uuid]) -> Html {
     let view = KindView::of(kind);
     let shown = if view.is_some() { ids.len().min(NAMED_MAX) } else { 0 };
     html! {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use futures_util::future::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_access::secrets;
 use tidegate_admin_http::query::link;
@@ -51,7 +51,7 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
         Default::default()
     };
     let is_route = view.kind == Kind::ROUTES;
-    let of_route = if is_route { route_cards::cards(visit, entity.id).await } else { Markup::default() };
+    let of_route = if is_route { route_cards::cards(visit, entity.id).await } else { Html::default() };
     let doc = &entity.doc;
     let plugins = &visit.handles().plugins;
     let content = html! {
@@ -100,7 +100,7 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
 }
 
 /// Returns what tells whether a key is the one in question, and whether somebody depends on it.
-fn key_facts(stored: StoredEntities<'_>, key: &OpenedEntity) -> Markup {
+fn key_facts(stored: StoredEntities<'_>, key: &OpenedEntity) -> Html {
     let hint = stored.entity(key.view.kind, key.id).and_then(|entity| hint_of(&entity));
     html! {
         section.card aria-label="Owner and use" {
@@ -115,7 +115,7 @@ fn key_facts(stored: StoredEntities<'_>, key: &OpenedEntity) -> Markup {
 }
 
 /// Returns the values that are set, the most important first, and the names of the other fields.
-fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bool) -> Markup {
+fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bool) -> Html {
     let is_set =
         |leaf: &FormLeaf<'_>| !leaf.value.is_null() && leaf.value.as_array().is_none_or(|list| !list.is_empty());
     let (mut set, unset): (Vec<_>, Vec<_>) = leaves(&entity.form, &entity.doc).into_iter().partition(is_set);
@@ -165,7 +165,7 @@ fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bo
     }
 }
 
-fn value(stored: StoredEntities<'_>, view: &KindView, leaf: &FormLeaf<'_>) -> Markup {
+fn value(stored: StoredEntities<'_>, view: &KindView, leaf: &FormLeaf<'_>) -> Html {
     let named = NAMED_BY_SERVICES.into_iter().find(|(field, ..)| view.kind == Kind::SERVICES && *field == leaf.path);
     let scalar = |value: &Value| {
         let text = text_of(value);
@@ -191,7 +191,7 @@ fn value(stored: StoredEntities<'_>, view: &KindView, leaf: &FormLeaf<'_>) -> Ma
 
 /// Renders the entities that refer to `entity`, grouped by kind, with buttons to create further ones. Returns the API
 /// keys apart, because they lead the page of a consumer.
-async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<(Markup, Markup), ApiAnswer> {
+async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<(Html, Html), ApiAnswer> {
     let stored = StoredEntities(visit);
     let id = entity.id.to_string();
     let views = KindView::enabled(&visit.handles().plugins);

@@ -6,7 +6,7 @@
 //! are refused.
 
 use http::{HeaderMap, Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_admin_http::query::link;
 use tidegate_admin_http::reply;
@@ -332,7 +332,7 @@ impl Editor<'_> {
     }
 
     /// Returns a `datalist` for each kind to which the form refers.
-    async fn suggestions(&self, exceptions: &[FormField]) -> Result<Markup, ApiAnswer> {
+    async fn suggestions(&self, exceptions: &[FormField]) -> Result<Html, ApiAnswer> {
         let mut listings = Vec::<EntityListing>::new();
         for field in self.form.members().iter().chain(exceptions) {
             let FormControl::Reference(kind) = field.control else { continue };
@@ -356,7 +356,7 @@ impl Editor<'_> {
     }
 
     /// `draft`: how the page came about, for the script that keeps the entries.
-    fn page(&self, content: Markup, draft: &str) -> Page {
+    fn page(&self, content: Html, draft: &str) -> Page {
         let plugin = self.plugin.map(|plugin| plugin.name);
         let action = match self.entity {
             Some(entity) => format!("{}/edit", entity.path()),
@@ -384,7 +384,7 @@ impl Editor<'_> {
         page.lead(sentence(about.unwrap_or_default()))
     }
 
-    fn cancel(&self) -> Markup {
+    fn cancel(&self) -> Html {
         let path = self.entity.map_or_else(|| self.view.list_path(), OpenedEntity::path);
         html! { a.button.quiet href=(path) { "Cancel" } }
     }

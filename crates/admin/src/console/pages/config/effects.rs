@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_entity::Kind;
 use tidegate_entity::kind::plugin_facts::PluginFacts;
@@ -28,7 +28,7 @@ const UNROUTED: &str = "go to another route that matches them, or get status 404
 type RouteScope = (Option<Uuid>, Option<Uuid>);
 
 /// Returns the warnings about a write. `before` is null for a new entity, and `after` for a deleted one.
-pub(super) fn of_write(stored: StoredEntities<'_>, view: &KindView, before: &Value, after: &Value) -> Markup {
+pub(super) fn of_write(stored: StoredEntities<'_>, view: &KindView, before: &Value, after: &Value) -> Html {
     let is_ended = is_active(before) && !is_active(after);
     let sentences = match view.kind {
         kind if kind == Kind::PLUGINS => {
@@ -67,7 +67,7 @@ fn is_active(doc: &Value) -> bool {
 }
 
 /// Says where a plugin applies afterwards, unless that stays or the form has just named it.
-fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, after: &Value) -> Option<Markup> {
+fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, after: &Value) -> Option<Html> {
     let scope = |doc: &Value| {
         let parents = view.references().filter_map(|(field, parent)| Some((parent.kind, foreign_id(&doc[field])?)));
         is_active(doc).then(|| parents.collect::<Vec<_>>())
@@ -92,7 +92,7 @@ fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, aft
 }
 
 /// Says which requests a changed condition exempts.
-fn condition_change(before: &Value, after: &Value) -> Option<Markup> {
+fn condition_change(before: &Value, after: &Value) -> Option<Html> {
     if !is_active(after) || (is_active(before) && before[CONDITION] == after[CONDITION]) {
         return None;
     }
@@ -111,7 +111,7 @@ fn condition_of(plugin: &Value) -> Option<Arc<PluginCondition>> {
 }
 
 /// Names the routes that get their first authentication plugin. The Admin API warns of those that lose a protection.
-fn first_login(stored: StoredEntities<'_>, before: &Value, after: &Value) -> Option<Markup> {
+fn first_login(stored: StoredEntities<'_>, before: &Value, after: &Value) -> Option<Html> {
     let new = guarded_scope(after)?;
     // A token with a scope does not see all plugins that guard a route.
     if guarded_scope(before) == Some(new) || stored.0.caller.identity.scope().is_some() {

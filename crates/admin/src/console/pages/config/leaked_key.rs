@@ -1,7 +1,7 @@
 //! Finds an API key that was pasted, and replaces it. The key is posted, so that no URL has it.
 
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use tidegate_admin_http::reply;
 use tidegate_entity::Kind;
@@ -18,7 +18,7 @@ const KEYS: Kind = Kind::KEYAUTH_CREDENTIALS;
 /// Name of the hidden field that has the `ETag` of the key when the question was shown.
 const TAG: &str = "_tag";
 
-pub(super) fn form(visit: &Visit) -> Markup {
+pub(super) fn form(visit: &Visit) -> Html {
     const LABEL: &str = "Paste an API key to find its owner";
     html! {
         @if visit.may_write() && visit.caller.sees_secrets(KEYS) && KindView::of(KEYS).is_some_and(|view| view.is_enabled(&visit.handles().plugins)) {

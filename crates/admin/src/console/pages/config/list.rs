@@ -1,6 +1,6 @@
 //! The overview of all kinds with a search through them, and the list of one kind.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_access::right::Right;
 use tidegate_admin_http::query::link;
 use tidegate_entity::Kind;
@@ -76,7 +76,7 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
             a.button.primary href=(link(&format!("{path}/new"), &arguments)) { "New " (view.singular) }
         }
     };
-    let ordered = if view.kind == Kind::CERTIFICATES { acme::names(visit).await } else { Markup::default() };
+    let ordered = if view.kind == Kind::CERTIFICATES { acme::names(visit).await } else { Html::default() };
     let content = html! {
         (read_only_notice(visit))
         (ordered)
@@ -107,7 +107,7 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
     Ok(page.parent("Configuration", CONFIG_PATH).lead(lead).actions(actions))
 }
 
-fn kinds(visit: &Visit) -> Markup {
+fn kinds(visit: &Visit) -> Html {
     let is_shown =
         |view: &&KindView| view.is_enabled(&visit.handles().plugins) && visit.may_read(Right::of_kind(view.kind));
     html! {
@@ -131,7 +131,7 @@ fn kinds(visit: &Visit) -> Markup {
     }
 }
 
-async fn found_in_all_kinds(visit: &Visit, search: &str) -> Result<Markup, ApiAnswer> {
+async fn found_in_all_kinds(visit: &Visit, search: &str) -> Result<Html, ApiAnswer> {
     let views: Vec<_> = KindView::enabled(&visit.handles().plugins).collect();
     let mut listings = Vec::new();
     for view in views {

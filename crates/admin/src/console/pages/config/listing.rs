@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
@@ -85,7 +85,7 @@ impl EntityListing {
     }
 
     /// Returns the table, and a link to `all` if the list has more entities.
-    pub(super) fn excerpt(&self, stored: StoredEntities<'_>, omitted: &str, all: &str) -> Markup {
+    pub(super) fn excerpt(&self, stored: StoredEntities<'_>, omitted: &str, all: &str) -> Html {
         html! {
             (self.table(stored, omitted))
             @if self.total > self.rows.len() {
@@ -97,7 +97,7 @@ impl EntityListing {
     }
 
     /// Returns the table of the rows. It leaves out the column `omitted`, and those that are empty in all rows.
-    pub(super) fn table(&self, stored: StoredEntities<'_>, omitted: &str) -> Markup {
+    pub(super) fn table(&self, stored: StoredEntities<'_>, omitted: &str) -> Html {
         let view = self.view;
         let rows: Vec<_> = self.rows.iter().map(|(title, entity)| (title, entity, stored.show(entity))).collect();
         let is_used =
@@ -138,7 +138,7 @@ impl EntityListing {
 }
 
 /// Returns the signs for a disabled entity, a hashed key, and a plugin that applies to all requests.
-pub(super) fn marks(view: &KindView, doc: &Value) -> Markup {
+pub(super) fn marks(view: &KindView, doc: &Value) -> Html {
     let is_global = view.kind == Kind::PLUGINS && view.references().all(|(field, _)| doc[field].is_null());
     html! {
         @if is_global { span.tag { "global" } " " }
@@ -148,7 +148,7 @@ pub(super) fn marks(view: &KindView, doc: &Value) -> Markup {
 }
 
 /// Returns a time that an entity has in Unix seconds.
-pub(super) fn time(unix_s: &Value) -> Markup {
+pub(super) fn time(unix_s: &Value) -> Html {
     html! { @if let Some(unix_s) = unix_s.as_f64() { (parts::time((unix_s * 1e3) as u64)) } }
 }
 
@@ -165,7 +165,7 @@ pub(super) fn heading(name: &str) -> String {
 }
 
 /// Returns the time since the last use of a key, of which only the hour is known.
-pub(super) fn last_use(hour_s: &Value) -> Markup {
+pub(super) fn last_use(hour_s: &Value) -> Html {
     html! {
         @match hour_s.as_i64().map(|hour_s| unix_s().saturating_sub(hour_s).max(0).unsigned_abs()) {
             None => { span.muted { "No use recorded" } }
@@ -175,14 +175,14 @@ pub(super) fn last_use(hour_s: &Value) -> Markup {
     }
 }
 
-fn expiry(ttl: &Value) -> Markup {
+fn expiry(ttl: &Value) -> Html {
     match ttl.as_u64() {
         Some(left_s) => parts::badge(Tone::Warn, &format!("in {}", units::span(left_s))),
         None => html! { span.muted { "Never" } },
     }
 }
 
-fn cell(stored: StoredEntities<'_>, view: &KindView, field: &str, value: &Value) -> Markup {
+fn cell(stored: StoredEntities<'_>, view: &KindView, field: &str, value: &Value) -> Html {
     if let Some((_, parent)) = view.references().find(|(name, _)| *name == field) {
         return foreign_id(value).map(|id| stored.link(parent.kind, id)).unwrap_or_default();
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::{encode_offset, link};
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{Member, MemberState};
@@ -30,7 +30,7 @@ pub(super) fn require_writable(visit: &Visit) -> Result<(), ApiAnswer> {
 }
 
 /// Says why a node with a declarative file has no buttons.
-pub(super) fn read_only_notice(visit: &Visit) -> Markup {
+pub(super) fn read_only_notice(visit: &Visit) -> Html {
     html! { @if !visit.handles().ledger.store().writable() { (parts::notice(Tone::Neutral, DECLARATIVE)) } }
 }
 
@@ -48,7 +48,7 @@ pub(super) async fn after_write(visit: &Visit, before: &VersionVector, path: &st
 }
 
 /// Returns a page that begins with the progress of the write in the argument `saved`, if there is one.
-pub(super) async fn with_progress(visit: &Visit, content: Markup, page: impl FnOnce(Markup) -> Page) -> Page {
+pub(super) async fn with_progress(visit: &Visit, content: Html, page: impl FnOnce(Html) -> Page) -> Page {
     let Ok(Some((revision, counts))) = visit.query.decoded("saved") else { return page(content) };
     let Revision { epoch, .. } = revision;
     let written = VersionVector { epoch, counts };

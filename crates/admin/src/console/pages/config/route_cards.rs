@@ -1,6 +1,6 @@
 //! What the page of a route shows besides its settings: whether it is served, its last failures, and all its plugins.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_entity::Kind;
 use uuid::Uuid;
 
@@ -17,14 +17,14 @@ use crate::endpoints::explain::{has_disabled_service, plugin};
 const FAILURES_SHOWN: usize = 5;
 
 /// Returns a warning if the service of a route is disabled.
-pub(super) fn notice(visit: &Visit, route: Uuid) -> Markup {
+pub(super) fn notice(visit: &Visit, route: Uuid) -> Html {
     let ledger = &visit.handles().ledger;
     let entity = ledger.read(|catalog| catalog.get(Kind::ROUTES, route).cloned());
     let sentence = "The service of this route is disabled. Its requests go to another route, or get status 404.";
     html! { @if entity.is_some_and(|it| has_disabled_service(&it, ledger)) { (parts::notice(Tone::Warn, sentence)) } }
 }
 
-pub(super) async fn cards(visit: &Visit, route: Uuid) -> Markup {
+pub(super) async fn cards(visit: &Visit, route: Uuid) -> Html {
     let failures = visit.get::<FailureList>(&format!("/cluster/failures?route={route}&size={FAILURES_SHOWN}")).await;
     html! {
         @if let Ok(list) = failures {
@@ -47,7 +47,7 @@ pub(crate) fn plugin_table(
     stored: StoredEntities<'_>,
     plugins: &[ExplainedPlugin],
     skipped: &[ExplainedPlugin],
-) -> Markup {
+) -> Html {
     let none = if stored.0.caller.identity.scope().is_some() { "None in the scope applies." } else { "None applies." };
     html! {
         @if plugins.is_empty() { p.muted { (none) } }
@@ -56,7 +56,7 @@ pub(crate) fn plugin_table(
     }
 }
 
-fn rows(stored: StoredEntities<'_>, plugins: &[ExplainedPlugin]) -> Markup {
+fn rows(stored: StoredEntities<'_>, plugins: &[ExplainedPlugin]) -> Html {
     html! {
         @for plugin in plugins {
             tr {
@@ -82,7 +82,7 @@ fn rows(stored: StoredEntities<'_>, plugins: &[ExplainedPlugin]) -> Markup {
 }
 
 /// Returns the plugins that run for a route; `None` if it is not served.
-fn plugins(visit: &Visit, route: Uuid) -> Option<Markup> {
+fn plugins(visit: &Visit, route: Uuid) -> Option<Html> {
     let handles = visit.handles();
     let snapshot = handles.live.load()?;
     let plan = snapshot.plans().find(|plan| plan.route_id == route)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_access::right::Right;
 use tidegate_access::secret_fields::is_secret_of;
@@ -51,7 +51,7 @@ pub(super) struct OpenedEntity {
 
 impl StoredEntities<'_> {
     /// Returns a link to an entity, or says that it is gone.
-    pub(crate) fn link(self, kind: Kind, id: Uuid) -> Markup {
+    pub(crate) fn link(self, kind: Kind, id: Uuid) -> Html {
         html! {
             @match KindView::of(kind).zip(self.title(kind, id)) {
                 Some((view, title)) => { a href=(view.page_path(id)) { (parts::name(&title)) } }
@@ -199,13 +199,13 @@ impl OpenedEntity {
     }
 
     /// Returns a page about an action on this entity, such as `Edit`.
-    pub(super) fn action_page(&self, verb: &str, content: Markup) -> Page {
+    pub(super) fn action_page(&self, verb: &str, content: Html) -> Page {
         page_below(self.view, format!("{verb} {}", self.view.singular), content).parent(&self.title, &self.path())
     }
 }
 
 /// Returns a page whose parent is the list of a kind.
-pub(super) fn page_below(view: &KindView, title: String, content: Markup) -> Page {
+pub(super) fn page_below(view: &KindView, title: String, content: Html) -> Page {
     let page = Page::new(view.section(), title, content);
     page.parent("Configuration", CONFIG_PATH).parent(view.plural, &view.list_path())
 }
@@ -240,7 +240,7 @@ fn description(view: &KindView, entity: &Entity) -> String {
 }
 
 /// Shows an API key that was just created.
-pub(super) fn new_key(key: &str, is_hashed: bool) -> Markup {
+pub(super) fn new_key(key: &str, is_hashed: bool) -> Html {
     html! {
         @if is_hashed {
             (parts::notice(Tone::Warn, "Copy the key now. Only its hash is stored, so no page can show it again."))

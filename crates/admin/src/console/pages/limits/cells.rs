@@ -1,6 +1,6 @@
 //! The cells that the tables of the limits page share.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_admin_http::query::link;
 use tidegate_base::clock::unix_s;
@@ -22,7 +22,7 @@ pub(super) const PATH: &str = "/console/limits";
 const NEARLY_FULL: f64 = 0.8;
 
 /// Returns whose requests a row counts, as a link to that client's usage if there is such a page.
-pub(super) fn client(visit: &Visit, limit_by: &str, identifier: &str, user: Option<&str>) -> Markup {
+pub(super) fn client(visit: &Visit, limit_by: &str, identifier: &str, user: Option<&str>) -> Html {
     let name = parts::name(&with_subject(identifier, user));
     html! {
         @match limit_by {
@@ -49,7 +49,7 @@ pub(super) fn exists(visit: &Visit, kind: Kind, key: &str) -> bool {
 }
 
 /// Returns the route or service to which a limit applies.
-pub(super) fn scope(visit: &Visit, route: Option<EntityId>, service: Option<EntityId>) -> Markup {
+pub(super) fn scope(visit: &Visit, route: Option<EntityId>, service: Option<EntityId>) -> Html {
     let (kind, noun, id) = match (route, service) {
         (Some(route), _) => (Kind::ROUTES, "route", route.id),
         (None, Some(service)) => (Kind::SERVICES, "service", service.id),
@@ -60,7 +60,7 @@ pub(super) fn scope(visit: &Visit, route: Option<EntityId>, service: Option<Enti
 }
 
 /// As `scope`, for the `document` of a plugin entity.
-pub(super) fn scope_of(visit: &Visit, plugin: &Value) -> Markup {
+pub(super) fn scope_of(visit: &Visit, plugin: &Value) -> Html {
     if plugin.is_null() {
         unknown()
     } else {
@@ -68,7 +68,7 @@ pub(super) fn scope_of(visit: &Visit, plugin: &Value) -> Markup {
     }
 }
 
-pub(super) fn unknown() -> Markup {
+pub(super) fn unknown() -> Html {
     html! { span.muted { "Unknown" } }
 }
 
@@ -85,7 +85,7 @@ pub(super) fn usage(
     window: Option<(&str, u64)>,
     policy: Option<Consistency>,
     (is_shadow, is_soft): (bool, bool),
-) -> Markup {
+) -> Html {
     html! {
         td.num {
             strong { (units::count(used)) } " of " (units::count(limit))

@@ -1,7 +1,7 @@
 //! The credits of the searched client or of all, and the form that revokes one.
 
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_entity::Kind;
 
 use crate::answers::usage::{CreditPage, CreditRow, CreditState};
@@ -12,7 +12,7 @@ use crate::console::parts::{self, Tone, segment, units};
 use crate::console::visit::Visit;
 
 /// Returns a page of credits, or nothing if there are none. The card of the usage shows what is wrong with a search.
-pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
+pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Html {
     let target = client.link("/usage/credits", &[("size", Some("10")), ("offset", visit.argument("offset"))]);
     let Some(page) = visit.shared::<CreditPage>(&target).await.ok().filter(|page| !page.data.is_empty()) else {
         return html! {};
@@ -38,7 +38,7 @@ pub(crate) async fn revoke(visit: &Visit, id: &str) -> Outcome {
     })
 }
 
-fn row(visit: &Visit, client: &ClientSearch, credit: &CreditRow) -> Markup {
+fn row(visit: &Visit, client: &ClientSearch, credit: &CreditRow) -> Html {
     let counter = &credit.counter;
     let is_active = credit.state == CreditState::Active;
     let [limit_by, identifier] = [&counter.limit_by, &counter.identifier].map(|it| it.as_deref().unwrap_or_default());

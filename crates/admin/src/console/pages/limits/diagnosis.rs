@@ -1,6 +1,6 @@
 //! What surrounds the counters of a client: the reasons for which it is refused, its expired keys and its refusals.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::link;
 
 use crate::answers::diagnosis::{ClientDiagnosis, ClientRefusal};
@@ -11,7 +11,7 @@ use crate::console::visit::Visit;
 /// Number of refusals on the page.
 const REFUSALS_SHOWN: usize = 5;
 
-pub(super) fn verdict(visit: &Visit, found: &ClientDiagnosis) -> Markup {
+pub(super) fn verdict(visit: &Visit, found: &ClientDiagnosis) -> Html {
     html! {
         (parts::missing_nodes(&found.missing))
         // The reasons begin with the blocks.
@@ -28,7 +28,7 @@ pub(super) fn verdict(visit: &Visit, found: &ClientDiagnosis) -> Markup {
     }
 }
 
-pub(super) fn details(visit: &Visit, found: &ClientDiagnosis) -> Markup {
+pub(super) fn details(visit: &Visit, found: &ClientDiagnosis) -> Html {
     html! {
         @for limit in &found.left_out {
             p.hint {
@@ -54,7 +54,7 @@ pub(super) fn details(visit: &Visit, found: &ClientDiagnosis) -> Markup {
     }
 }
 
-fn row(visit: &Visit, refusal: &ClientRefusal) -> Markup {
+fn row(visit: &Visit, refusal: &ClientRefusal) -> Html {
     let href = link(FAILURES_PATH, &[("request_id", Some(&refusal.request_id))]);
     html! {
         tr {

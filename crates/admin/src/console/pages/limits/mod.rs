@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use futures_util::FutureExt;
 use futures_util::future::{OptionFuture, join3, try_join3};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_access::right::Right;
 use tidegate_base::order::Order;
 use tidegate_entity::Kind;
@@ -89,7 +89,7 @@ async fn of_team(visit: &Visit, client: &ClientSearch) -> Page {
     Page::new(Section::Limits, "Limits", html! { (search::form(visit)) div #limits .stack data-live { (card) } }).live()
 }
 
-fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
+fn fullest(visit: &Visit, counters: &[FullCounter]) -> Html {
     if counters.is_empty() {
         let next_step = html! {
             "Counters appear when requests pass a " (visit.link("/console/config/plugins", "plugin")) " such as "
@@ -117,7 +117,7 @@ fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
     )
 }
 
-fn shadowed(visit: &Visit, clients: &[&ShadowedClient]) -> Markup {
+fn shadowed(visit: &Visit, clients: &[&ShadowedClient]) -> Html {
     let Some(most) = clients.iter().map(|row| row.requests).max() else {
         let next_step = html! {
             "Set " code { "config.shadow" } " on a limit to see whom it would refuse, before you enforce it."
@@ -149,7 +149,7 @@ fn shadowed(visit: &Visit, clients: &[&ShadowedClient]) -> Markup {
 }
 
 /// Returns the table of what validations that only notify would have refused.
-fn invalid_requests(visit: &Visit, clients: &[&ShadowedClient]) -> Markup {
+fn invalid_requests(visit: &Visit, clients: &[&ShadowedClient]) -> Html {
     let rows = html! {
         @for row in clients {
             @let operation = parts::name(row.operation.as_deref().unwrap_or_default());
@@ -173,7 +173,7 @@ fn invalid_requests(visit: &Visit, clients: &[&ShadowedClient]) -> Markup {
 
 /// Returns a bar of `total` requests with a piece for each of the busiest regions, and their figures. `unit`: the part of
 /// the bar that one request fills.
-fn by_region(regions: &BTreeMap<String, u64>, total: u64, unit: f64) -> Markup {
+fn by_region(regions: &BTreeMap<String, u64>, total: u64, unit: f64) -> Html {
     let mut regions: Vec<_> = regions.iter().map(|(name, count)| (name.as_str(), *count)).collect();
     regions.order_by_key(|(_, count)| Reverse(*count));
     let mut pieces: Vec<_> =

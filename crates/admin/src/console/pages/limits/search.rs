@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::query::{QueryArguments, link};
 use tidegate_entity::Kind;
 use uuid::Uuid;
@@ -41,7 +41,7 @@ impl ClientSearch {
     }
 
     /// Returns the hidden field with which `back` leads to this search.
-    pub(super) fn back_field(&self) -> Markup {
+    pub(super) fn back_field(&self) -> Html {
         html! { input type="hidden" name="back" value=(self.link("", &[]).trim_start_matches('?')); }
     }
 
@@ -52,7 +52,7 @@ impl ClientSearch {
     }
 }
 
-pub(super) fn form(visit: &Visit) -> Markup {
+pub(super) fn form(visit: &Visit) -> Html {
     const LABEL: &str = "Consumer, IP address or header value";
     let names = || IDENTIFIERS.into_iter().chain(FILTERS);
     html! {

@@ -1,7 +1,7 @@
 //! The usage of one client, and the forms that reset it or give credit.
 
 use http::{HeaderMap, HeaderValue, Method};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use tidegate_access::right::Right;
 use tidegate_admin_http::query::link;
@@ -22,7 +22,7 @@ use crate::endpoints::usage::credits::IDEMPOTENCY_KEY;
 use crate::team::TeamView;
 
 /// Returns why a client is refused, and its counters on all nodes.
-pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
+pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Html {
     let named = |(name, value): &(&str, String)| {
         let is_id = *name == "consumer" && value.parse::<Uuid>().is_ok();
         let id = is_id.then(|| visit.caller.find_consumer(&visit.handles().ledger, value).ok().flatten()).flatten();
@@ -56,7 +56,7 @@ pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
 }
 
 /// As `card`, for the page of a consumer.
-pub(crate) async fn of_consumer(visit: &Visit, consumer: Uuid) -> Markup {
+pub(crate) async fn of_consumer(visit: &Visit, consumer: Uuid) -> Html {
     let client = ClientSearch(vec![("consumer", consumer.to_string())]);
     let content = match visit.get::<ClientDiagnosis>(&client.link("/usage/diagnosis", &[])).await {
         Ok(found) => findings(visit, &client, &found),
@@ -65,7 +65,7 @@ pub(crate) async fn of_consumer(visit: &Visit, consumer: Uuid) -> Markup {
     html! { section #usage .card.counters { h2 { "Limits" } (content) } }
 }
 
-fn findings(visit: &Visit, client: &ClientSearch, found: &ClientDiagnosis) -> Markup {
+fn findings(visit: &Visit, client: &ClientSearch, found: &ClientDiagnosis) -> Html {
     html! {
         (diagnosis::verdict(visit, found))
         @if !found.data.is_empty() { (table(visit, "Usage", Some(client), &found.data)) }
@@ -83,7 +83,7 @@ fn findings(visit: &Visit, client: &ClientSearch, found: &ClientDiagnosis) -> Ma
 }
 
 /// Returns the button that blocks the client, if the search names a consumer, a user or addresses.
-fn block_button(visit: &Visit, client: &ClientSearch, user: Option<&str>) -> Markup {
+fn block_button(visit: &Visit, client: &ClientSearch, user: Option<&str>) -> Html {
     let button = client.0.iter().find_map(|(name, value)| match *name {
         "consumer" => {
             let id = visit.caller.find_consumer(&visit.handles().ledger, value).ok()?;
@@ -126,7 +126,7 @@ pub(crate) async fn correct(visit: &Visit, action: &str) -> Outcome {
 }
 
 /// `owner`: the client to which the counters belong, so that they can be corrected.
-fn table(visit: &Visit, label: &str, owner: Option<&ClientSearch>, counters: &[ConsumptionRow]) -> Markup {
+fn table(visit: &Visit, label: &str, owner: Option<&ClientSearch>, counters: &[ConsumptionRow]) -> Html {
     let corrected = owner.filter(|_| visit.may_write());
     let mut columns = vec!["Plugin", "Applies to", "Usage", ">Used", ">Share", "Window ends"];
     columns.extend(corrected.map(|_| ">Correct"));
@@ -172,7 +172,7 @@ fn shared_by(visit: &Visit, row: &ConsumptionRow) -> String {
 }
 
 /// Returns the forms for one counter. Their hidden fields select no other.
-fn corrections(visit: &Visit, client: &ClientSearch, row: &ConsumptionRow) -> Markup {
+fn corrections(visit: &Visit, client: &ClientSearch, row: &ConsumptionRow) -> Html {
     // An identifier of several attributes is `NAME=VALUE, NAME=VALUE`.
     let attributes = row.identifier.split(", ").map(|part| part.split_once('=').unwrap_or((&row.limit_by, part)));
     let by_id =

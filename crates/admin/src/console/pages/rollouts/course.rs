@@ -1,6 +1,6 @@
 //! The course of a started rollout: its stages, the regions on the map, and the figures of the guard.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_base::clock::unix_s;
 use tidegate_proto::rollout::RolloutState;
 
@@ -14,13 +14,13 @@ use crate::console::visit::Visit;
 const NOTABLE_RISE: f64 = 0.05;
 
 /// Returns the map; nothing for a visitor who may not see the cluster.
-pub(super) async fn map(visit: &Visit, rollout: &RolloutView) -> Markup {
+pub(super) async fn map(visit: &Visit, rollout: &RolloutView) -> Html {
     let caption = "Which clients get the changes, and how many of their requests fail.";
     let map = cluster::labelled_map(visit, caption, |region| in_region(rollout, region)).await;
     html! { @if let Ok(map) = map { section #map .card.flush aria-label="Map" { (map) } } }
 }
 
-pub(super) fn stages(rollout: &RolloutView) -> Markup {
+pub(super) fn stages(rollout: &RolloutView) -> Html {
     let summary = &rollout.summary;
     let current = summary.stage.unwrap_or(1);
     let lasted_s = unix_s().unsigned_abs().saturating_sub(summary.stage_started_at.unwrap_or_default());
@@ -51,7 +51,7 @@ pub(super) fn stages(rollout: &RolloutView) -> Markup {
     html! { section #stages .card { h2 { "Stages" } (parts::table("Stages", &["Regions", ">Clients", ">Time", "State"], rows)) } }
 }
 
-pub(super) fn guard(rollout: &RolloutView) -> Markup {
+pub(super) fn guard(rollout: &RolloutView) -> Html {
     let rows = html! {
         @if let Some((all, outcomes)) = rollout.outcomes.split_first() {
             tr {
@@ -115,7 +115,7 @@ pub(super) fn share(count: u64, requests: u64) -> String {
 }
 
 /// Returns the share with the changes, which is pointed out if it has risen. Both pairs begin with the old number.
-pub(super) fn new_share(counts: [u64; 2], requests: [u64; 2]) -> Markup {
+pub(super) fn new_share(counts: [u64; 2], requests: [u64; 2]) -> Html {
     let text = share(counts[1], requests[1]);
     html! { @if has_risen(counts, requests) { (parts::badge(Tone::Warn, &text)) } @else { (text) } }
 }

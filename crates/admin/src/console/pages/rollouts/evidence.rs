@@ -1,6 +1,6 @@
 //! What the stages have shown about each change, and what an aborted rollout has cost the customers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_cluster::core::rollout::judgement::ChangeVerdict;
 use tidegate_proto::rollout::RolloutState;
 
@@ -11,7 +11,7 @@ use crate::console::parts::{self, Tone, units};
 /// Maximum number of rows in each table.
 const ROWS_MAX: usize = 50;
 
-pub(super) fn of_changes(rollout: &RolloutView) -> Markup {
+pub(super) fn of_changes(rollout: &RolloutView) -> Html {
     let rows = html! {
         @for change @ ChangeEvidence { old, new, .. } in rollout.evidence.iter().take(ROWS_MAX) {
             @let requests = [old.requests, new.requests];
@@ -38,7 +38,7 @@ pub(super) fn of_changes(rollout: &RolloutView) -> Markup {
 }
 
 /// Names the changes that no number of requests lets pass, except for the one in the rollout's own reason.
-pub(super) fn cautions(rollout: &RolloutView) -> Markup {
+pub(super) fn cautions(rollout: &RolloutView) -> Html {
     let summary = &rollout.summary;
     let reasons = rollout.evidence.iter().filter_map(ChangeEvidence::caution);
     let is_news =
@@ -48,7 +48,7 @@ pub(super) fn cautions(rollout: &RolloutView) -> Markup {
     }
 }
 
-pub(super) fn charged(rollout: &RolloutView) -> Markup {
+pub(super) fn charged(rollout: &RolloutView) -> Html {
     let rows = html! {
         @for row in rollout.charged.iter().take(ROWS_MAX) {
             tr {
@@ -69,7 +69,7 @@ pub(super) fn charged(rollout: &RolloutView) -> Markup {
     }
 }
 
-fn badge(change: &ChangeEvidence) -> Markup {
+fn badge(change: &ChangeEvidence) -> Html {
     let (tone, text) = match change.verdict.known() {
         Some(ChangeVerdict::Opening) => (Tone::Bad, "May open access"),
         Some(ChangeVerdict::Doubtful) => (Tone::Warn, "Doubtful"),
@@ -82,7 +82,7 @@ fn badge(change: &ChangeEvidence) -> Markup {
     parts::badge(tone, text)
 }
 
-fn rest(count: usize, noun: &str) -> Markup {
+fn rest(count: usize, noun: &str) -> Html {
     html! {
         @if count > ROWS_MAX { p.muted { code { "tidegate rollout show" } " lists all " (units::counted(count as u64, noun)) "." } }
     }

@@ -5,7 +5,7 @@ mod evidence;
 mod start;
 
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tidegate_admin_http::reply;
 use tidegate_proto::rollout::RolloutState;
 
@@ -126,7 +126,7 @@ async fn act(visit: &Visit, api_path: &str, name: &str) -> Result<Page, ApiAnswe
     Ok(if warnings.is_empty() { next } else { next.notice(Tone::Warn, &warnings) })
 }
 
-fn buttons(visit: &Visit, rollout: &RolloutSummary) -> Markup {
+fn buttons(visit: &Visit, rollout: &RolloutSummary) -> Html {
     // The id keeps an update from giving a button another meaning.
     let button = |action: &str, text: &str, question: Option<&str>| {
         html! {
@@ -152,7 +152,7 @@ fn buttons(visit: &Visit, rollout: &RolloutSummary) -> Markup {
     }
 }
 
-fn badge(rollout: &RolloutSummary) -> Markup {
+fn badge(rollout: &RolloutSummary) -> Html {
     match rollout.state.known() {
         Some(RolloutState::Draft) => parts::badge(Tone::Neutral, "Draft"),
         Some(RolloutState::Running) => parts::badge(
@@ -165,7 +165,7 @@ fn badge(rollout: &RolloutSummary) -> Markup {
     }
 }
 
-fn origin(rollout: &RolloutSummary) -> Markup {
+fn origin(rollout: &RolloutSummary) -> Html {
     html! {
         (units::counted(rollout.change_count as u64, "change")) " by " (parts::name(&rollout.actor))
         " · created " (parts::time(rollout.created_at * 1_000))

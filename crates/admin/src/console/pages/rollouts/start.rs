@@ -1,6 +1,6 @@
 //! The form that starts a rollout. The Admin API checks its entries.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use crate::console::visit::Visit;
@@ -18,7 +18,7 @@ const STAGES: usize = 3;
 const ALL: &str = "all";
 
 /// Returns the form, with the posted entries if there are any. It suggests this node's region, and then all.
-pub(super) fn form(visit: &Visit, action: &str) -> Markup {
+pub(super) fn form(visit: &Visit, action: &str) -> Html {
     let cluster = visit.handles().cluster.view();
     let own = cluster.nodes.iter().find(|node| node.node_id == cluster.me).map_or(ALL, |node| node.region.as_str());
     let suggested: [[&str; 3]; STAGES] = [[own, "100", "60"], [ALL, "100", "60"], ["", "100", "60"]];

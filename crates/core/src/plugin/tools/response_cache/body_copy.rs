@@ -94,7 +94,7 @@ impl CountedBuffer {
         let reserve = if capacity <= SHORT_BODY_BYTES { memory.reserve_bytes } else { 0 };
         let fits = |bytes: &usize| *bytes <= memory.bytes_max.saturating_add(reserve);
         let add = |bytes: usize| bytes.checked_add(capacity - self.counted_bytes).filter(fits);
-        memory.bytes.fetch_update(Relaxed, Relaxed, add).map_err(|_| BypassReason::NoRoom)?;
+        memory.bytes.try_update(Relaxed, Relaxed, add).map_err(|_| BypassReason::NoRoom)?;
 
         self.counted_bytes = capacity;
         self.data.reserve_exact(capacity - self.data.len());

@@ -1,6 +1,6 @@
 //! Renders the controls of a form. Rows are added and removed by buttons that submit the form, so no script is needed.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::console::pages::config::form::entries::{CHECKED, FormEntries, is_within, text_of};
 use crate::console::pages::config::form::model::{FormControl, FormField, ScalarType, joined};
@@ -25,7 +25,7 @@ pub(crate) struct FormView<'a> {
 
 impl FormView<'_> {
     /// Returns the list of all problems, with links to their controls. It gets the focus.
-    pub(crate) fn summary(&self) -> Markup {
+    pub(crate) fn summary(&self) -> Html {
         html! {
             @if !self.problems.is_empty() {
                 section.problems tabindex="-1" autofocus aria-labelledby="problems" {
@@ -45,7 +45,7 @@ impl FormView<'_> {
 
     /// Returns the labelled controls of members of the record `name`. The main ones come first. The others, and those
     /// without effect, are in two folds.
-    pub(crate) fn members<'m>(&self, name: &str, members: impl IntoIterator<Item = &'m FormField>) -> Markup {
+    pub(crate) fn members<'m>(&self, name: &str, members: impl IntoIterator<Item = &'m FormField>) -> Html {
         let fields = |members: &[&FormField]| {
             html! { @for member in members { (self.field(member, &joined(name, member.name))) } }
         };
@@ -85,7 +85,7 @@ impl FormView<'_> {
     }
 
     /// Returns the messages about a control.
-    pub(crate) fn errors(&self, name: &str) -> Markup {
+    pub(crate) fn errors(&self, name: &str) -> Html {
         let texts = self.problems.at(name);
         html! {
             @if !texts.is_empty() {
@@ -94,7 +94,7 @@ impl FormView<'_> {
         }
     }
 
-    fn field(&self, field: &FormField, name: &str) -> Markup {
+    fn field(&self, field: &FormField, name: &str) -> Html {
         let title = html! {
             span.mono { (field.name) }
             @if field.needs_input() { " " span.mark { "required" } }
@@ -134,7 +134,7 @@ impl FormView<'_> {
         }
     }
 
-    fn control(&self, field: &FormField, name: &str) -> Markup {
+    fn control(&self, field: &FormField, name: &str) -> Html {
         let text = self.entries.text(name);
         let generated = field.is_generated.then_some("Generated if empty");
         html! {
@@ -174,7 +174,7 @@ impl FormView<'_> {
         }
     }
 
-    fn rows(&self, element: &FormField, name: &str, has_keys: bool) -> Markup {
+    fn rows(&self, element: &FormField, name: &str, has_keys: bool) -> Html {
         let is_record = matches!(element.control, FormControl::Record(_));
         html! {
             @for (position, row) in (1_usize..).zip(self.entries.rows(name)) {
@@ -202,7 +202,7 @@ impl FormView<'_> {
         }
     }
 
-    fn secret(&self, field: &FormField, name: &str, is_long: bool, generated: Option<&str>) -> Markup {
+    fn secret(&self, field: &FormField, name: &str, is_long: bool, generated: Option<&str>) -> Html {
         let stored = joined(name, "stored");
         let remove = joined(name, "remove");
         let text = self.entries.text(name);
@@ -221,7 +221,7 @@ impl FormView<'_> {
         }
     }
 
-    fn select(&self, field: &FormField, name: &str, options: &[String]) -> Markup {
+    fn select(&self, field: &FormField, name: &str, options: &[String]) -> Html {
         let text = self.entries.text(name);
         let is_listed = options.iter().any(|option| option == text);
         html! {
@@ -235,7 +235,7 @@ impl FormView<'_> {
     }
 
     /// `suggestions`: id of a `datalist`. Only secrets have `autocomplete`, with which browsers and the script keep no entry.
-    fn input(&self, name: &str, input_type: &str, placeholder: Option<&str>, suggestions: Option<&str>) -> Markup {
+    fn input(&self, name: &str, input_type: &str, placeholder: Option<&str>, suggestions: Option<&str>) -> Html {
         html! {
             input type=(input_type) id=(id(name)) name=(name) value=(self.entries.text(name)) placeholder=[placeholder]
                 list=[suggestions] autocomplete=[(input_type == "password").then_some("new-password")]
@@ -244,7 +244,7 @@ impl FormView<'_> {
         }
     }
 
-    fn area(&self, name: &str, lines_min: usize, placeholder: Option<&str>, is_secret: bool) -> Markup {
+    fn area(&self, name: &str, lines_min: usize, placeholder: Option<&str>, is_secret: bool) -> Html {
         let text = self.entries.text(name);
         html! {
             textarea id=(id(name)) name=(name) rows=((text.lines().count() + 1).clamp(lines_min, AREA_LINES_MAX))
@@ -256,14 +256,14 @@ impl FormView<'_> {
         }
     }
 
-    fn checkbox(&self, name: &str) -> Markup {
+    fn checkbox(&self, name: &str) -> Html {
         html! {
             input type="checkbox" id=(id(name)) name=(name) value=(CHECKED) checked[self.entries.has(name)]
                 aria-invalid=[self.invalid(name)] aria-describedby=[self.notes(name)] autofocus[self.has_focus(name)];
         }
     }
 
-    fn hidden(&self, name: &str) -> Markup {
+    fn hidden(&self, name: &str) -> Html {
         html! { @if self.entries.has(name) { input type="hidden" name=(name) value=(self.entries.text(name)); } }
     }
 
@@ -285,7 +285,7 @@ impl FormView<'_> {
 }
 
 /// Returns a description, with the parts in backticks as code.
-pub(crate) fn sentence(text: &str) -> Markup {
+pub(crate) fn sentence(text: &str) -> Html {
     html! { @for (at, part) in text.split('`').enumerate() { @if at % 2 == 0 { (part) } @else { code { (part) } } } }
 }
 

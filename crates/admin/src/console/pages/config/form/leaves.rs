@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::console::pages::config::form::entries::text_of;
@@ -45,7 +45,7 @@ pub(crate) fn differences<'a>(
 }
 
 /// Returns the table of differences, with secrets masked. `origin` is the heading of the earlier values.
-pub(crate) fn comparison(differences: &[(&Value, FormLeaf<'_>)], origin: &str) -> Markup {
+pub(crate) fn comparison(differences: &[(&Value, FormLeaf<'_>)], origin: &str) -> Html {
     let rows = html! {
         @for (earlier, leaf) in differences {
             @let (before, after) = (lines(leaf.field, earlier), lines(leaf.field, leaf.value));

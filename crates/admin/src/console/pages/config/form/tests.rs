@@ -102,7 +102,7 @@ fn a_long_form_folds_all_but_its_main_fields_until_one_has_a_value_or_a_problem(
             stored["config"][*field] = value.clone();
         }
         let entries = FormEntries::of_document(&form, &stored);
-        FormView { entries: &entries, problems, focus: None }.members("config", config.members()).0
+        FormView { entries: &entries, problems, focus: None }.members("config", config.members()).into_string()
     };
     let closed = r#"<details class="record further">"#;
     let open = r#"<details class="record further" open>"#;
@@ -164,7 +164,7 @@ fn the_comparison_marks_changed_lines_and_masks_secrets() {
     let form = FormField::of_entity(Kind::CERTIFICATES, None);
     let (before, after) =
         (json!({"cert": "a\nb\nc", "key": "hunter2"}), json!({"cert": "a\n<x>\nc", "key": "hunter3"}));
-    let page = comparison(&differences(&form, &before, &after), "Before").0;
+    let page = comparison(&differences(&form, &before, &after), "Before").into_string();
     assert!(page.contains("<ins><bdi class=\"text\">&lt;x&gt;") && !page.contains("hunter"), "{page}");
     assert_eq!((page.matches("<del>").count(), page.matches("<ins>").count()), (2, 2));
 }

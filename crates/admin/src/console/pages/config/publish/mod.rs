@@ -6,7 +6,7 @@
 mod plan;
 
 use http::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use tidegate_admin_http::reply;
 use tidegate_entity::Kind;
@@ -154,7 +154,7 @@ fn review_page(
     page("Publish a service", content).lead("Check what will be created.")
 }
 
-fn received_path(publication: &Publication) -> Markup {
+fn received_path(publication: &Publication) -> Html {
     html! {
         @if publication.strip_path { "The path without " code { (parts::text(&publication.path)) } }
         @else { "The whole path that the client sent" }
@@ -179,6 +179,6 @@ fn form_page(visit: &Visit, form: &FormField, entries: &FormEntries, problems: &
     page("Publish a service", content).lead("Creates a service with a route, a key and a limit in one change.")
 }
 
-fn page(title: &str, content: Markup) -> Page {
+fn page(title: &str, content: Html) -> Page {
     Page::new(Section::Services, title, content).parent("Configuration", CONFIG_PATH)
 }
