@@ -283,6 +283,19 @@ fn categories_of_plugins_do_not_import_from_each_other() {
 }
 
 #[test]
+fn header_values_are_not_limited_to_ascii() {
+    let mut violations = Vec::new();
+    for source in rust_files().iter().filter(|source| source.path_in_product().is_some()) {
+        for (number, line) in source.code() {
+            if line.contains("HeaderValue::from_str") || line.contains("HeaderValue::try_from") {
+                violations.push(format!("{}:{number}", source.path));
+            }
+        }
+    }
+    assert_none("these conversions refuse names such as José: use `utf8_value`", &violations);
+}
+
+#[test]
 fn the_phases_of_plugins_agree_with_their_methods() {
     let mut violations = Vec::new();
     let mut plugins = 0;

@@ -221,7 +221,7 @@ impl NodeClient {
         body: Option<(&str, String)>,
     ) -> Result<Response<Incoming>, String> {
         let mut request = Request::builder().method(method).uri(format!("{}{target}", self.url.base));
-        request = request.header(HOST, &self.url.authority);
+        request = request.header(HOST, self.url.authority.as_bytes());
         if let Some(token) = &self.token {
             request = request.header("kong-admin-token", token);
         }

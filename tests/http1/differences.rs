@@ -220,6 +220,11 @@ pub const REQUESTS: &[KnownDifference] = &[
 /// Differences in responses.
 pub const RESPONSES: &[KnownDifference] = &[
     KnownDifference {
+        kind: Difference::Headers,
+        reason: "both ignore a Content-Length beside Transfer-Encoding, but only hyper removes it from the head",
+        applies: |case| !case.values("content-length").is_empty() && !case.values("transfer-encoding").is_empty(),
+    },
+    KnownDifference {
         kind: Difference::OnlyHyperAccepts,
         reason: "http1 supports one transfer coding, `chunked`; hyper reads others until the connection ends",
         applies: |case| case.http1_error == "unsupported Transfer-Encoding" && case.has_unusual_coding(),

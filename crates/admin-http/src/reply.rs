@@ -8,6 +8,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WARNING, WW
 use http::{Response, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::syntax::excerpt::shorten_tree;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_proto::Revision;
@@ -147,7 +148,7 @@ pub fn unexpected(why: &dyn std::fmt::Display) -> Reply {
 
 /// Adds the header with the revision that contains the write.
 pub fn with_revision(mut reply: Reply, revision: Revision) -> Reply {
-    if let Ok(value) = HeaderValue::try_from(revision.to_string()) {
+    if let Ok(value) = utf8_value(revision.to_string()) {
         reply.headers_mut().insert(REVISION, value);
     }
     reply
@@ -180,7 +181,7 @@ pub fn with_notices(mut reply: Reply, notices: &[impl AsRef<str>]) -> Reply {
             break;
         }
     }
-    if let Ok(value) = HeaderValue::try_from(members.join(", ")) {
+    if let Ok(value) = utf8_value(members.join(", ")) {
         reply.headers_mut().insert(WARNING, value);
     }
     reply

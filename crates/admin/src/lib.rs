@@ -45,7 +45,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use http::HeaderValue;
 use rustls::server::danger::ClientCertVerifier;
 use tidegate_admin_http::server::cross_site::SitePolicy;
 pub use tidegate_admin_http::server::cross_site::web_origin;
@@ -56,6 +55,7 @@ use tidegate_admin_http::server::{ConnectionLimits, ServerContext, ServerShutdow
 use tidegate_core::listen::access_log::AccessLog;
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::listen::tls::Certificates;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tokio::sync::Semaphore;
 
 use crate::access::identity::NamedTokens;
@@ -239,7 +239,7 @@ fn auth(options: &AdminOptions, handles: &AdminHandles) -> TokenAuth {
 }
 
 fn header_options(options: &AdminOptions, credentials: bool) -> AdminHeaderOptions {
-    let gui_origins = options.gui_origins.iter().filter_map(|origin| HeaderValue::try_from(origin).ok()).collect();
+    let gui_origins = options.gui_origins.iter().filter_map(|origin| utf8_value(origin).ok()).collect();
     let hosts = options.hosts.iter().chain([&options.hostname]).cloned().collect();
     AdminHeaderOptions {
         server_header: options.server_header,

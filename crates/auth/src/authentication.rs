@@ -7,6 +7,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialRef, Principal};
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 use tidegate_plugin_kit::decode::request_headers::spelled_values;
 use tidegate_plugin_kit::identity::remove_forged_headers;
@@ -57,7 +58,7 @@ pub(crate) fn hide_unused(exchange: &mut Exchange<'_>, is_own: impl Fn(&[u8]) ->
 pub(crate) fn named_credential(name: &str, consumer: Uuid) -> CredentialData {
     CredentialData {
         lookup_key: name.into(),
-        identifier: HeaderValue::from_str(name).ok(),
+        identifier: utf8_value(name).ok(),
         consumer,
         expires_at_s: None,
         is_referenced: false,
@@ -71,7 +72,7 @@ pub fn challenge(scheme: &str, realm: Option<&str>) -> Result<HeaderValue, Strin
         Some(realm) => format!("{scheme} realm=\"{realm}\""),
         None => scheme.to_owned(),
     };
-    HeaderValue::try_from(text).map_err(|_| "realm cannot be part of a header".to_owned())
+    utf8_value(text).map_err(|_| "realm cannot be part of a header".to_owned())
 }
 
 /// Returns a 401 response. `challenge` is the value of its header `WWW-Authenticate`.

@@ -2,6 +2,7 @@
 
 use http::HeaderValue;
 use tidegate_core::http1::is_token;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 /// The media types that get a charset.
 pub(crate) const TEXT_TYPES: [&str; 5] =
@@ -23,8 +24,7 @@ impl ResponseCharset {
 
     fn named(charset: &str) -> Self {
         let with_charset = |media_type| {
-            HeaderValue::try_from(format!("{media_type}; charset={charset}"))
-                .unwrap_or(HeaderValue::from_static(media_type))
+            utf8_value(format!("{media_type}; charset={charset}")).unwrap_or(HeaderValue::from_static(media_type))
         };
         Self(Some(TEXT_TYPES.map(with_charset)))
     }

@@ -6,6 +6,7 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tidegate_core::http1::parse_decimal;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 use crate::header_names::{GRPC_MESSAGE, GRPC_STATUS};
 
@@ -128,7 +129,7 @@ fn type_suffix(headers: &HeaderMap) -> Option<&[u8]> {
 /// Returns the value of `grpc-message` for a text; `None` if that is empty.
 pub fn message_value(text: &str) -> Option<HeaderValue> {
     let text = Some(text[..text.floor_char_boundary(MESSAGE_BYTES_MAX)].trim()).filter(|text| !text.is_empty())?;
-    HeaderValue::try_from(utf8_percent_encode(text, ESCAPED).to_string()).ok()
+    utf8_value(utf8_percent_encode(text, ESCAPED).to_string()).ok()
 }
 
 /// Whether the head of a response ends a call. Clients accept its status only if no DATA frame follows.
@@ -149,7 +150,7 @@ pub fn timeout_value(timeout: Duration) -> Option<HeaderValue> {
     let nanoseconds = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
     let mut numbers = TIMEOUT_UNITS.iter().map(|(unit, unit_ns)| (nanoseconds.div_ceil(*unit_ns), char::from(*unit)));
     let (number, unit) = numbers.find(|(number, _)| *number <= TIMEOUT_NUMBER_MAX)?;
-    HeaderValue::try_from(format!("{number}{unit}")).ok()
+    utf8_value(format!("{number}{unit}")).ok()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderMap, HeaderName, HeaderValue};
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 /// The fields with a hash of the body (RFC 9530, and its predecessors).
 const DIGESTS: [&str; 4] = ["content-digest", "repr-digest", "digest", "content-md5"];
@@ -42,7 +43,7 @@ pub fn select_range(head: &mut ResponseHead, body: &mut Bytes, range: Range<usiz
         return;
     }
     let stated = format!("bytes {}-{}/{}", range.start, range.end - 1, body.len());
-    let Ok(stated) = HeaderValue::try_from(stated) else { return };
+    let Ok(stated) = utf8_value(stated) else { return };
 
     *body = body.slice(range);
     head.status = StatusCode::PARTIAL_CONTENT;

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use http::header::{COOKIE, HeaderMap, HeaderValue};
 use tidegate_core::balancer::pool::Algorithm;
 use tidegate_core::balancer::xxhash32::xxhash32;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::router::RouteMatch;
 use tidegate_core::router::compiled::PathCaptures;
 use uuid::Uuid;
@@ -96,7 +97,7 @@ pub fn sticky_cookie(group: &UpstreamGroup, token: u64) -> Option<Box<HeaderValu
 
 fn set_cookie(name: &str, value: &str, path: &str) -> Option<Box<HeaderValue>> {
     // The standard name is `SameSite`, but Kong writes `Same-Site`.
-    HeaderValue::try_from(format!("{name}={value}; Path={path}; Same-Site=Lax; HttpOnly")).ok().map(Box::new)
+    utf8_value(format!("{name}={value}; Path={path}; Same-Site=Lax; HttpOnly")).ok().map(Box::new)
 }
 
 /// Returns the hash of the value that `input` names; `None` if the request has none.

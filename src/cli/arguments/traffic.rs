@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand, ValueHint};
 use http::HeaderValue;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use uuid::Uuid;
 
 use crate::cli::arguments::remote::RemoteOptions;
@@ -64,7 +65,7 @@ pub(crate) enum LimitsCommand {
         /// The number of further requests
         amount: u64,
         /// Give the credit only once, however often the command runs with this key
-        #[arg(long, value_name = "KEY")]
+        #[arg(long, value_name = "KEY", value_parser = |key: &str| utf8_value(key))]
         idempotency_key: Option<HeaderValue>,
         #[command(flatten)]
         options: ConsumptionOptions,

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
 
+use http::HeaderName;
 use http::uri::Authority;
-use http::{HeaderName, HeaderValue};
 use serde::Serialize;
 use tidegate_admin::answers::route_probes::{ComparedParts, RouteProbe};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 use crate::cli::arguments::traffic::ExplainOptions;
 use crate::cli::explain::kong_log::{self, ENTRY_BYTES_MAX, LineFlaw, LoggedRequest, LoggedRoute, split_url};
@@ -179,7 +180,7 @@ fn host(text: &str) -> Result<(bool, String), String> {
 
 /// The error does not repeat the value, which may be a key.
 fn header(line: &str) -> Result<String, &'static str> {
-    let parsed = line.split_once(':').filter(|(_, value)| HeaderValue::try_from(*value).is_ok());
+    let parsed = line.split_once(':').filter(|(_, value)| utf8_value(*value).is_ok());
     match parsed.and_then(|(name, _)| HeaderName::try_from(name.trim()).ok()) {
         Some(name) if name == "host" => Err("--header: give the host of a log with --host"),
         Some(_) => Ok(line.to_owned()),

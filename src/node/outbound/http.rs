@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError, RemoteServer, Security};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tokio::time::timeout;
 
 use crate::node::outbound::connect::{OutboundConnector, ResolvedServer};
@@ -126,7 +127,7 @@ fn request(call: &HttpCall) -> Result<OutboundRequest, OutboundError> {
     *request.uri_mut() = uri.map_err(|error| invalid(format!("the target '{path}': {error}")))?;
     *request.method_mut() = call.method.clone();
     if !call.headers.contains_key(HOST) {
-        let host = HeaderValue::try_from(host);
+        let host = utf8_value(host);
         let host = host.map_err(|_| invalid(format!("'{}' is no host", call.remote.host)))?;
         request.headers_mut().insert(HOST, host);
     }

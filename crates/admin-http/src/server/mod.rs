@@ -34,6 +34,7 @@ use tidegate_core::listen::access_log::{AccessLine, AccessLog};
 use tidegate_core::listen::bind::{self, ListenAddress};
 use tidegate_core::listen::held_sockets;
 use tidegate_core::listen::tls::Certificates;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -411,7 +412,7 @@ fn access_line(service: &impl AdminService, head: &Parts, remote: IpAddr) -> Acc
         version: head.version,
         status: 0,
         body_bytes: 0,
-        referer: referer.and_then(|referer| HeaderValue::try_from(referer).ok()),
+        referer: referer.and_then(|referer| utf8_value(referer).ok()),
         user_agent: head.headers.get(USER_AGENT).cloned(),
         request_id,
         details: None,

@@ -14,6 +14,7 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::Kind;
 use uuid::Uuid;
 
@@ -110,7 +111,7 @@ pub fn options(methods: &str, request: &HeaderMap) -> Reply {
     let content_type = HeaderValue::from_static("Content-Type");
     let requested_headers = request.get(ACCESS_CONTROL_REQUEST_HEADERS).cloned().unwrap_or(content_type);
     let headers = reply.headers_mut();
-    if let Ok(methods) = HeaderValue::try_from(methods) {
+    if let Ok(methods) = utf8_value(methods) {
         headers.insert(ALLOW, methods.clone());
         headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
     }

@@ -15,6 +15,7 @@ use http::{HeaderMap, StatusCode};
 use maud::Html;
 use tidegate_admin_http::reply::Reply;
 use tidegate_admin_http::server::service::OwnPagesOnly;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 use crate::console::parts::Tone;
 use crate::console::session::cookies;
@@ -65,7 +66,7 @@ pub(super) fn redirect(href: &str) -> Reply {
 }
 
 pub(super) fn with_header(mut reply: Reply, name: HeaderName, value: &str) -> Reply {
-    if let Ok(value) = HeaderValue::try_from(value) {
+    if let Ok(value) = utf8_value(value) {
         reply.headers_mut().insert(name, value);
     }
     reply

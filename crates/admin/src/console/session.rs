@@ -154,6 +154,7 @@ fn nonce() -> String {
 mod tests {
     use super::*;
     use crate::tests::token_auth;
+    use tidegate_core::plugin::values::utf8_value::utf8_value;
 
     fn keys_of(full: Option<&str>, readonly: Option<&str>) -> SessionKeys {
         SessionKeys::new(full, readonly, token_auth(None, None).named)
@@ -161,7 +162,7 @@ mod tests {
 
     fn access(keys: &SessionKeys, cookie: &str, now_s: u64) -> Option<Access> {
         let line = format!("other=é; {SESSION_COOKIE}={cookie}");
-        let headers = HeaderMap::from_iter([(COOKIE, line.try_into().unwrap())]);
+        let headers = HeaderMap::from_iter([(COOKIE, utf8_value(line).unwrap())]);
         keys.session(&headers, now_s).map(|session| session.access)
     }
 

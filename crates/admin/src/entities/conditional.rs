@@ -9,10 +9,11 @@
 
 use std::sync::Arc;
 
-use http::header::{ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use http::header::{ETAG, HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH};
 use http::{Method, StatusCode};
 use tidegate_access::token::Role;
 use tidegate_admin_http::reply::{self, Reply};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::{Entity, Kind};
 
@@ -159,7 +160,7 @@ fn quoted(digest: u128) -> String {
 
 /// Adds the header `ETag`.
 pub(crate) fn with_tag(mut reply: Reply, tag: &str) -> Reply {
-    if let Ok(value) = HeaderValue::try_from(tag) {
+    if let Ok(value) = utf8_value(tag) {
         reply.headers_mut().insert(ETAG, value);
     }
     reply
@@ -170,7 +171,7 @@ mod tests {
     use super::*;
 
     fn check(name: HeaderName, value: &'static str, method: Method, tag: Option<&str>, expected: Option<u16>) {
-        let conditions = RequestConditions::parse(&HeaderMap::from_iter([(name, HeaderValue::from_static(value))]));
+        let conditions = RequestConditions::parse(&HeaderMap::from_iter([(name, utf8_value(value).unwrap())]));
         let status = conditions.refusal(&method, tag).map(|reply| reply.status().as_u16());
         assert_eq!(status, expected, "{value} {method} {tag:?}");
     }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, StatusCode};
 use tidegate_access::right::Right;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
 use tidegate_cluster::core::view::Member;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::rollout::changes;
@@ -102,7 +103,7 @@ fn is_misspelt(name: &HeaderName) -> bool {
 
 /// Adds the header to the response of a request that has it.
 pub(crate) fn confirm(mut reply: Reply, rollout: Option<&OpenRollout>) -> Reply {
-    if let Some(name) = rollout.and_then(|rollout| HeaderValue::try_from(&rollout.name).ok()) {
+    if let Some(name) = rollout.and_then(|rollout| utf8_value(&rollout.name).ok()) {
         reply.headers_mut().insert(ROLLOUT, name);
     }
     reply

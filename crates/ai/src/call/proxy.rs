@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, RETRY_AFTER, UPGRADE};
-use http::{HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderName, Method, StatusCode};
 use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
@@ -17,6 +17,7 @@ use tidegate_core::plugin::exchange::response_control::{
     BufferedResponse, ResponseBuffering, ResponseInPhase, ResponseOverride,
 };
 use tidegate_core::plugin::limit_reports::report_wait;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
 use tidegate_plugin_kit::fields::null_as_default;
 use tidegate_plugin_kit::unfiltered_headers::UnfilteredHeaders;
@@ -298,7 +299,7 @@ impl ModelProxy {
         let names_model =
             status.is_success() && self.options.model_name_header != Some(false) && !facts.name.is_empty();
         let model = names_model.then(|| [facts.model.provider.name(), "/", &facts.name].concat());
-        let model = model.and_then(|name| HeaderValue::try_from(name).ok());
+        let model = model.and_then(|name| utf8_value(name).ok());
         let own = [(&MODEL_HEADER, model), (&DROPPED_HEADER, plan.dropped.take())];
         let mut filter = AnswerFilter::new(plan, status, head);
         let is_of_provider = exchange.details.response_source() == Some(ResponseSource::Service);

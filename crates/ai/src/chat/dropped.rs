@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use http::HeaderValue;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 /// Maximum length of the header in bytes. Proxies in front of the gateway may allow only 4 KiB for all headers.
 const HEADER_BYTES_MAX: usize = 1_024;
@@ -32,6 +33,6 @@ impl DroppedMembers {
 
     /// Returns `None` if no member was dropped.
     pub(crate) fn into_header(self) -> Option<HeaderValue> {
-        Some(self.0.into_inner()).filter(|list| !list.is_empty())?.try_into().ok()
+        utf8_value(self.0.into_inner()).ok().filter(|list| !list.is_empty())
     }
 }

@@ -6,6 +6,7 @@ use aws_lc_rs::hmac;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use tidegate_core::plugin::Scope;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 use super::*;
 use crate::testing::{ExchangeFixture, build, describe, directory_of, principal};
@@ -116,7 +117,7 @@ fn malformed_headers_and_unknown_users_are_not_verifiable() {
 
 #[test]
 fn a_user_name_may_have_quotation_marks() {
-    let value = HeaderValue::try_from(authorization("\"a\", b", "hmac-sha1", "date", "")).unwrap();
+    let value = utf8_value(authorization("\"a\", b", "hmac-sha1", "date", "")).unwrap();
     assert_eq!(SignatureHeader::parse(&value).unwrap().username, "\"a\", b");
 }
 

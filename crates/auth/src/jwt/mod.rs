@@ -174,7 +174,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let error_challenge = [challenge.as_bytes(), b" error=\"invalid_token\""].concat();
     let verifies = |claim: &str| config.claims_to_verify.iter().flatten().any(|name| **name == *claim);
     Ok(Box::new(Jwt {
-        error_challenge: HeaderValue::try_from(error_challenge).map_err(|error| error.to_string())?,
+        error_challenge: HeaderValue::from_bytes(&error_challenge).map_err(|error| error.to_string())?,
         challenge,
         verify_expiration: verifies("exp"),
         verify_not_before: verifies("nbf"),

@@ -9,13 +9,13 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-use http::HeaderValue;
 use lru::LruCache;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::api_keys::{ClearKey, HashedKey};
 use tidegate_core::plugin::directory::{
     Credential, CredentialData, CredentialKind, Directory, VerificationData, uuid_header,
 };
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::kinds::credentials::keyauth_credential::KeyauthCredential;
 use tidegate_entity::kinds::setting_tags::KEY_NAME;
@@ -58,7 +58,7 @@ pub(super) fn record_use(credential: &Credential, now_s: u64) {
 #[inline(never)]
 pub(super) fn forward_name_and_tags(exchange: &mut Exchange<'_>, id: Uuid) {
     let mut tags = exchange.directory.credential_entity(id).map(Entity::tags).unwrap_or_default();
-    let header = |text: &str| HeaderValue::from_str(text).ok().filter(|value| !value.is_empty());
+    let header = |text: &str| utf8_value(text).ok().filter(|value| !value.is_empty());
     let name = tags.iter().find_map(|tag| KEY_NAME.value_of(tag)).and_then(header);
     tags.retain(|tag| KEY_NAME.value_of(tag).is_none());
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{PluginResponse, Scope};
 use tidegate_entity::syntax::key_hash::hash;
 
@@ -270,7 +271,7 @@ fn the_challenge_contains_the_realm() {
         let Step::Respond(PluginResponse::Error { headers, .. }) = plugin.access(&mut fixture.exchange()) else {
             panic!()
         };
-        assert_eq!(headers, [(http::header::WWW_AUTHENTICATE, HeaderValue::from_str(expected).unwrap())]);
+        assert_eq!(headers, [(http::header::WWW_AUTHENTICATE, utf8_value(expected).unwrap())]);
     };
     check(json!({}), "Key");
     check(json!({"realm": "my api"}), "Key realm=\"my api\"");

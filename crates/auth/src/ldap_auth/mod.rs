@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
 use tidegate_core::plugin::tools::outbound::{Outbound, RemoteServer, StartTls, TcpCall};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Resume, Step};
 use tidegate_entity::declare::{DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -299,7 +300,7 @@ impl LdapLogin {
                 }
                 // A directory may have two users whose names differ only in case.
                 accept_token(exchange, login.user().as_bytes().into());
-                set_external_user(exchange, None, self.user(login.user()), HeaderValue::from_str(login.user()).ok());
+                set_external_user(exchange, None, self.user(login.user()), utf8_value(login.user()).ok());
                 Step::Continue
             }
             (None, Some(anonymous)) => {

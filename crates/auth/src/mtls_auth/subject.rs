@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use http::HeaderValue;
 use tidegate_core::listen::chain::name_constraints::IssuableNames;
 use tidegate_core::plugin::exchange::client_certificate::distinguished_name;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::syntax::x509::name::{attribute_text, attribute_type};
 use uuid::Uuid;
 use x509_parser::objects::{oid_registry, oid2abbrev, oid2sn};
@@ -56,7 +57,7 @@ impl CertificateSubject {
                 header: HeaderValue::from_bytes(subject.as_bytes()).ok(),
                 text: subject.into(),
             },
-            alternative_names: listed.join(",").try_into().ok().filter(|_| !listed.is_empty()),
+            alternative_names: utf8_value(listed.join(",")).ok().filter(|_| !listed.is_empty()),
         }
     }
 }

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
-use http::{HeaderValue, Method, StatusCode};
+use http::{Method, StatusCode};
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_without};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{Exchange, Step};
 use tidegate_entity::Kind;
 use tidegate_entity::kinds::credentials::oauth2_token::Oauth2Token;
@@ -102,7 +103,7 @@ impl AuthorizationServer {
         if verified_users::are_needed(exchange) {
             verified_users::add(exchange, token.authenticated_userid.as_deref(), None);
         }
-        let value = |text: &Option<String>| HeaderValue::from_str(text.as_deref()?).ok();
+        let value = |text: &Option<String>| utf8_value(text.as_deref()?).ok();
         let headers = &mut exchange.request_edits.headers;
         headers.set_trusted_spelled(&AUTHENTICATED_SCOPE, value(&token.scope));
         headers.set_trusted_spelled(&AUTHENTICATED_USER_ID, value(&token.authenticated_userid));

@@ -66,7 +66,7 @@ impl AuthorizationServer {
             true => {
                 let parameters = format!(" error=\"{}\" error_description=\"{}\"", error.code, error.description);
                 let text = [self.challenge.as_bytes(), parameters.as_bytes()].concat();
-                HeaderValue::try_from(text).unwrap_or_else(|_| self.challenge.clone())
+                HeaderValue::from_bytes(&text).unwrap_or_else(|_| self.challenge.clone())
             }
             false => self.challenge.clone(),
         };

@@ -3,6 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use http::HeaderValue;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 /// The name of a cookie, and its attributes in the form of the header.
 pub(crate) struct CookieTemplate {
@@ -54,7 +55,7 @@ impl CookieTemplate {
             format!("{}; Max-Age={max_age_s}", expires.unwrap_or_default())
         });
         let text = [&*self.name, "=", value, &*self.attributes, &lifetime.unwrap_or_default()].concat();
-        HeaderValue::try_from(text).ok()
+        utf8_value(text).ok()
     }
 
     /// Returns the header that deletes the cookie.

@@ -4,6 +4,7 @@ use http::HeaderValue;
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::declare::{Check, Field};
 
 use crate::session::ticket::{SessionTicket, Timeouts};
@@ -72,8 +73,8 @@ impl SessionProperty {
         let [idling, rolling, absolute] = session.timeouts.remaining(session.ticket, session.now_s);
         let seconds = |time: Option<f64>| Some(HeaderValue::from(time? as u64));
         match self {
-            Self::Id => HeaderValue::try_from(session.ticket.id.simple().to_string()).ok(),
-            Self::Audience => HeaderValue::from_str(session.audience).ok(),
+            Self::Id => utf8_value(session.ticket.id.simple().to_string()).ok(),
+            Self::Audience => utf8_value(session.audience).ok(),
             Self::Subject => session.subject.cloned(),
             Self::Timeout => seconds([idling, rolling, absolute].into_iter().flatten().reduce(f64::min)),
             Self::IdlingTimeout => seconds(idling),

@@ -61,7 +61,6 @@ use crate::escrow::lease_log::Leases;
 use crate::escrow::relay::{Arrival, Relays};
 use crate::escrow::share_protocol::ShareProtocol;
 use crate::escrow::transfer::{PermitTransfers, family_field, key_id};
-use crate::escrow::writer_queue::Tickets;
 
 #[doc(hidden)]
 pub use crate::escrow::{
@@ -130,7 +129,10 @@ pub struct Escrow {
     /// Start time of the current write of `strict.json`; `None` if no write is under way.
     writing_since_ms: Option<u64>,
     has_database: bool,
-    tickets: Tickets,
+    /// This process's tickets in the `writer_queue`. It holds two if it begins to stop while it waits with a change.
+    tickets: BTreeSet<u64>,
+    /// The highest ticket that this process has taken, or a peer has asked with.
+    highest_ticket: u64,
     is_exiting: bool,
     peers: Vec<EscrowPeer>,
     relays: Relays,
@@ -201,7 +203,8 @@ impl Escrow {
             unsent: Vec::new(),
             writing_since_ms: None,
             has_database: false,
-            tickets: Tickets::default(),
+            tickets: BTreeSet::new(),
+            highest_ticket: 0,
             is_exiting: false,
             peers: Vec::new(),
             relays: Relays::default(),

@@ -9,7 +9,7 @@
 //!
 //! No limit can be exceeded without the queue. So a node writes out of turn if it would otherwise wait too long.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -45,15 +45,6 @@ pub struct WriterReport {
     grown: Option<AssignmentVersion>,
 }
 
-/// The tickets that this process knows.
-#[derive(Debug, Default)]
-pub(super) struct Tickets {
-    /// This process holds two if it begins to stop while it waits with another change.
-    own: BTreeSet<u64>,
-    /// The highest number that this process has taken, or a peer has asked with.
-    highest: u64,
-}
-
 impl WriterReport {
     /// Adds the weights in this node's store. They must have been read after `answer_writer`: a report without a ticket
     /// then has the change that was written with that ticket.
@@ -77,21 +68,21 @@ impl Escrow {
     /// Joins the queue of the nodes that want to change the weights.
     pub fn take_ticket(&mut self, now: Now) -> Ticket {
         // The time puts a process that has just started, and that nobody has asked yet, behind the others too.
-        let number = self.tickets.highest.saturating_add(1).max(now.cluster_ms);
-        self.tickets.highest = number;
-        self.tickets.own.insert(number);
+        let number = self.highest_ticket.saturating_add(1).max(now.cluster_ms);
+        self.highest_ticket = number;
+        self.tickets.insert(number);
         Ticket { number, deadline_ms: now.mono_ms + WAIT_MAX_MS }
     }
 
     pub fn return_ticket(&mut self, ticket: Ticket) {
-        self.tickets.own.remove(&ticket.number);
+        self.tickets.remove(&ticket.number);
     }
 
     /// Answers a peer that waits with the ticket `number`. The caller completes the answer with `with_stored`.
     pub fn answer_writer(&mut self, number: u64) -> WriterReport {
-        self.tickets.highest = self.tickets.highest.max(number);
+        self.highest_ticket = self.highest_ticket.max(number);
         WriterReport {
-            ticket: self.tickets.own.first().copied(),
+            ticket: self.tickets.first().copied(),
             stored: None,
             grown: self.shares.persisted().history.settled.map(|settled| settled.version),
         }
@@ -130,7 +121,7 @@ impl Escrow {
             // The report is more recent than what the peer has gossiped.
             writer.grown.insert(node.clone(), report.grown);
         }
-        self.tickets.own.first() == Some(&ticket.number) && !writer.is_growing(stored)
+        self.tickets.first() == Some(&ticket.number) && !writer.is_growing(stored)
     }
 }
 

@@ -12,6 +12,7 @@ use tidegate_core::plugin::exchange::body_members::MembersRead;
 use tidegate_core::plugin::exchange::request_edits::{DestinationEdits, TargetEdit};
 use tidegate_core::plugin::exchange::response_control::ResponseBuffering;
 use tidegate_core::plugin::values::parameter::decode;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::syntax::path;
 use tidegate_plugin_kit::decode::header_config::is_changeable;
 
@@ -33,7 +34,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         edit(UNTIL_FORWARDED, |exchange| {
             let host = set_target(exchange, arguments)?;
             let header = if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]") } else { host };
-            exchange.request_edits.host = header.try_into().ok();
+            exchange.request_edits.host = utf8_value(header).ok();
             Ok(())
         })
     }),

@@ -8,6 +8,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::plugin::directory::uuid_header;
 use tidegate_core::plugin::values::short_value;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -157,7 +158,7 @@ impl IdGenerator {
                 worker.generated.set(worker.generated.get() + 1);
                 short_value::after_text(worker.prefix.as_bytes(), worker.generated.get())
             }),
-            Self::Tracker => HeaderValue::try_from(tracker(exchange)).unwrap_or(HeaderValue::from_static("-")),
+            Self::Tracker => utf8_value(tracker(exchange)).unwrap_or(HeaderValue::from_static("-")),
         }
     }
 }

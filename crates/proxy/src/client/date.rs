@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use http::HeaderValue;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimePrinter;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 thread_local! {
     /// The last formatted second in Unix time, and its header line.
@@ -28,7 +29,7 @@ pub(super) fn write_date(out: &mut Vec<u8>, now_s: u64) {
 pub(super) fn date_value(now_s: u64) -> HeaderValue {
     CACHED_VALUE.with_borrow_mut(|(second, value)| {
         if *second != now_s {
-            let date = date(now_s).and_then(|date| HeaderValue::try_from(date).ok());
+            let date = date(now_s).and_then(|date| utf8_value(date).ok());
             (*second, *value) = (now_s, date.unwrap_or(HeaderValue::from_static("")));
         }
         value.clone()

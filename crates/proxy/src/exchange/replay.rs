@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 use tidegate_base::backoff::Backoff;
 use tidegate_base::clock;
 use tidegate_core::balancer::replay::{ReplayChain, ReplayPlan};
@@ -18,6 +18,7 @@ use tidegate_core::balancer::xxhash32::xxhash32;
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::diversion::TryOutcome;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::syntax::fly_replay::Replay;
 use tidegate_snapshot::plan::ServiceBackend;
 
@@ -309,7 +310,7 @@ impl<C: ClientExchange> Replays<'_, C> {
     ) -> DivertedRequest {
         let mut edits = RequestEdits::clone(&self.record.plugins.request_edits());
         for (name, value) in headers {
-            edits.headers.set_trusted(&name.header, HeaderValue::try_from(value).ok());
+            edits.headers.set_trusted(&name.header, utf8_value(value).ok());
         }
         DivertedRequest { edits, verifies_certificate: false, hides_body: false, only }
     }

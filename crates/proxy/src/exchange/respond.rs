@@ -4,7 +4,7 @@
 use std::hint::cold_path;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, HeaderValue, SET_COOKIE};
+use http::header::{CONNECTION, CONTENT_LENGTH, HeaderMap, SET_COOKIE};
 use http::{StatusCode, Version};
 use tidegate_base::clock::unix_ms;
 use tidegate_core::http1::added::{AddedHeaders, AddedValue};
@@ -18,6 +18,7 @@ use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::exchange::response_control::{
     BufferedResponse, BufferedTrailers, ReplayedResponse, ResponseOverride, StoredRange,
 };
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::traffic::cause::Responder;
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
@@ -458,7 +459,7 @@ fn add_common_headers<'a>(facts: &'a ExchangeFacts, plan: Option<&'a RoutePlan>,
     }
     let Some(plan) = plan.filter(|_| facts.sends_debug_headers) else { return };
     cold_path();
-    let id = |id: Uuid| HeaderValue::try_from(id.to_string()).ok().map(AddedValue::Owned);
+    let id = |id: Uuid| utf8_value(id.to_string()).ok().map(AddedValue::Owned);
     let name = |name: &'a Option<Box<str>>| name.as_ref().and_then(|name| AddedValue::text(name.as_bytes()));
     let service = plan.service.as_ref();
     let headers = [

@@ -8,11 +8,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Instant;
 
-use http::{HeaderValue, Method};
+use http::Method;
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::entry::TryFailureKind;
 use tidegate_core::plugin::trace::report::TryRecord;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_snapshot::affinity::TargetKey;
 use tokio::net::UdpSocket;
 
@@ -83,7 +84,7 @@ impl<'a> StreamTries<'a> {
 
     /// Connects to the first target that accepts a connection.
     pub(crate) async fn connect(&mut self, wanted: &StreamConnection<'_>) -> Result<UpstreamStream, UpstreamFailure> {
-        let name = wanted.server_name.and_then(|name| HeaderValue::from_str(name).ok());
+        let name = wanted.server_name.and_then(|name| utf8_value(name).ok());
         let configs = wanted.tls.map_or(&*self.connector.tls, |tls| &tls.0);
         loop {
             let SelectedTarget { target, address } = self.begin().await?;

@@ -18,6 +18,7 @@ use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::resolved_hosts::HostAddress;
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::balancer::{AddressSequence, RoundRobin};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::kinds::service_tags::{KeepaliveTags, passes_interim_responses};
 use tidegate_entity::syntax::fly_names::app_of;
 use tidegate_snapshot::affinity::TargetKey;
@@ -238,7 +239,7 @@ impl OriginTarget {
             (None, TargetHost::Address(IpAddr::V6(address))) => format!("[{address}]"),
             (None, TargetHost::Address(IpAddr::V4(_)) | TargetHost::Name(_)) => host.to_owned(),
         };
-        let header = HeaderValue::try_from(host_and_port(&header, port, destination.tls)).map_err(|_| {
+        let header = utf8_value(host_and_port(&header, port, destination.tls)).map_err(|_| {
             UpstreamFailure::Resolve { host: host.to_owned(), reason: "invalid character in the host name".to_owned() }
         })?;
         let tls = destination.tls.then(|| {
@@ -254,7 +255,7 @@ impl OriginTarget {
     fn with_port(&self, port: u16) -> Self {
         let header = self.host_header.to_str().unwrap_or(&self.configured_host);
         let host = header.strip_suffix(&format!(":{}", self.port)).unwrap_or(header);
-        let header = HeaderValue::try_from(host_and_port(host, port, self.tls.is_some()));
+        let header = utf8_value(host_and_port(host, port, self.tls.is_some()));
         Self {
             host: self.host.clone(),
             configured_host: self.configured_host.clone(),

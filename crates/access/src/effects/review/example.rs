@@ -7,7 +7,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::router::compiled::CompiledRule;
 use tidegate_core::router::expression::compile::{self as expression, ExpressionRule};
 use tidegate_core::router::flavor::RouteOrder;
@@ -255,7 +256,7 @@ impl ExampleRequest {
     /// Calls `question` with the request as the router takes it.
     pub(super) fn ask<T>(&self, question: impl FnOnce(&RouteQuery<'_>) -> T) -> T {
         let header = |(name, value): (&String, &String)| {
-            HeaderName::try_from(name.as_str()).ok().zip(HeaderValue::try_from(value.as_str()).ok())
+            HeaderName::try_from(name.as_str()).ok().zip(utf8_value(value.as_str()).ok())
         };
         let headers: HeaderMap = self.headers.iter().filter_map(header).collect();
         question(&RouteQuery {

@@ -4,10 +4,11 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use http::header::HOST;
 use http::uri::{Authority, Scheme};
-use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use http::{HeaderMap, HeaderName, Uri};
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_core::http1::target::RequestTarget;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::router::{RequestOrigin, RouteQuery};
 use tidegate_entity::syntax::path;
 use tidegate_entity::syntax::path_readings::request_path;
@@ -55,7 +56,7 @@ impl ExplainedRequest {
             let invalid = |reason: String| InvalidArgument::new("header", &reason);
             let (name, value) = line.split_once(':').ok_or_else(|| invalid(format!("'{line}' has no colon")))?;
             let name = HeaderName::try_from(name.trim()).map_err(|error| invalid(format!("'{name}': {error}")))?;
-            let value = HeaderValue::try_from(value.trim()).map_err(|error| invalid(format!("'{line}': {error}")))?;
+            let value = utf8_value(value.trim()).map_err(|error| invalid(format!("'{line}': {error}")))?;
             headers.append(name, value);
         }
         let sent_host = headers.get("host").and_then(|host| host.to_str().ok()).map(str::to_owned);
@@ -88,11 +89,9 @@ impl ExplainedRequest {
         let mut headers = HeaderMap::new();
         for line in &probe.headers {
             let (name, value) = line.split_once(':')?;
-            headers
-                .try_append(HeaderName::try_from(name.trim()).ok()?, HeaderValue::try_from(value.trim()).ok()?)
-                .ok()?;
+            headers.try_append(HeaderName::try_from(name.trim()).ok()?, utf8_value(value.trim()).ok()?).ok()?;
         }
-        headers.try_insert(HOST, HeaderValue::try_from(&probe.host).ok()?).ok()?;
+        headers.try_insert(HOST, utf8_value(&probe.host).ok()?).ok()?;
 
         let server_name =
             || probe.host.parse::<Authority>().map(|it| it.host().to_ascii_lowercase()).unwrap_or_default();

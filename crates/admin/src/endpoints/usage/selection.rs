@@ -7,6 +7,7 @@ use serde_json::Value;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::time;
 use tidegate_base::clock::unix_s;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::path;
@@ -288,9 +289,9 @@ pub(super) fn period(text: &str) -> Result<AnyPeriod, ConsumptionError> {
 
 /// Parses `NAME:VALUE`. The error does not repeat the value, which may be a key.
 fn header(line: &str) -> Result<(HeaderName, HeaderValue), ConsumptionError> {
-    let parsed = line.split_once(':').and_then(|(name, value)| {
-        Some((HeaderName::try_from(name.trim()).ok()?, HeaderValue::try_from(value.trim()).ok()?))
-    });
+    let parsed = line
+        .split_once(':')
+        .and_then(|(name, value)| Some((HeaderName::try_from(name.trim()).ok()?, utf8_value(value.trim()).ok()?)));
     parsed.ok_or_else(|| ConsumptionError::Invalid("header: expected NAME:VALUE, as in X-Tenant:acme".into()))
 }
 

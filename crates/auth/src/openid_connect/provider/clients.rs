@@ -6,6 +6,7 @@ use http::HeaderValue;
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 use tidegate_core::plugin::values::parameter::ENCODED_ARGUMENT;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 use crate::openid_connect::config::{EngineConfig, of_client};
 use crate::openid_connect::request::RequestParameters;
@@ -73,8 +74,7 @@ impl ProviderClient {
         match (method.unwrap_or(self.method), self.secret.as_deref()) {
             (ClientAuthMethod::ClientSecretBasic, Some(secret)) => {
                 let [id, secret] = [self.id.as_str(), secret].map(|text| utf8_percent_encode(text, ENCODED_ARGUMENT));
-                let mut value =
-                    HeaderValue::try_from(format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")))).ok()?;
+                let mut value = utf8_value(format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")))).ok()?;
                 value.set_sensitive(true);
                 return Some(value);
             }

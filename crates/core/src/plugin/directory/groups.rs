@@ -6,6 +6,7 @@ use http::HeaderValue;
 use uuid::Uuid;
 
 use crate::plugin::directory::sharded_map::ShardedMap;
+use crate::plugin::values::utf8_value::utf8_value;
 
 /// The groups of each consumer in one configuration.
 #[derive(Clone, Default)]
@@ -50,9 +51,9 @@ impl GroupList {
     pub fn new(mut names: Vec<Box<str>>) -> Self {
         names.sort_unstable();
         names.dedup();
-        let is_valid = |name: &&str| name.trim_ascii() == *name && HeaderValue::from_str(name).is_ok();
+        let is_valid = |name: &&str| name.trim_ascii() == *name && utf8_value(*name).is_ok();
         let listed: Vec<&str> = names.iter().map(|name| &**name).filter(is_valid).collect();
-        let header = HeaderValue::try_from(listed.join(", ")).unwrap_or(HeaderValue::from_static(""));
+        let header = utf8_value(listed.join(", ")).unwrap_or(HeaderValue::from_static(""));
         Self { names: names.into(), header, consumer_groups: Box::default(), scopes: Box::default() }
     }
 

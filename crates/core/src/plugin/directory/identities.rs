@@ -8,6 +8,8 @@ use tidegate_entity::kinds::consumer::Consumer;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
+use crate::plugin::values::utf8_value::utf8_value;
+
 /// A consumer, with the header values that identify it to upstreams.
 #[derive(Debug)]
 pub struct Principal {
@@ -108,5 +110,5 @@ impl Credential {
 /// Returns an id as a header value.
 pub fn uuid_header(id: Uuid) -> HeaderValue {
     let mut text = Uuid::encode_buffer();
-    HeaderValue::from_str(id.hyphenated().encode_lower(&mut text)).unwrap_or(HeaderValue::from_static(""))
+    utf8_value(&*id.hyphenated().encode_lower(&mut text)).unwrap_or(HeaderValue::from_static(""))
 }

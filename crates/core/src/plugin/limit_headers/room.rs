@@ -4,6 +4,7 @@ use http::HeaderValue;
 
 use crate::http1::header_name::StaticHeaderName;
 use crate::plugin::values::short_value;
+use crate::plugin::values::utf8_value::utf8_value;
 
 /// How one limit appears in response headers. Built with its instance.
 #[derive(Clone, Debug)]
@@ -130,5 +131,5 @@ fn fraction_value(amount: f64) -> HeaderValue {
     let decimals = if amount < 1e5 { 10 } else { 6 };
     let text = format!("{amount:.decimals$}");
     let text = text.trim_end_matches('0').trim_end_matches('.');
-    HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static("0"))
+    utf8_value(text).unwrap_or(HeaderValue::from_static("0"))
 }

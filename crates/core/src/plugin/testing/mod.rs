@@ -23,6 +23,7 @@ use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::testing::details::FixedDetails;
 use crate::plugin::trace::recorder::TraceRecorder;
+use crate::plugin::values::utf8_value::utf8_value;
 use crate::plugin::{Exchange, Plugin, PluginResponse, Step};
 
 /// Unix time of all fixtures: 2025-11-24T16:00:20Z.
@@ -71,7 +72,7 @@ impl ExchangeFixture {
     }
 
     pub fn with_header(mut self, name: &'static str, value: &str) -> Self {
-        self.request.headers.append(HeaderName::from_static(name), value.try_into().unwrap());
+        self.request.headers.append(HeaderName::from_static(name), utf8_value(value).unwrap());
         self
     }
 

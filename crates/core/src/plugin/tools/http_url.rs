@@ -8,6 +8,7 @@ use percent_encoding::percent_decode_str;
 use tidegate_entity::syntax::path;
 
 use crate::plugin::tools::outbound::RemoteServer;
+use crate::plugin::values::utf8_value::utf8_value;
 
 /// An `http` or `https` URL, in the parts that a call needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +96,7 @@ fn split_port(server: &str) -> Option<(&str, Option<u16>)> {
 /// Returns `USER:PASSWORD`, percent-decoded, as the value of an `Authorization` header.
 fn basic_authorization(user: &str) -> Option<HeaderValue> {
     let decoded: Vec<u8> = percent_decode_str(user).collect();
-    let mut value = HeaderValue::try_from(format!("Basic {}", STANDARD.encode(decoded))).ok()?;
+    let mut value = utf8_value(format!("Basic {}", STANDARD.encode(decoded))).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

@@ -3,12 +3,13 @@
 //! `x-amzn-trace-id: Root=1-TIME-REST;Parent=SPAN;Sampled=1`. `TIME` and `REST` are the first 8 and the last 24
 //! hexadecimal digits of the trace id. The parts can have any order, and others are ignored.
 
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 
 use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::RequestHeaders;
 use crate::plugin::values::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::utf8_value::utf8_value;
 
 static HEADER: HeaderName = HeaderName::from_static("x-amzn-trace-id");
 
@@ -46,9 +47,7 @@ pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
     let trace = context.trace_id.to_string();
     let sampled = u8::from(context.sampled);
     let (time, rest) = trace.split_at(8);
-    if let Ok(value) =
-        HeaderValue::try_from(format!("Root=1-{time}-{rest};Parent={};Sampled={sampled}", context.span_id))
-    {
+    if let Ok(value) = utf8_value(format!("Root=1-{time}-{rest};Parent={};Sampled={sampled}", context.span_id)) {
         edits.set(&HEADER, value);
     }
 }

@@ -16,6 +16,7 @@ use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::RequestHeaders;
 use crate::plugin::values::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::utf8_value::utf8_value;
 
 static SINGLE: HeaderName = HeaderName::from_static("b3");
 static TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
@@ -100,7 +101,7 @@ fn ids(trace: Option<&str>, span: Option<&str>, parent: Option<&str>) -> Receive
 /// Sets the headers of the format `b3`.
 pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
     let mut set = |name: &HeaderName, text: String| {
-        if let Ok(value) = HeaderValue::try_from(text) {
+        if let Ok(value) = utf8_value(text) {
             edits.set(name, value);
         }
     };
@@ -125,7 +126,7 @@ pub fn inject_single(context: &SentContext, edits: &mut HeaderEdits) {
     };
     let parent = context.parent_id.map_or_else(String::new, |parent| format!("-{parent}"));
     let text = format!("{}-{}-{sampled}{parent}", context.trace_id_of_received_length(), context.span_id);
-    if let Ok(value) = HeaderValue::try_from(text) {
+    if let Ok(value) = utf8_value(text) {
         edits.set(&SINGLE, value);
     }
 }

@@ -3,13 +3,14 @@
 //! `x-cloud-trace-context: TRACE/SPAN;o=1`: 32 hexadecimal digits in lower case, a decimal number, and whether the
 //! sender reports the trace. Without the last part, it does not.
 
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 
 use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::datadog::number;
 use crate::plugin::trace::request_headers::RequestHeaders;
 use crate::plugin::values::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::utf8_value::utf8_value;
 
 static HEADER: HeaderName = HeaderName::from_static("x-cloud-trace-context");
 
@@ -37,7 +38,7 @@ fn parse(text: &str) -> Option<ReceivedContext> {
 /// Sets the header.
 pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
     let text = format!("{}/{};o={}", context.trace_id, context.span_id.0, u8::from(context.sampled));
-    if let Ok(value) = HeaderValue::try_from(text) {
+    if let Ok(value) = utf8_value(text) {
         edits.set(&HEADER, value);
     }
 }

@@ -4,12 +4,13 @@
 //! the trace; a parent 0 means none. Headers `uberctx-NAME` have percent-encoded baggage. The sender and the receiver
 //! of a request share one span.
 
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 
 use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::{RequestHeaders, set_baggage};
 use crate::plugin::values::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::utf8_value::utf8_value;
 
 static HEADER: HeaderName = HeaderName::from_static("uber-trace-id");
 const BAGGAGE: &str = "uberctx-";
@@ -45,7 +46,7 @@ pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
     let parent = context.parent_id.map_or_else(|| "0".to_owned(), |parent| parent.to_string());
     let trace = context.trace_id_of_received_length();
     let flags = u8::from(context.sampled);
-    if let Ok(value) = HeaderValue::try_from(format!("{trace}:{}:{parent}:{flags:02}", context.span_id)) {
+    if let Ok(value) = utf8_value(format!("{trace}:{}:{parent}:{flags:02}", context.span_id)) {
         edits.set(&HEADER, value);
     }
     set_baggage(BAGGAGE, &context.baggage, edits);

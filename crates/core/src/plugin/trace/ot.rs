@@ -9,6 +9,7 @@ use crate::http1::edits::HeaderEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::{RequestHeaders, set_baggage};
 use crate::plugin::values::trace_ids::{SpanId, TraceId};
+use crate::plugin::values::utf8_value::utf8_value;
 
 static TRACE: HeaderName = HeaderName::from_static("ot-tracer-traceid");
 static SPAN: HeaderName = HeaderName::from_static("ot-tracer-spanid");
@@ -42,7 +43,7 @@ pub fn extract(headers: RequestHeaders<'_>) -> Option<ReceivedContext> {
 pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
     let trace = logged_id(context);
     for (name, text) in [(&TRACE, trace), (&SPAN, context.span_id.to_string())] {
-        if let Ok(value) = HeaderValue::try_from(text) {
+        if let Ok(value) = utf8_value(text) {
             edits.set(name, value);
         }
     }

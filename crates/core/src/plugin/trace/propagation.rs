@@ -214,11 +214,11 @@ impl HeaderFormat {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use http::HeaderValue;
     use serde_json::json;
 
     use super::*;
     use crate::plugin::values::trace_ids::{SpanId, TraceId};
+    use crate::plugin::values::utf8_value::utf8_value;
 
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
@@ -229,7 +229,7 @@ mod tests {
         let propagation = Propagation::from_config(config.as_object().unwrap()).unwrap();
         let mut headers = HeaderMap::new();
         for (name, value) in received {
-            headers.append(*name, HeaderValue::from_str(value).unwrap());
+            headers.append(*name, utf8_value(*value).unwrap());
         }
         let mut edits = RequestEdits::default();
         let found = propagation.extract(RequestHeaders { received: &headers, edits: &edits.headers });

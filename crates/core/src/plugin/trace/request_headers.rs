@@ -7,6 +7,7 @@ use crate::http1::edits::HeaderEdits;
 use crate::http1::header_name::is_spelling_of;
 use crate::http1::request::RequestHead;
 use crate::plugin::values::parameter::ENCODED_ARGUMENT;
+use crate::plugin::values::utf8_value::utf8_value;
 
 /// The headers of a request, with the edits of earlier plugins.
 #[derive(Clone, Copy)]
@@ -83,7 +84,7 @@ fn is_context_name(name: &[u8]) -> bool {
 pub fn set_baggage(prefix: &str, baggage: &[(Box<str>, Box<str>)], edits: &mut HeaderEdits) {
     for (name, value) in baggage {
         let value = utf8_percent_encode(value, ENCODED_ARGUMENT).to_string();
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(format!("{prefix}{name}")), HeaderValue::try_from(value)) {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(format!("{prefix}{name}")), utf8_value(value)) {
             edits.set(&name, value);
         }
     }

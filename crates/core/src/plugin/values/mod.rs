@@ -5,3 +5,4 @@ pub mod parameter;
 pub mod short_value;
 pub mod trace_ids;
 pub mod unique_numbers;
+pub mod utf8_value;

@@ -1,9 +1,10 @@
 //! Test helper: builds a validation plugin from its config, and runs requests through it.
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use serde_json::{Value, json};
 use tidegate_core::plugin::tools::Tools;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{Exchange, Plugin, PluginDefinition, Step};
 use tidegate_entity::Kind;
 use tidegate_entity::kind::plugin_declaration::Plugins;
@@ -47,7 +48,7 @@ impl TestedPlugin {
         let mut fixture = ExchangeFixture::get(target);
         fixture.request.method = method.parse().unwrap();
         for (name, value) in headers.iter().map(|header| header.split_once(": ").unwrap()) {
-            fixture.request.headers.append(name.parse::<HeaderName>().unwrap(), HeaderValue::from_str(value).unwrap());
+            fixture.request.headers.append(name.parse::<HeaderName>().unwrap(), utf8_value(value).unwrap());
         }
         fixture.body = Some(Bytes::copy_from_slice(body.as_ref()));
 

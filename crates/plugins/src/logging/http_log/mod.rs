@@ -18,6 +18,7 @@ use tidegate_base::pace;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, spelling_names};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::Doc;
 use tidegate_entity::declare::fields::PROTOCOLS;
@@ -170,11 +171,11 @@ impl Config {
         let mut headers = HeaderMap::new();
         for (name, value) in self.headers.iter().flatten() {
             let name = header_name(name)?;
-            let value = HeaderValue::try_from(value).map_err(|_| format!("the value of {name} has a line break"))?;
+            let value = utf8_value(value).map_err(|_| format!("the value of {name} has a line break"))?;
             headers.insert(name, value);
         }
         let content_type = self.content_type.as_deref().unwrap_or("application/json");
-        headers.insert(CONTENT_TYPE, HeaderValue::try_from(content_type).map_err(|error| error.to_string())?);
+        headers.insert(CONTENT_TYPE, utf8_value(content_type).map_err(|error| error.to_string())?);
         headers.extend(authorization.map(|value| (AUTHORIZATION, value)));
         Ok(headers)
     }

@@ -30,6 +30,7 @@ use tidegate_core::plugin::trace::report::TraceReport;
 use tidegate_core::plugin::trace::request_headers::RequestHeaders;
 use tidegate_core::plugin::trace::sampling::{SpanSelection, TraceSettings, is_sampled};
 use tidegate_core::plugin::values::trace_ids::{SpanId, TraceId};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
 use tidegate_entity::Doc;
 use tidegate_entity::declare::format;
@@ -211,7 +212,7 @@ impl Config {
         let mut names = Vec::new();
         for (name, value) in self.headers.iter().flatten() {
             let spelled = spelled_header(name)?;
-            let value = HeaderValue::try_from(value.as_str().unwrap_or_default());
+            let value = utf8_value(value.as_str().unwrap_or_default());
             call.headers.insert(spelled.header(), value.map_err(|_| format!("the value of {name} has a line break"))?);
             names.push(spelled);
         }

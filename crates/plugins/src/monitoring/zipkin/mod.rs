@@ -13,7 +13,6 @@ mod spans;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::header::HeaderValue;
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::http1::response::ResponseHead;
@@ -24,6 +23,7 @@ use tidegate_core::plugin::trace::report::TraceReport;
 use tidegate_core::plugin::trace::request_headers::RequestHeaders;
 use tidegate_core::plugin::trace::sampling::is_sampled;
 use tidegate_core::plugin::values::trace_ids::{SpanId, TraceId};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::format;
@@ -204,7 +204,7 @@ impl Plugin for Zipkin {
             self.begin(exchange);
         }
         let value = exchange.trace.trace_id.map(|id| self.trace_text(id));
-        if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
+        if let Some(Ok(value)) = value.map(utf8_value) {
             head.append_header(name, value);
         }
     }

@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use http::HeaderValue;
 use tidegate_base::order::Order;
 use tidegate_core::plugin::chain::selection::InstanceSelection;
 use tidegate_core::plugin::directory::Directory;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_counters::counter::Counters;
 use tidegate_counters::usage::context::{LimitPeriod, LimitTerms, PlanCustomer};
 use tidegate_entity::Entity;
@@ -65,7 +65,7 @@ impl ListedPlans {
             limits.order_by_key(|limit| Reverse((!limit.is_stacked, limit.is_personal, limit.included, limit.plan)));
 
             // As `Principal::custom_id`, by which requests are recorded.
-            let custom_id = consumer.text_member("custom_id").filter(|text| HeaderValue::from_str(text).is_ok());
+            let custom_id = consumer.text_member("custom_id").filter(|text| utf8_value(&**text).is_ok());
             let username = consumer.text_member("username");
             let customer =
                 PlanCustomer { id: consumer.id(), username: username.as_deref(), custom_id: custom_id.as_deref() };

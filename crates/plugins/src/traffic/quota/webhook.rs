@@ -12,6 +12,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Deserialize;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::Doc;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema, format};
@@ -164,7 +165,7 @@ impl WebhookReceiver {
             ("webhook-timestamp", now_s.to_string()),
             ("webhook-signature", format!("v1,{signature}")),
         ] {
-            call.headers.extend(HeaderValue::try_from(value).ok().map(|value| (HeaderName::from_static(name), value)));
+            call.headers.extend(utf8_value(value).ok().map(|value| (HeaderName::from_static(name), value)));
         }
         let reply = outbound.http(call);
         let began = Instant::now();

@@ -19,6 +19,7 @@ use serde_json::Value;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::body_members::{MemberEdits, MemberUse};
 use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Field, Literal, RecordSchema};
@@ -98,7 +99,7 @@ struct WebCall {
 fn build(build: BuildContext<'_>) -> BuildResult {
     let origin = build.config.get("allow_origin_header").and_then(Value::as_str);
     let allowed_origin = origin.map(|origin| {
-        HeaderValue::try_from(origin).map_err(|_| format!("allow_origin_header {origin:?} is not a valid header value"))
+        utf8_value(origin).map_err(|_| format!("allow_origin_header {origin:?} is not a valid header value"))
     });
     let proto = ProtoFile::of_config(build.config);
     if let Some(Err(reason)) = &proto {

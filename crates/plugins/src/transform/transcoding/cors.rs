@@ -10,6 +10,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 
 pub(crate) static ALLOW_ORIGIN: StaticHeaderName = header_name!("access-control-allow-origin");
@@ -59,5 +60,5 @@ pub(crate) fn expose_headers(exchange: &Exchange<'_>, headers: &mut HeaderMap) {
 /// Appends the names that a comma-separated list lacks.
 fn extended<'a>(list: &str, names: impl Iterator<Item = &'a str>) -> Option<HeaderValue> {
     let is_new = |name: &&str| !name.is_empty() && !list.split(',').any(|listed| listed.eq_ignore_ascii_case(name));
-    HeaderValue::try_from(names.filter(is_new).fold(list.to_owned(), |all, name| all + "," + name)).ok()
+    utf8_value(names.filter(is_new).fold(list.to_owned(), |all, name| all + "," + name)).ok()
 }

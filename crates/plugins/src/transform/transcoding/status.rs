@@ -3,6 +3,7 @@
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode, utf8_percent_encode};
 use serde_json::json;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{PluginResponse, Step};
 
 pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -85,7 +86,7 @@ impl CallRefusal {
 impl From<CallRefusal> for Step {
     fn from(CallRefusal { status, code, text, detail }: CallRefusal) -> Self {
         let message: String = detail.as_ref().unwrap_or(&text).chars().take(DETAIL_CHARS_MAX).collect();
-        let message = HeaderValue::try_from(utf8_percent_encode(message.trim(), ESCAPED).to_string());
+        let message = utf8_value(utf8_percent_encode(message.trim(), ESCAPED).to_string());
         let mut headers = vec![(GRPC_STATUS, HeaderValue::from(code))];
         headers.extend(message.ok().map(|message| (GRPC_MESSAGE, message)));
         Self::Respond(PluginResponse::Exit { status, headers, body: text.into() })

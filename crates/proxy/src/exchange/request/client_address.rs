@@ -88,6 +88,7 @@ mod tests {
     use http::HeaderMap;
 
     use super::*;
+    use tidegate_core::plugin::values::utf8_value::utf8_value;
 
     fn check(recursive: bool, peer: &str, lines: &[&str], expected: &str) {
         let real_ip = RealIp {
@@ -98,7 +99,7 @@ mod tests {
         };
         let mut headers = HeaderMap::new();
         for line in lines {
-            headers.append("x-forwarded-for", line.parse().unwrap());
+            headers.append("x-forwarded-for", utf8_value(*line).unwrap());
         }
         let found = real_ip.resolve(canonical(peer.parse().unwrap()), None, HeadFields::Mapped(&headers));
         assert_eq!(found, expected.parse::<IpAddr>().unwrap(), "{peer} {lines:?} recursive: {recursive}");

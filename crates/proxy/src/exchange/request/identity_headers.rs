@@ -2,6 +2,7 @@
 
 use http::Version;
 use http::header::HeaderValue;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 
 /// The header values, created once per worker.
 pub struct IdentityHeaders {
@@ -15,7 +16,7 @@ impl IdentityHeaders {
     pub fn new() -> Self {
         let value = |prefix: &str| {
             let text = format!("{prefix}tidegate/{}", tidegate_base::version::VERSION);
-            HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("tidegate"))
+            utf8_value(text).unwrap_or(HeaderValue::from_static("tidegate"))
         };
         Self { server: value(""), via: [value("1 "), value("1.1 "), value("2 ")] }
     }

@@ -41,7 +41,7 @@ pub(super) async fn status(
     let (hosts, others): (Vec<_>, Vec<_>) = headers.iter().partition(|(name, _)| name.eq_ignore_ascii_case("host"));
     let host = hosts.first().map_or(host, |(_, host)| host);
     let request = Request::post(format!("{scheme}://{host}/grpc.health.v1.Health/Check")).header("te", "trailers");
-    let request = others.into_iter().fold(request, |request, (name, value)| request.header(&**name, &**value));
+    let request = others.into_iter().fold(request, |request, (name, value)| request.header(&**name, value.as_bytes()));
 
     let mut builder = h2::client::Builder::new();
     let (mut sender, connection) =

@@ -8,6 +8,7 @@ use maud::{Html, html};
 use serde_json::Value;
 use tidegate_access::right::Right;
 use tidegate_access::secret_fields::is_secret_of;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::linked::LinkedEntities;
@@ -251,7 +252,7 @@ pub(super) fn new_key(key: &str, is_hashed: bool) -> Html {
 
 /// Returns the header that lets a write succeed only while the entity has this `ETag`.
 pub(super) fn if_match(tag: &str) -> HeaderMap {
-    HeaderMap::from_iter([(IF_MATCH, HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\"")))])
+    HeaderMap::from_iter([(IF_MATCH, utf8_value(tag).unwrap_or(HeaderValue::from_static("\"\"")))])
 }
 
 /// Returns the first 8 characters of an id.

@@ -1,10 +1,11 @@
 //! The usage of one client, and the forms that reset it or give credit.
 
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderMap, Method};
 use maud::{Html, html};
 use serde_json::{Value, json};
 use tidegate_access::right::Right;
 use tidegate_admin_http::query::link;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_entity::Kind;
 use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
@@ -110,7 +111,7 @@ pub(crate) async fn correct(visit: &Visit, action: &str) -> Outcome {
         body["amount"] = amount.into();
         // A form that is sent twice gives one credit. The next form has another `seen`.
         let key = Uuid::new_v5(&Uuid::nil(), json!(visit.form.pairs()).to_string().as_bytes());
-        let key = visit.field("seen").and(HeaderValue::try_from(key.to_string()).ok());
+        let key = visit.field("seen").and(utf8_value(key.to_string()).ok());
         headers.extend(key.map(|key| (IDEMPOTENCY_KEY, key)));
     }
     let answer = visit.call_with(Method::POST, &format!("/usage/{action}"), headers, Some(&body)).await;

@@ -8,6 +8,7 @@ use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName, HeaderValue};
 use tidegate_admin_http::query::{QueryArguments, link};
 use tidegate_admin_http::reply::Reply;
 use tidegate_admin_http::reply_stream::ReplyStream;
+use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tokio::sync::Semaphore;
 
 use crate::endpoints::usage::report::csv::{self, CsvFields, CsvText};
@@ -100,7 +101,7 @@ pub(super) async fn download<S: RowSource>(
     let headers = reply.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/csv; charset=utf-8"));
     headers.insert(FINAL, HeaderValue::from_static(if is_final { "true" } else { "false" }));
-    let disposition = HeaderValue::try_from(format!("attachment; filename=\"{name}.csv\""));
+    let disposition = utf8_value(format!("attachment; filename=\"{name}.csv\""));
     headers.extend(disposition.map(|value| (CONTENT_DISPOSITION, value)));
     reply.extensions_mut().insert(ReplyStream::finite(stream::iter([Ok(head.into()), Ok(first)]).chain(rest).boxed()));
     Ok(reply)
