@@ -54,11 +54,11 @@ impl Places {
         let mut levels = Vec::<Level<'_>>::new();
         for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
             let (scalar, inside) = match &event {
-                Event::Scalar { value, .. } => (Some(&**value), None),
-                Event::Alias { .. } => (None, None),
-                Event::MappingStart { .. } => (None, Some(Next::Key)),
-                Event::SequenceStart { .. } => (None, Some(Next::Element(0))),
-                Event::MappingEnd { .. } | Event::SequenceEnd { .. } => {
+                Event::Scalar(text, ..) => (Some(&**text), None),
+                Event::Alias(_) => (None, None),
+                Event::MappingStart(..) => (None, Some(Next::Key)),
+                Event::SequenceStart(..) => (None, Some(Next::Element(0))),
+                Event::MappingEnd | Event::SequenceEnd => {
                     levels.pop();
                     continue;
                 }

@@ -334,6 +334,12 @@ mod tests {
     }
 
     #[test]
+    fn odd_numbers_and_tags_keep_their_meaning() {
+        let read = parse(b"a: [100000000000000000000, 0xFFFFFFFFFFFFFFFFFF, 0X50, !str 12]").unwrap();
+        assert_eq!(read["a"], json!([1e20, "0xFFFFFFFFFFFFFFFFFF", 80, "12"]));
+    }
+
+    #[test]
     fn one_anchor_can_have_many_aliases() {
         let text = format!("a:\n- &shared {{name: key-auth}}\n{}", "- *shared\n".repeat(1_000));
         assert_eq!(parse(text.as_bytes()).unwrap()["a"][1_000], json!({"name": "key-auth"}));
