@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_limits::escrow::{Roster, Ticket, WriterReport};
+use tidegate_limits::escrow::Roster;
+use tidegate_limits::escrow::writer_queue::{Ticket, WriterReport};
 use tidegate_proto::call::{Call, CallError, topics};
 
 use crate::node::strict::context::StrictContext;

@@ -14,9 +14,10 @@ use tidegate_limits::checkpoint::persister::{
 };
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::counter::{CounterOptions, Counters};
+use tidegate_limits::escrow::writer_queue::Ticket;
 use tidegate_limits::escrow::{
     Escrow, EscrowIdentity, EscrowInput, EscrowOutput, EscrowState, Now, PROMISE, PersistedShares, Promise,
-    StoredLeases, StrictFacts, Ticket,
+    StoredLeases, StrictFacts,
 };
 use tidegate_limits::in_flight::InFlightSender;
 use tidegate_limits::sync::{CounterSync, PartitionPolicy, SyncIdentity, SyncInput, SyncOptions};

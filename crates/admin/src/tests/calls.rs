@@ -9,8 +9,8 @@ use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 use tidegate_limits::counter::consumption::anchors::AnchorSightings;
 use tidegate_limits::counter::consumption::credits::CreditRecord;
 use tidegate_limits::counter::strict::InheritedShare;
-use tidegate_limits::escrow::WriterReport;
 use tidegate_limits::escrow::reclaim::{Holdings, HoldingsQuery};
+use tidegate_limits::escrow::writer_queue::WriterReport;
 use tidegate_proto::call::{Call, Extent, topics};
 use tidegate_store::ledger::near_peers::WRITE;
 

@@ -120,12 +120,11 @@ mod tests {
     use http::HeaderValue;
 
     use super::*;
-    use crate::plugin::values::utf8_value::utf8_value;
 
     fn headers(lines: &[(&str, &str)]) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for (name, value) in lines {
-            headers.append(HeaderName::from_bytes(name.as_bytes()).unwrap(), utf8_value(*value).unwrap());
+            headers.append(HeaderName::from_bytes(name.as_bytes()).unwrap(), HeaderValue::from_str(value).unwrap());
         }
         headers
     }

@@ -27,7 +27,7 @@ mod status;
 mod stop;
 mod transfer;
 pub mod weights;
-mod writer_queue;
+pub mod writer_queue;
 
 #[cfg(test)]
 mod tests;
@@ -48,7 +48,6 @@ pub use crate::escrow::problems::StrictFacts;
 pub use crate::escrow::problems::Surroundings;
 pub use crate::escrow::status::StrictStatus;
 pub use crate::escrow::transfer::TransferStats;
-pub use crate::escrow::writer_queue::{Ticket, WriterReport};
 pub use crate::process::Now;
 
 #[doc(hidden)]
