@@ -14,9 +14,10 @@ const FILE: &str = "bench.pem";
 
 /// Writes a certificate for `bench.test` and its key into one file in `folder`. Returns the file's path.
 pub fn create(folder: &Path) -> BenchResult<PathBuf> {
-    let generated = rcgen::generate_simple_self_signed(["bench.test".to_owned()])?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let certificate = rcgen::CertificateParams::new(["bench.test".to_owned()])?.self_signed(&key)?;
     let path = folder.join(FILE);
-    std::fs::write(&path, generated.cert.pem() + &generated.signing_key.serialize_pem())?;
+    std::fs::write(&path, certificate.pem() + &key.serialize_pem())?;
     Ok(path)
 }
 

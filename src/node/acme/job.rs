@@ -8,7 +8,7 @@ use instant_acme::{
     Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error,
     ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
 };
-use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_RSA_SHA256, RsaKeySize};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, RsaKeySize};
 use serde_json::json;
 use tidegate_base::clock::unix_s;
 use tidegate_base::supervisor::retry_pauses;
@@ -396,7 +396,7 @@ fn has_type(problem: &Problem, name: &str) -> bool {
 fn new_key(rsa_bits: Option<u32>) -> Result<String, rcgen::Error> {
     let rsa = |size| KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, size);
     let key = match rsa_bits {
-        None => KeyPair::generate(),
+        None => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256),
         Some(2048) => rsa(RsaKeySize::_2048),
         Some(3072) => rsa(RsaKeySize::_3072),
         Some(_) => rsa(RsaKeySize::_4096),

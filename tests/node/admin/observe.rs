@@ -92,10 +92,10 @@ fn tail_shows_the_requests_of_all_nodes(fleet: &Fleet) {
         });
     }
     tail.reader.get_ref().set_read_timeout(Some(WAIT_MAX)).unwrap();
-    for node in 0..NODES {
-        assert_eq!(fleet.nodes[node].status_of("/other"), 200);
+    for (node, process) in fleet.nodes.iter().enumerate() {
+        assert_eq!(process.status_of("/other"), 200);
         let uri = format!("/shop?token=1&n={node}");
-        assert_eq!(fleet.nodes[node].status_of(&uri), 200);
+        assert_eq!(process.status_of(&uri), 200);
         let event = loop {
             let event = tail.next();
             assert_eq!(event["route"], "shop");

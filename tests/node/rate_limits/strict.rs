@@ -153,11 +153,11 @@ fn a_strict_limit_is_never_exceeded_and_can_be_used_up() {
     // Nodes that restart after a kill or a shutdown must not use their share a second time.
     fleet.nodes[1].signal(Signal::KILL);
     fleet.nodes[1].kill();
-    for node in 1..NODES {
-        fleet.nodes[node].start();
+    for node in &mut fleet.nodes[1..] {
+        node.start();
     }
-    for node in 1..NODES {
-        fleet.nodes[node].wait_ready(Duration::from_secs(60));
+    for node in &mut fleet.nodes[1..] {
+        node.wait_ready(Duration::from_secs(60));
     }
     let loads: Vec<Load> = ["even", "one", "cut", "stopped"]
         .into_iter()

@@ -308,7 +308,7 @@ async fn an_edit_by_sql_sends_a_notification() {
     let notified = tokio::time::timeout(Duration::from_secs(60), ledger.announced());
     // Repeats the edit, because the connection that receives notifications may not be open yet.
     let editing = async {
-        for number in 0.. {
+        for number in 0..u32::MAX {
             tokio::time::sleep(Duration::from_millis(50)).await;
             let database = database.clone();
             let edit = format!("UPDATE entities SET doc = doc || '{{\"host\": \"h{number}\"}}'");

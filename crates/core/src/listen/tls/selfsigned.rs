@@ -32,7 +32,7 @@ pub(super) fn load_or_create(prefix: &Path, name: &str) -> Result<CertifiedKey, 
 }
 
 fn create() -> Result<(String, String), rcgen::Error> {
-    let key = rcgen::KeyPair::generate()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()])?;
     params.distinguished_name.push(rcgen::DnType::CommonName, "localhost");
     params.not_after = rcgen::date_time_ymd(2046, 1, 1);
