@@ -282,7 +282,7 @@ fn text_of(code: &impl ToTokens) -> String {
     code.to_token_stream().to_string()
 }
 
-/// Returns the type of `self`, also if it is written in short, as in `&mut self`.
+/// Returns the type of a method's receiver, such as `&mut Self` for `&mut self`.
 fn type_of(receiver: &Receiver) -> Type {
     match &receiver.kind {
         ReceiverKind::Reference(_, lifetime, mutability) => parse_quote!(&#lifetime #mutability Self),

@@ -150,7 +150,7 @@ fn nodes_that_stop_together_change_the_weights_one_after_another() {
     // Each change builds on the previous one, so it lists one node less.
     let mut listed = Vec::new();
     for node in stopping {
-        let log = node.log();
+        let log = node.wait_for_log("wrote the weights of strict limits");
         let write = log.lines().find(|line| line.contains("wrote the weights of strict limits")).expect(&log);
         listed.push((0..5).filter(|node| write.contains(&format!("{:?}", node_name(*node)))).count());
     }

@@ -57,7 +57,7 @@ impl CertificateSubject {
                 header: HeaderValue::from_bytes(subject.as_bytes()).ok(),
                 text: subject.into(),
             },
-            alternative_names: utf8_value(listed.join(",")).ok().filter(|_| !listed.is_empty()),
+            alternative_names: if listed.is_empty() { None } else { utf8_value(listed.join(",")).ok() },
         }
     }
 }

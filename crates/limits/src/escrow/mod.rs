@@ -128,10 +128,12 @@ pub struct Escrow {
     /// Start time of the current write of `strict.json`; `None` if no write is under way.
     writing_since_ms: Option<u64>,
     has_database: bool,
-    /// This process's tickets in the `writer_queue`. It holds two if it begins to stop while it waits with a change.
+    /// This process's places in the queue for changing the weights (`writer_queue`). There are two if a stop begins
+    /// while another change is still queued.
     tickets: BTreeSet<u64>,
-    /// The highest ticket that this process has taken, or a peer has asked with.
+    /// The highest ticket number seen so far, from this process or a peer. The next own ticket is higher.
     highest_ticket: u64,
+    /// Set by `announce_exit`, and gossiped to the peers.
     is_exiting: bool,
     peers: Vec<EscrowPeer>,
     relays: Relays,

@@ -8,7 +8,7 @@ use http::header::InvalidHeaderValue;
 
 /// Returns `text` as a header value in UTF-8. Fails if it has a control character other than a tab.
 ///
-/// Use this in place of the conversions from strings that `http` has, which refuse all characters outside ASCII.
+/// Use this instead of `HeaderValue::from_str` and `HeaderValue::try_from`, which reject strings that are not ASCII.
 #[inline]
 pub fn utf8_value<'a>(text: impl Into<Cow<'a, str>>) -> Result<HeaderValue, InvalidHeaderValue> {
     match text.into() {
