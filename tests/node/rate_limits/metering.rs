@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, RwLock};
 use std::thread;
 use std::time::Duration;
 
@@ -157,14 +157,14 @@ pub fn approach_month_end(clock: &Clock, seconds: u64) -> (Duration, [String; 2]
 fn deploy_across_month_end(fleet: &mut Fleet, end: Duration) {
     let (is_over, clock) = (AtomicBool::new(false), fleet.clock.clone());
     let proxies: Vec<_> = fleet.nodes.iter().map(|node| node.proxy).collect();
+    // The path of a request tells its month, so the month does not end while a request is under way.
+    let month = RwLock::new(1);
     let client = |key: usize| {
         while !is_over.load(Ordering::Relaxed) {
-            // The path tells the month, so no request is sent while that is in doubt.
-            let (now, margin) = (clock.now(), Duration::from_secs(2));
-            if now + margin < end || now > end + margin / 4 {
-                let target = format!("/200/{}?apikey={}", 1 + u8::from(now > end), key % 2);
-                let _ = Client::new(proxies[key], false).request("GET", &target, &[], b"", START_LIMIT);
-            }
+            let month = month.read().unwrap();
+            let target = format!("/200/{month}?apikey={}", key % 2);
+            let _ = Client::new(proxies[key], false).request("GET", &target, &[], b"", START_LIMIT);
+            drop(month);
             thread::sleep(Duration::from_millis(25));
         }
     };
@@ -173,7 +173,10 @@ fn deploy_across_month_end(fleet: &mut Fleet, end: Duration) {
         (0..proxies.len()).for_each(|key| _ = scope.spawn(move || client(key)));
         for number in 0..proxies.len() {
             if number == 2 {
+                let mut month = month.write().unwrap();
                 clock.next_window(HOUR);
+                fleet.until("the month does not end", |_| clock.now() > end + Duration::from_millis(500));
+                *month = 2;
             }
             fleet.nodes[number].stop(START_LIMIT);
             replace(&mut fleet.nodes[number]);
