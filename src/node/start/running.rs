@@ -44,7 +44,7 @@ use crate::node::strict::StrictLimits;
 use crate::node::tasks::full_node;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::telemetry::Telemetry;
-use crate::node::{cluster, limits};
+use crate::node::{cluster, join, limits};
 use crate::settings::Settings;
 
 /// Maximum time for the requests of the Admin API to complete during a drain. The proxy has `drain_timeout`.
@@ -221,6 +221,7 @@ impl Node {
     /// requests. The proxy ports close last. A second stop signal skips the waiting.
     pub(super) async fn stop(self, signals: &mut Signals, delay: Duration) {
         let limit = self.settings.node.drain.timeout;
+        self.strict.announce_stop();
         self.draining.cancel();
         held_sockets::close_all();
         tracing::info!(delay_s = delay.as_secs(), limit_s = limit.as_secs(), "draining");
@@ -257,6 +258,7 @@ impl Node {
             _ = bypass.during(passed_on) => {}
             never = cancel_at(deadline, signals, &no_time_left) => match never {},
         }
+        join::pass_on_configuration(&*self.cluster, &self.ledger, &no_time_left).await;
         // The last decision of `bypass` still applies, although leaving ends the connections to the peers.
         let stored = OptionFuture::from(self.members.as_ref().map(|members| members.store_departure(disk_timeout())));
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;

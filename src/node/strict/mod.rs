@@ -166,6 +166,11 @@ impl StrictLimits {
         handlers.on(reclaim::HOLDINGS, &self.context, reclaim::holdings);
     }
 
+    /// To be called when the node gets a stop signal, so that peers which stop too give it no permits.
+    pub fn announce_stop(&self) {
+        stop::announce(&self.context);
+    }
+
     /// Passes the permits on to a peer, the database or the next process. If no peer answers, tries again until
     /// `no_time_left` is cancelled. To be called when the proxy is closed, and before the node leaves the cluster.
     pub async fn stop(&self, no_time_left: &CancellationToken) {

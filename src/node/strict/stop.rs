@@ -4,11 +4,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_limits::escrow::writer_queue::TurnPurpose;
 use tidegate_limits::escrow::{Escrow, Receipt, StrictFacts};
 use tidegate_store::DepositTable;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use crate::node::join;
 use crate::node::strict::context::StrictContext;
 use crate::node::strict::{deposits, handoff, peers, turn, weights};
 
@@ -22,11 +24,18 @@ const NOTICE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of times that the permits are offered to all recipients.
 const OFFERS_MAX: usize = 8;
 
+/// Tells the peers that this node does not merely drain.
+pub(super) fn announce(context: &StrictContext) {
+    context.escrow.change(|escrow, _| escrow.announce_exit());
+    peers::exchange(context);
+}
+
 /// Recipients that do not answer are asked again until `no_time_left` is cancelled.
 pub(super) async fn pass_on(context: &StrictContext, no_time_left: &CancellationToken) {
     context.is_stopping.store(true, Ordering::Relaxed);
     if *context.is_needed.borrow() {
-        let (_permit, ()) = tokio::join!(timeout(TRANSIT_TIMEOUT, context.transit.acquire()), depart(context));
+        let transit = timeout(TRANSIT_TIMEOUT, context.transit.acquire());
+        let (_permit, ()) = tokio::join!(transit, depart(context, no_time_left));
         context.transit.close();
         give_away(context, no_time_left).await;
     }
@@ -49,23 +58,24 @@ async fn save(context: &StrictContext) {
 }
 
 /// Ends the term of this node, if it can take itself out of the automatic weights or leave that to another node.
-async fn depart(context: &StrictContext) {
-    context.escrow.change(|escrow, _| escrow.announce_exit());
-    peers::exchange(context);
-
+async fn depart(context: &StrictContext, no_time_left: &CancellationToken) {
     let rtt_ms = context.peers().iter().filter_map(|(peer, _)| peer.rtt_ms).reduce(f64::max);
     if let Some(rtt_ms) = rtt_ms {
         // Otherwise two nodes would give their permits to each other, and both would be gone before they arrive.
         tokio::time::sleep(Duration::from_millis((2.0 * rtt_ms) as u64).clamp(NOTICE_MIN, NOTICE_MAX)).await;
     }
+    // A node that is just joining may be the only one that can take the permits.
+    join::pass_on_configuration(&*context.cluster, &context.ledger, no_time_left).await;
     if !context.has_mesh || context.stored_weights().is_manual() {
         return;
     }
 
-    let (is_reachable, (_turn, roster)) = tokio::join!(is_store_reachable(context), turn::wait(context));
+    let turn = turn::wait(context, TurnPurpose::Departure);
+    let (is_reachable, (_turn, roster)) = tokio::join!(is_store_reachable(context), turn);
     let Some(stored) = context.stored_weights().automatic else { return };
     let has_trustee = !recipients(context).is_empty() || context.has_database() && is_reachable;
-    let can_write = is_reachable && context.escrow.read(|escrow, _| escrow.writer(roster.clone())).can_depart(&stored);
+    let can_write = is_reachable
+        && context.escrow.read(|escrow, _| !escrow.shares_turn() && escrow.writer(roster.clone()).can_depart(&stored));
     let departs =
         |escrow: &mut Escrow, _| (can_write || has_trustee && escrow.are_peers_current()) && escrow.depart(false);
     if !context.escrow.change(departs) {
@@ -148,8 +158,8 @@ async fn offer(
 }
 
 /// Returns the peers that can take over this node's permits, in the order in which they are asked. Peers that use another
-/// database come last. They are still preferred to leaving the permits in this node's database, because the cluster may
-/// be moving away from that database, and nobody would then claim them.
+/// database, and drained ones, come last. The former are still preferred to leaving the permits in this node's database,
+/// because the cluster may be moving away from that database, and nobody would then claim them.
 fn recipients(context: &StrictContext) -> Vec<String> {
     let me = context.cluster.view().me;
     let databases = context.cluster.database_relations();
@@ -157,5 +167,8 @@ fn recipients(context: &StrictContext) -> Vec<String> {
     let staying = staying.into_iter().filter_map(|(peer, facts)| Some((peer.node_id, facts?)));
     let (moved, others) = staying.partition(|(peer, _)| databases.get(peer) == Some(&DatabaseRelation::Other));
     let rank = stopping.iter().filter(|(peer, _)| peer.node_id < me).count();
-    [StrictFacts::heirs(others, rank), StrictFacts::heirs(moved, rank)].concat()
+    context.escrow.read(|escrow, _| {
+        let heirs = [StrictFacts::heirs(others, rank), StrictFacts::heirs(moved, rank), escrow.drained_peers()];
+        escrow.prefer_continuing(heirs.concat())
+    })
 }

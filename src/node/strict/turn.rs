@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tidegate_limits::escrow::Roster;
-use tidegate_limits::escrow::writer_queue::{Ticket, WriterReport};
+use tidegate_limits::escrow::writer_queue::{Ticket, TurnPurpose, WriterReport};
 use tidegate_proto::call::{Call, CallError, topics};
 
 use crate::node::strict::context::StrictContext;
@@ -30,16 +30,17 @@ impl Drop for Turn<'_> {
 
 /// Waits until this node may change the weights. Returns the turn, if the store needs one, and the members that
 /// answer at that time.
-pub(super) async fn wait(context: &StrictContext) -> (Option<Turn<'_>>, Roster) {
+pub(super) async fn wait(context: &StrictContext, purpose: TurnPurpose) -> (Option<Turn<'_>>, Roster) {
     if context.has_database() {
         return (None, peers::answering_roster(context).await);
     }
 
-    let turn = Turn { context, ticket: context.escrow.change(|escrow, now| escrow.take_ticket(now)) };
+    let turn = Turn { context, ticket: context.escrow.change(|escrow, now| escrow.take_ticket(purpose, now)) };
     loop {
-        let (reports, roster) = tokio::join!(ask_peers(context, turn.ticket), peers::answering_roster(context));
+        let (reports, mut roster) = tokio::join!(ask_peers(context, turn.ticket), peers::answering_roster(context));
         let stored = context.stored_weights().automatic;
-        if context.escrow.read(|escrow, now| escrow.is_turn(turn.ticket, &reports, stored.as_ref(), now)) {
+        if context.escrow.change(|escrow, now| escrow.is_turn(turn.ticket, &reports, stored.as_ref(), now)) {
+            roster.remove_unavailable(&reports);
             return (Some(turn), roster);
         }
         tokio::time::sleep(PAUSE).await;

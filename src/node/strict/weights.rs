@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidegate_base::clock::unix_s;
 use tidegate_base::lock::Lock;
 use tidegate_cluster::core::weights_entity;
+use tidegate_limits::escrow::writer_queue::TurnPurpose;
 use tidegate_limits::escrow::{Roster, WeightsChange, WeightsWriter};
 use tidegate_store::ledger::WriteError;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -91,7 +92,8 @@ async fn write_next(context: &StrictContext) -> bool {
     if !is_first && context.has_database() && context.ledger.catch_up().await.is_err() {
         return false;
     }
-    let (_turn, roster) = if is_first { (None, context.roster()) } else { turn::wait(context).await };
+    let (_turn, roster) =
+        if is_first { (None, context.roster()) } else { turn::wait(context, TurnPurpose::Change).await };
     let stored = context.stored_weights();
     let writer = context.escrow.change(|escrow, now| {
         let can_promise = is_first || escrow.held_shares(now).is_some();

@@ -32,6 +32,7 @@ pub mod strict_automatic;
 mod strict_first_weights;
 mod strict_moves;
 mod strict_operations;
+mod strict_stops;
 mod strict_survival;
 mod upgrade;
 pub mod usage;

@@ -1,5 +1,5 @@
 //! The weights of strict limits with the embedded store. They stay consistent if `POST /cluster/strict` is sent to all
-//! nodes at once, if a node restarts with outdated weights on its disk, and if several nodes stop together.
+//! nodes at once, and if a node restarts with outdated weights on its disk.
 
 use std::thread;
 
@@ -9,7 +9,6 @@ use crate::harness::backend::Backend;
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::relay::Link;
-use crate::harness::signal::Signal;
 use crate::harness::time_limits::WAIT_MAX;
 use crate::rate_limits::strict_automatic::{add_limit, admitted, until_settled};
 use crate::rate_limits::strict_survival::start;
@@ -130,31 +129,4 @@ fn a_node_that_has_removed_all_others_waits_for_no_peer() {
     let fleet = restart_without_the_last(1, &backend);
     fleet.nodes[0].run("limits reclaim");
     assert_eq!(admitted(&fleet.nodes[0], "ann", 13), 12);
-}
-
-#[test]
-fn nodes_that_stop_together_change_the_weights_one_after_another() {
-    let mut fleet = Fleet::new(5, |_| vec![("database".to_owned(), "embedded".to_owned())]);
-    fleet.relay.set_all(Link::delayed(50));
-    fleet = fleet.started();
-    fleet.nodes[0].admin_ok("POST", "/cluster/strict", &Value::Null);
-    add_limit(&fleet.nodes[0], &Backend::responding_ok(), "month", 12);
-    until_settled(&fleet, &[0, 1, 2, 3, 4]);
-
-    let stopping = &mut fleet.nodes[2..];
-    stopping.iter().for_each(|node| node.signal(Signal::TERM));
-    for node in &mut *stopping {
-        assert_eq!(node.wait_for_exit(WAIT_MAX), Some(0));
-    }
-
-    // Each change builds on the previous one, so it lists one node less.
-    let mut listed = Vec::new();
-    for node in stopping {
-        let log = node.wait_for_log("wrote the weights of strict limits");
-        let write = log.lines().find(|line| line.contains("wrote the weights of strict limits")).expect(&log);
-        listed.push((0..5).filter(|node| write.contains(&format!("{:?}", node_name(*node)))).count());
-    }
-    listed.sort_unstable();
-    assert_eq!(listed, [2, 3, 4]);
-    until_settled(&fleet, &[0, 1]);
 }

@@ -2,16 +2,18 @@
 //! almost the same time. If the cluster has a database, one of the old nodes may be unable to reach it.
 
 use tidegate_base::random::Random;
+use tidegate_limits::counter::strict::InheritedShare;
 use tidegate_limits::counter::strict::share::{SHARE_PLACES, Share};
 use tidegate_limits::counter::{AnyWindow, Period, Window};
 use tidegate_limits::escrow::LEAD_S;
 
 use crate::invariants::cluster::LimitCluster;
+use crate::network::Delays;
 use crate::node::EPOCH_MS;
 use crate::random::Seeds;
 
 /// Time in ms in which nodes find each other and agree on weights.
-const SETTLING_MS: u64 = 15_000;
+pub(super) const SETTLING_MS: u64 = 15_000;
 const STEP_MS: u64 = 50;
 /// Time in ms for which a share has no holder while a node passes it to a peer. The sender writes its disk first.
 const REBALANCE_MS: u64 = 200;
@@ -35,6 +37,8 @@ struct Deployment {
     overlap_ms: u64,
     /// Time in ms within which all old nodes of a batch get their signals.
     spread_ms: u64,
+    /// The round trip in ms between all nodes; `None` for those of real regions.
+    rtt_ms: Option<u64>,
     order: Order,
     /// The old node that does not reach the database.
     without_database: Option<usize>,
@@ -48,6 +52,7 @@ impl Deployment {
             batch: [nodes, nodes, nodes.div_ceil(3), 2][random.below(4)],
             overlap_ms: random.between(3_000, 12_000),
             spread_ms: [0, 300, 2_000, 8_000][random.below(4)],
+            rtt_ms: None,
             order,
             without_database: (order == Order::Database && random.chance(0.4)).then(|| random.below(nodes)),
         }
@@ -59,6 +64,9 @@ impl Deployment {
         let start_ms = (month.end_s() - 20 * 86_400) * 1_000;
         let mut cluster = LimitCluster::unstarted(2 * self.nodes, seed, self.order == Order::Database, start_ms);
         cluster.options.takes_turns = self.order == Order::Turns;
+        if let Some(rtt_ms) = self.rtt_ms {
+            cluster.world.network.delays = Delays::Fixed { rtt_us: rtt_ms * 1_000 };
+        }
         cluster.used_regions = self.nodes;
         cluster.start_all();
         cluster.run_ms(SETTLING_MS + LEAD_S * 1_000 + random.between(0, 10_000));
@@ -95,10 +103,15 @@ impl Deployment {
 }
 
 impl LimitCluster {
+    /// Returns the shares of the running nodes. A stopping node still lists those that it has passed on, and is left out.
+    pub(super) fn held_shares(&self) -> Vec<InheritedShare> {
+        let holders = self.running().into_iter().filter(|node| self.process(*node).stopping.is_none());
+        holders.flat_map(|node| self.process(node).rights.held_shares(self.now(node))).flatten().collect()
+    }
+
     /// Returns the size of the shares that the running nodes have in windows with this start.
-    fn places_at(&self, start_s: u64) -> u32 {
-        let held = self.running().into_iter().flat_map(|node| self.process(node).rights.held_shares(self.now(node)));
-        let shares = held.flatten().filter(|share| (share.from_s..share.until_s).contains(&start_s));
+    pub(super) fn places_at(&self, start_s: u64) -> u32 {
+        let shares = self.held_shares().into_iter().filter(|share| (share.from_s..share.until_s).contains(&start_s));
         shares.map(|share| Share::from_bounds(share.bounds).places()).sum()
     }
 }
@@ -133,6 +146,23 @@ fn a_random_deployment_with_the_embedded_store_leaves_every_window_its_whole_lim
 #[ignore = "suite sim: simulates 30 deployments"]
 fn concurrent_changes_of_an_embedded_store_lose_no_share_for_good() {
     search(Order::Unordered);
+}
+
+#[test]
+#[ignore = "suite sim: simulates 32 nodes"]
+fn many_distant_nodes_of_an_embedded_store_stop_together_and_leave_every_window_its_whole_limit() {
+    for (seed, overlap_ms) in [(1, 12_000), (2, 3_000)] {
+        let deployment = Deployment {
+            nodes: 16,
+            batch: 16,
+            overlap_ms,
+            spread_ms: 0,
+            rtt_ms: Some(500),
+            order: Order::Turns,
+            without_database: None,
+        };
+        assert_eq!(deployment.incomplete_starts(seed, &mut Random(seed)), [0; 0], "{deployment:?}");
+    }
 }
 
 #[test]

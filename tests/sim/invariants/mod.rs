@@ -15,6 +15,8 @@ mod escrow;
 pub mod exchange;
 #[cfg(test)]
 mod first_weights;
+#[cfg(test)]
+mod freed_shares;
 mod generator;
 mod in_flight;
 mod invoices;

@@ -7,6 +7,7 @@ use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::escrow::weights::{ClusterWeights, StrictWeights};
+use tidegate_limits::escrow::writer_queue::TurnPurpose;
 use tidegate_limits::escrow::{EscrowInput, Parcel, Receipt, Roster, ShareAssignment, StrictFacts, WeightsChange};
 use tidegate_limits::sync::SyncInput;
 use uuid::Uuid;
@@ -89,10 +90,11 @@ impl LimitCluster {
         {
             return;
         }
-        let (unix_ms, now_ms, is_serving) = (self.unix_ms(node), self.now_ms(), self.process(node).is_serving());
-        let names: Vec<String> = self.removed.iter().map(|removed| self.world.nodes[*removed].name.clone()).collect();
-        let (members, mut names) = (&mut self.world.nodes[node].process.as_mut().unwrap().members, names.iter());
-        self.removed.retain(|_| !is_serving || members.remove(names.next().unwrap(), unix_ms, now_ms).is_err());
+        if self.process(node).is_serving() {
+            let mut removed = std::mem::take(&mut self.removed);
+            removed.retain(|other| !self.remove_member(node, *other));
+            self.removed = removed;
+        }
         let process = self.process(node);
         if process.rights.needs_confirmation() || process.rights.needs_verification() || process.published.is_none() {
             self.read_weights(node);
@@ -106,17 +108,21 @@ impl LimitCluster {
                 cluster.process(node).rights.writer(cluster.roster(node)).next(cluster.weights(node).as_ref()).is_some()
             };
             if is_due(self) && (self.world.database.is_none() || self.world.catch_up(node)) && is_due(self) {
-                if has_queue && !(self.has_delayed_write(node) && self.has_turn(node)) {
+                if has_queue && !self.has_delayed_write(node) {
                     return;
                 }
-                // A real node also rereads the state of its peers just before it writes weights.
-                self.exchange_permits(node);
-                let roster = self.roster(node);
+                let Some(roster) = self.turn(node, has_queue.then_some(TurnPurpose::Change)) else { return };
                 let writer = self.enter(node).0.rights.begin_write(roster);
                 self.write_weights(node, |stored| writer.next(stored));
             }
             self.end_turn(node);
         }
+    }
+
+    /// Runs `tidegate cluster remove` at `node`. Returns whether that node has accepted it.
+    pub fn remove_member(&mut self, node: usize, removed: usize) -> bool {
+        let (name, unix_ms, now_ms) = (self.world.nodes[removed].name.clone(), self.unix_ms(node), self.now_ms());
+        self.world.nodes[node].process.as_mut().unwrap().members.remove(&name, unix_ms, now_ms).is_ok()
     }
 
     fn has_writer_queue(&self) -> bool {
@@ -130,10 +136,15 @@ impl LimitCluster {
         *process.write_due_since_ms.get_or_insert(now.mono_ms) + delay_ms <= now.mono_ms || process.ticket.is_some()
     }
 
-    /// Joins the queue of writers, and returns whether the node may change the weights now.
-    fn has_turn(&mut self, node: usize) -> bool {
+    /// Joins the queue of writers if there is a `purpose`. Returns the members once the node may change the weights.
+    fn turn(&mut self, node: usize, purpose: Option<TurnPurpose>) -> Option<Roster> {
+        // A real node also rereads the state of its peers just before it writes weights.
+        self.exchange_permits(node);
+        let mut roster = self.roster(node);
+        let Some(purpose) = purpose else { return Some(roster) };
+
         let (process, now) = self.enter(node);
-        let ticket = *process.ticket.get_or_insert_with(|| process.rights.take_ticket(now));
+        let ticket = *process.ticket.get_or_insert_with(|| process.rights.take_ticket(purpose, now));
         let mut reports = BTreeMap::new();
         for member in self.world.view(node).nodes.into_iter().skip(1).filter(|it| it.state == MemberState::Alive) {
             let report = self.callee(node, &member.node_id).map(|peer| {
@@ -143,7 +154,9 @@ impl LimitCluster {
             });
             reports.insert(member.node_id, report);
         }
-        self.process(node).rights.is_turn(ticket, &reports, self.weights(node).as_ref(), now)
+        roster.remove_unavailable(&reports);
+        let stored = self.weights(node);
+        self.enter(node).0.rights.is_turn(ticket, &reports, stored.as_ref(), now).then_some(roster)
     }
 
     fn end_turn(&mut self, node: usize) {
@@ -197,10 +210,9 @@ impl LimitCluster {
                 Step::Save
             }
             Step::Notice if elapsed_ms >= NOTICE_MS => {
-                if self.has_writer_queue() && !self.has_turn(node) {
-                    return;
-                }
-                self.depart(node)
+                let purpose = self.has_writer_queue().then_some(TurnPurpose::Departure);
+                let Some(roster) = self.turn(node, purpose) else { return };
+                self.depart(node, roster)
             }
             Step::Departure { can_write } if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
                 if let Some(departure_s) = process.rights.departure_s().filter(|_| can_write) {
@@ -239,12 +251,12 @@ impl LimitCluster {
         self.enter(node).0.stopping = Some(Stopping { step, since_ms: now.mono_ms });
     }
 
-    fn depart(&mut self, node: usize) -> Step {
+    fn depart(&mut self, node: usize, roster: Roster) -> Step {
         let is_reachable = self.world.database.is_none() || self.world.catch_up(node);
         let weights = self.weights(node).filter(|_| self.manual_weights(node).is_none());
-        self.exchange_permits(node);
         let rights = &self.process(node).rights;
-        let can_write = is_reachable && weights.is_some_and(|it| rights.writer(self.roster(node)).can_depart(&it));
+        let can_write =
+            is_reachable && !rights.shares_turn() && weights.is_some_and(|it| rights.writer(roster).can_depart(&it));
         let has_trustee = !self.heirs(node).0.is_empty() || self.world.database.is_some() && is_reachable;
         let may_depart = can_write || has_trustee && rights.are_peers_current();
         if may_depart && self.enter(node).0.rights.depart(false) {
@@ -291,7 +303,7 @@ impl LimitCluster {
             self.alive_peers(node).into_iter().partition(|peer| self.process(*peer).stopping.is_some());
         let facts = staying.into_iter().map(|peer| (name(peer), self.process(peer).rights.facts(self.now(peer))));
         let rank = stopping.iter().filter(|peer| **peer < node).count();
-        let mut heirs = StrictFacts::heirs(facts.collect(), rank);
+        let mut heirs = self.process(node).rights.prefer_continuing(StrictFacts::heirs(facts.collect(), rank));
         // The facts of a crashed peer stay valid until it is missed.
         let runs = |peer: &str| self.alive_peers(node).into_iter().any(|it| name(it) == peer);
         let alive = view.nodes.iter().skip(1).filter(|it| it.state == MemberState::Alive);

@@ -305,6 +305,10 @@ pub trait Cluster: Send + Sync {
     fn set_outdated(&self, _is_outdated: bool) {}
     /// Makes one attempt to connect to a node, unless it is connected.
     fn dial(&self, _address: SocketAddr) {}
+    /// Whether another node has begun to connect to this one, and `view` may not list it yet.
+    fn has_connecting_peer(&self) -> bool {
+        false
+    }
     /// Whether a connected peer has caught up, serves requests, does not drain, and is not known to use another database.
     fn has_current_peer(&self) -> bool {
         false

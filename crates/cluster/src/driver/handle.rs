@@ -338,6 +338,10 @@ impl Cluster for ClusterHandle {
         self.mesh.dial(address);
     }
 
+    fn has_connecting_peer(&self) -> bool {
+        self.mesh.is_accepting()
+    }
+
     fn has_current_peer(&self) -> bool {
         let now_ms = self.now_ms();
         self.with_state(|state| {

@@ -83,6 +83,7 @@ pub async fn accept(mesh: Arc<MeshState>) {
 /// one datagram. The price is one round trip per connection.
 fn accept_incoming(mesh: &Arc<MeshState>, incoming: Incoming) {
     if !incoming.remote_address_validated() && incoming.may_retry() {
+        mesh.dials().expect_accept(canonical(incoming.remote_address()), Instant::now());
         // If the Retry packet cannot be sent, the connection is dropped, which rejects it.
         let _ = incoming.retry();
         return;
@@ -96,7 +97,7 @@ fn accept_incoming(mesh: &Arc<MeshState>, incoming: Incoming) {
         let address = canonical(incoming.remote_address());
         mesh.dials().begin_accept(address);
         let result = accept_in_turn(&mesh, incoming).await;
-        mesh.dials().end_accept(address);
+        mesh.dials().end_accept(address, Instant::now());
         drop(place);
         match result {
             Ok((link, send, recv)) => run_connection(mesh, link, send, recv).await,

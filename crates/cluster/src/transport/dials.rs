@@ -29,6 +29,8 @@ const UNANSWERED_PER_STEP: u32 = 4;
 const SLOWDOWN_MAX: u32 = 4;
 /// Maximum time for the first answer to an attempt, while most attempts are answered.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Time in which the members learn of a connection whose handshake has ended.
+const REPORT_TIME: Duration = Duration::from_millis(50);
 
 /// The running attempts.
 #[derive(Default)]
@@ -36,6 +38,11 @@ pub struct PendingDials {
     by_address: HashMap<SocketAddr, Vec<Attempt>>,
     /// Addresses from which an incoming handshake runs. They are not dialled, because only one connection is kept.
     accepting: HashSet<SocketAddr>,
+    /// The latest address that was asked to prove itself before its handshake, and the time until which it may do so.
+    /// There is only one, because anybody can send a first packet from any address.
+    expected: Option<(SocketAddr, Instant)>,
+    /// Time at which the last incoming handshake has ended.
+    accepted: Option<Instant>,
     window: DialWindow,
     /// Number of recent attempts without an answer. Each answer halves it.
     unanswered: u32,
@@ -79,14 +86,27 @@ impl PendingDials {
         true
     }
 
+    /// Records that `address` has got a Retry packet, so that its handshake will start after one round trip.
+    pub fn expect_accept(&mut self, address: SocketAddr, now: Instant) {
+        self.expected = Some((address, now + ANSWER_TIMEOUT));
+    }
+
     /// Records the start of an incoming handshake from `address`. The caller bounds their number.
     pub fn begin_accept(&mut self, address: SocketAddr) {
+        self.expected.take_if(|(expected, _)| *expected == address);
         self.accepting.insert(address);
     }
 
     /// Records the end of an incoming handshake from `address`.
-    pub fn end_accept(&mut self, address: SocketAddr) {
+    pub fn end_accept(&mut self, address: SocketAddr, now: Instant) {
         self.accepting.remove(&address);
+        self.accepted = Some(now);
+    }
+
+    /// Whether an incoming handshake is about to start, runs, or has just ended.
+    pub fn is_accepting(&self, now: Instant) -> bool {
+        let is_expected = self.expected.is_some_and(|(_, until)| now < until);
+        is_expected || !self.accepting.is_empty() || self.accepted.is_some_and(|ended| now < ended + REPORT_TIME)
     }
 
     /// Returns the maximum time for the first answer to an attempt that starts now.
@@ -186,8 +206,21 @@ mod tests {
         let (now, mut dials) = (Instant::now(), PendingDials::default());
         dials.begin_accept(address(1));
         assert!(!dials.begin(address(1), now) && dials.begin(address(2), now));
-        dials.end_accept(address(1));
+        dials.end_accept(address(1), now);
         assert!(dials.begin(address(1), now));
+    }
+
+    #[test]
+    fn a_peer_is_connecting_from_its_first_packet_until_just_after_its_handshake() {
+        let (start, mut dials) = (Instant::now(), PendingDials::default());
+        assert!(!dials.is_accepting(start));
+        dials.expect_accept(address(1), start);
+        assert!(dials.is_accepting(at(start, 1_000)) && !dials.is_accepting(start + ANSWER_TIMEOUT));
+
+        dials.begin_accept(address(1));
+        assert!(dials.is_accepting(at(start, 5_000)));
+        dials.end_accept(address(1), at(start, 100));
+        assert!(dials.is_accepting(at(start, 100)) && !dials.is_accepting(at(start, 100) + REPORT_TIME));
     }
 
     #[test]

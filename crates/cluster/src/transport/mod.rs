@@ -123,6 +123,11 @@ impl Mesh {
         self.state.dials().vacancies(Instant::now())
     }
 
+    /// Whether another node has begun to connect to this one, and its connection may not have been reported yet.
+    pub(crate) fn is_accepting(&self) -> bool {
+        self.state.dials().is_accepting(Instant::now())
+    }
+
     /// Returns the addresses at which this node's attempts to connect are refused, the oldest first.
     pub(crate) fn refusals(&self) -> Vec<HandshakeRefusal> {
         self.state.refusals.of_dials()

@@ -55,6 +55,7 @@ pub struct Roster {
 #[derive(Clone, Debug, Default)]
 pub struct WeightsWriter {
     pub(super) roster: Roster,
+    pub(super) has_database: bool,
     /// Whether a database orders all changes, and all members can follow weights with frozen shares.
     pub(super) may_freeze: bool,
     /// The latest weights that all their nodes have promised.
@@ -226,6 +227,12 @@ impl WeightsWriter {
 
         let listed = self.roster.without_me(&stored.listed, self.departure_from_s(stored, departure_s))?;
         let mut next = ClusterWeights { listed, ..stored.clone() };
+        // In an embedded store, other changes wait for this one, or may find no writer once this node has stopped. So
+        // it includes them.
+        if !self.has_database {
+            self.retire_departed(&mut next.listed);
+            self.roster.list_members(&mut next.listed);
+        }
         self.freeze_absent(&mut next, Some(stored))?;
         Some(WeightsChange { weights: next, freed_shares: Vec::from_iter(self.own_freed_share.clone()) })
     }

@@ -41,7 +41,8 @@ impl Escrow {
             lease_id: self.shares.persisted().history.leases,
             settled: self.shares.persisted().history.settled,
             cut_from: cut.take(CUTS_MAX).map(|peer| peer.node_id.clone()).collect(),
-            is_exiting: self.is_exiting,
+            is_exiting: Some(self.is_exiting),
+            continues_shares: self.continuing_promise().is_some(),
         }
     }
 

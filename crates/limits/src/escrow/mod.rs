@@ -5,6 +5,7 @@
 mod assignment;
 mod automatic;
 mod configured;
+mod continuation;
 mod events;
 mod handoff;
 mod inheritance;
@@ -131,6 +132,8 @@ pub struct Escrow {
     /// This process's places in the queue for changing the weights (`writer_queue`). There are two if a stop begins
     /// while another change is still queued.
     tickets: BTreeSet<u64>,
+    /// The ticket of this node's departure, once it is decided that another node will write the weights for it.
+    shared_ticket: Option<u64>,
     /// The highest ticket number seen so far, from this process or a peer. The next own ticket is higher.
     highest_ticket: u64,
     /// Set by `announce_exit`, and gossiped to the peers.
@@ -205,6 +208,7 @@ impl Escrow {
             writing_since_ms: None,
             has_database: false,
             tickets: BTreeSet::new(),
+            shared_ticket: None,
             highest_ticket: 0,
             is_exiting: false,
             peers: Vec::new(),
@@ -305,6 +309,7 @@ impl Escrow {
             self.shares.record_family(CounterFamily::UNKNOWN, Period::Second.into());
         }
         self.shares.set_longest(configured_s.max(self.early_length_s));
+        self.continue_freed_shares(self.continuing_promise());
         outputs.extend(self.tend_leases(now));
         if now.mono_ms >= self.retry_ms
             && !self.awaits_leases()
@@ -406,6 +411,7 @@ impl Escrow {
     fn write_finished(&mut self, now: Now) {
         let had_saved_permits = self.shares.has_saved_permits();
         let shares = self.shares.persisted().shares.clone();
+        let promised = self.continuing_promise();
         self.shares.write_finished();
         self.has_disk_failed = false;
         self.writing_since_ms = None;
@@ -417,6 +423,7 @@ impl Escrow {
                 self.counters.strict().set_longest(0, LostWindows::before(until_s));
             }
         }
+        self.continue_freed_shares(promised);
         self.apply_schedule();
         if shares != self.shares.persisted().shares {
             self.transfers.shares_changed();

@@ -18,9 +18,11 @@ pub struct EscrowState {
     pub(super) settled: Option<Promise>,
     /// The running nodes to which the node has no direct connection.
     pub(super) cut_from: BTreeSet<String>,
-    /// Whether the node has closed its proxy and is about to exit. `EscrowPeer::is_stopping` is also true during a drain,
-    /// which an operator can end.
-    pub(super) is_exiting: bool,
+    /// Whether the node has got a stop signal; `None` from releases before 0.6.0. `EscrowPeer::is_stopping` is also true
+    /// during a drain that an operator has begun, and can end.
+    pub(super) is_exiting: Option<bool>,
+    /// Whether the node can continue the freed shares that it gets (`continuation`).
+    pub(super) continues_shares: bool,
 }
 
 /// A running peer that uses the same store.
@@ -40,6 +42,16 @@ impl EscrowPeer {
     /// supports freed shares and rebalances.
     pub(super) fn takes_parcels(&self) -> bool {
         self.is_direct && !self.is_stopping && self.standing.is_some()
+    }
+
+    /// Whether the peer will exit soon. Older releases do not tell that from a drain.
+    pub(super) fn is_exiting(&self) -> bool {
+        self.standing.as_ref().and_then(|standing| standing.is_exiting).unwrap_or(self.is_stopping)
+    }
+
+    /// Whether the peer stays, and would keep the share of a stopped node usable.
+    pub(super) fn continues_shares(&self) -> bool {
+        !self.is_exiting() && self.standing.as_ref().is_some_and(|standing| standing.continues_shares)
     }
 
     pub(super) fn term(&self) -> Option<u64> {

@@ -2,7 +2,8 @@
 //!
 //! A node that stops records on its disk that it has no share in future windows. This *freed share* goes with its
 //! permits to another process, the *holder*. The holder *retires* the node, that is, lists it as gone in the weights,
-//! as soon as weights can be written. If the node restarts before that, the holder returns the freed share to it.
+//! as soon as weights can be written. If the node restarts before that, the holder returns the freed share to it. With
+//! the embedded store, the holder uses the share in the meantime (`continuation`).
 
 use std::collections::BTreeMap;
 
@@ -38,6 +39,7 @@ impl Escrow {
         let freed_shares =
             self.freed_shares.iter().filter(|freed| !self.shares.has_saved_permits() && has_left(freed, &roster));
         WeightsWriter {
+            has_database: self.has_database,
             may_freeze: self.has_database && roster.may_begin && self.are_peers_current(),
             settled: self.shares.settled(),
             grown: settled.map(|(node, settled)| (node, settled.map(|settled| settled.version))).collect(),
@@ -98,15 +100,20 @@ impl Escrow {
         Some((freed.node_id.clone(), Parcel { freed_shares: vec![freed], ..self.parcel_of(SavedPermits::default()) }))
     }
 
-    /// Removes the freed shares of absent nodes, and returns them in a parcel for the peer with the lowest id.
+    /// Removes the freed shares of absent nodes, and returns them in a parcel for the peer with the lowest id. Peers
+    /// that can continue the shares come before all others.
     ///
     /// This happens only if the weights list a further absent node whose share cannot be frozen, or if changes of an
     /// embedded store have conflicted. One change must then retire all absent nodes together, so one node needs all
     /// their freed shares.
     pub(super) fn freed_shares_to_gather(&mut self) -> Option<(String, Parcel)> {
         let assignment = self.shares.assignment().filter(|_| !self.freed_shares.is_empty())?;
-        let writers = self.peers.iter().filter(|peer| peer.takes_parcels() && peer.term().is_some());
-        let first = writers.map(|peer| &peer.node_id).min().filter(|first| **first < self.me)?.clone();
+        let is_writer = |peer: &&EscrowPeer| {
+            peer.is_direct && !peer.is_exiting() && peer.standing.is_some() && peer.term().is_some()
+        };
+        let places = self.peers.iter().filter(is_writer).map(|peer| (!peer.continues_shares(), &peer.node_id));
+        let own_place = (self.continuing_promise().is_none(), &self.me);
+        let first = places.min().filter(|first| *first < own_place)?.1.clone();
 
         let is_absent = |node: &String| *node != self.me && self.peers.iter().all(|peer| peer.node_id != *node);
         let has_freed_share = |node: &String| self.freed_shares.iter().any(|freed| freed.node_id == *node);
@@ -131,6 +138,7 @@ impl Escrow {
         let Some(assignment) = self.shares.assignment().filter(|_| self.is_holding()) else { return };
         let is_settled = self.shares.settled().is_some_and(|settled| settled.version == assignment.version());
         let weights = assignment.automatic_weights();
+        let promised = self.continuing_promise();
         self.freed_shares.retain_mut(|freed| {
             if !assignment.is_automatic() {
                 return false;
@@ -141,7 +149,9 @@ impl Escrow {
             // In the embedded store, a concurrent change that still lists the node can replace these weights until
             // they are settled. The freed share is then needed to retire the node again.
             freed.is_retiring = true;
-            !self.has_database && !is_settled && !weights.nodes.contains_key(&freed.node_id)
+            let may_be_undone = !self.has_database && !is_settled && !weights.nodes.contains_key(&freed.node_id);
+            // The last part of a continued share is inherited when this node has promised the weights.
+            may_be_undone || freed.is_continued_under(promised)
         });
 
         let former_term = self.shares.persisted().history.former_term;

@@ -4,7 +4,7 @@
 //!
 //! 1. The caller calls `announce_exit`, and with the embedded store waits for its turn (`writer_queue`). With automatic
 //!    weights, `depart` then ends the node's term. Once `departure_s` is known, the caller writes weights without the
-//!    node. If it cannot, the node that gets the permits writes these weights (`retirement`).
+//!    node. If it cannot, or `shares_turn`, the node that gets the permits writes these weights (`retirement`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all permits for the first recipient that takes them, or else for the database. So the permits stay
 //!    usable even if this node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to
@@ -23,9 +23,15 @@ use crate::escrow::transfer::key_id;
 use crate::process::Now;
 
 impl Escrow {
-    /// Makes `standing` tell the peers that this node is about to exit.
+    /// Makes `standing` tell the peers that this node has got a stop signal.
     pub fn announce_exit(&mut self) {
         self.is_exiting = true;
+    }
+
+    /// Returns the peers that an operator has drained. They keep running, and so can take this node's permits.
+    pub fn drained_peers(&self) -> Vec<String> {
+        let drained = self.peers.iter().filter(|peer| peer.is_stopping && !peer.is_exiting());
+        drained.map(|peer| peer.node_id.clone()).collect()
     }
 
     /// Begins to leave the weights: the node gives up its share in windows that start about `LEAD_S` from now. With
@@ -42,7 +48,7 @@ impl Escrow {
     /// Whether all nodes of an embedded store are stopping. Each then keeps its share. If they left one by one, the last
     /// would have the whole limit, and the others could admit nothing after a restart until it is back too.
     pub(super) fn stops_with_all_peers(&self) -> bool {
-        let is_exiting = |peer: &EscrowPeer| peer.standing.as_ref().is_some_and(|standing| standing.is_exiting);
+        let is_exiting = |peer: &EscrowPeer| peer.standing.as_ref().is_some_and(|it| it.is_exiting == Some(true));
         !self.has_database && !self.peers.is_empty() && self.peers.iter().all(is_exiting)
     }
 

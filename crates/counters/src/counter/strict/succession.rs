@@ -59,7 +59,20 @@ impl StrictShard {
         // Keep the peer's shares only if all its windows were taken over. A window that was left out and is opened
         // later would get the peer's base permits a second time.
         if has_all {
-            self.inherited.extend_from_slice(shares);
+            for share in shares {
+                self.add_inherited(*share);
+            }
+        }
+    }
+
+    /// Adds a share, or extends the one that ends where it begins. So a share that arrives in many parts stays one entry.
+    fn add_inherited(&mut self, share: InheritedShare) {
+        let is_previous = |it: &&mut InheritedShare| {
+            it.until_s == share.from_s && (it.bounds, it.lost, it.ended_s) == (share.bounds, share.lost, share.ended_s)
+        };
+        match self.inherited.iter_mut().find(is_previous) {
+            Some(previous) => previous.until_s = share.until_s,
+            None => self.inherited.push(share),
         }
     }
 

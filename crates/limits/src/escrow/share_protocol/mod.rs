@@ -93,6 +93,8 @@ pub struct ShareProtocol {
     pub(super) own_freed_share: Option<FreedShare>,
     /// The share that the previous process gave up when it left, if that share was handed back to this node.
     pub(super) returned_share: Option<FreedShare>,
+    /// Whether the node continues the shares of stopped nodes (`continuation`), which it can do only up to its floor.
+    pub(super) continues_shares: bool,
     /// Windows in which this node's own share gives no more permits. The next write adds them to `strict.json`.
     pub(super) lost: LostWindows,
     /// Unix time of the latest reclaim that this process has applied; 0 if none. The file may not have it yet.
@@ -143,6 +145,7 @@ impl ShareProtocol {
             was_unlisted: false,
             own_freed_share: None,
             returned_share: None,
+            continues_shares: false,
             lost: LostWindows::default(),
         }
     }
@@ -232,6 +235,11 @@ impl ShareProtocol {
         let may_depart = is_automatic && self.is_confirmed && !self.skewed && !self.has_saved_permits;
         self.departs |= may_depart;
         may_depart
+    }
+
+    /// Whether `depart` has succeeded.
+    pub(super) fn is_departing(&self) -> bool {
+        self.departs
     }
 
     /// Returns the Unix time before which this node has given up its shares in all windows; `None` until `strict.json`
@@ -335,12 +343,14 @@ impl ShareProtocol {
         if let Some(freed) = self.returned_share.as_ref().filter(|_| next.history.departure_s.is_none()) {
             next.resume(freed);
         }
+        self.advance_floor(&mut next);
         match self.departs {
             true if next.history.departure_s.is_some() => {}
             true => {
                 // No share can grow to weights that lack this node's promise, and this is its last chance to make one.
                 self.promise_assignment(&mut next, now_s);
                 self.own_freed_share = Some(next.end_term(&self.me, now_s + self.departure_lead_s));
+                self.advance_floor(&mut next);
             }
             false if next.standalone => self.take_whole_limit(&mut next),
             false => {

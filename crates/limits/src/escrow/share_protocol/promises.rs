@@ -67,6 +67,15 @@ impl ShareProtocol {
         next.history.settled = assignment.is_automatic().then_some(settled);
     }
 
+    /// While the node continues freed shares, moves its floor past the windows that it may open, and up to the time
+    /// from which the assignment applies. So every window has the freed shares until other shares grow in their place.
+    pub(super) fn advance_floor(&self, next: &mut PersistedShares) {
+        if self.continues_shares {
+            let from_s = self.assignment.as_ref().map_or(0, |assignment| assignment.automatic_weights().from_s);
+            next.history.floor_s = next.history.floor_s.max(next.until_s).max(from_s);
+        }
+    }
+
     /// Returns the assignment's version with the latest `from_s` of all promises for it; `None` until every listed node
     /// has promised it. Frozen nodes, which are absent and keep their shares, need not promise.
     pub(super) fn promised_by_all(&self, assignment: &ShareAssignment) -> Option<Promise> {
