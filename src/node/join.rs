@@ -23,6 +23,8 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 /// Maximum time for which a stopping node waits for peers to connect and to receive its configuration.
 const PASS_ON_MAX: Duration = Duration::from_secs(10);
+/// Part of that time for the handshakes. A node whose attempts keep failing would otherwise use all of it.
+const CONNECTING_MAX: Duration = Duration::from_secs(4);
 /// Interval at which a stopping node checks whether a peer is still connecting.
 const CONNECTING_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -60,12 +62,13 @@ pub async fn pass_on_configuration(cluster: &dyn Cluster, ledger: &Ledger, no_ti
     }
 
     let passed_on = async {
-        while cluster.has_connecting_peer() {
+        let started = Instant::now();
+        while cluster.has_connecting_peer() && started.elapsed() < CONNECTING_MAX {
             tokio::time::sleep(CONNECTING_CHECK_INTERVAL).await;
         }
-        cluster.wait_until_applied(ledger.vector(), PASS_ON_MAX).await
+        cluster.wait_until_applied(ledger.vector(), PASS_ON_MAX.saturating_sub(started.elapsed())).await
     };
-    no_time_left.run_until_cancelled(tokio::time::timeout(PASS_ON_MAX, passed_on)).await;
+    no_time_left.run_until_cancelled(passed_on).await;
 }
 
 /// Whether the node may serve requests. `seeds` are the resolved addresses of the seeds, which may include this node;

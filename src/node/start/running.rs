@@ -253,12 +253,13 @@ impl Node {
             }
         };
         let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.maps.hand_over(), rollouts));
-        let passed_on = join3(self.strict.stop(&no_time_left), self.counts.save_last(&no_time_left), handed_over);
+        let peers_configured = join::pass_on_configuration(&*self.cluster, &self.ledger, &no_time_left).shared();
+        let permits = self.strict.stop(peers_configured.clone(), &no_time_left);
+        let passed_on = join3(permits, self.counts.save_last(&no_time_left), handed_over);
         tokio::select! {
-            _ = bypass.during(passed_on) => {}
+            () = bypass.during(passed_on).then(|_| peers_configured) => {}
             never = cancel_at(deadline, signals, &no_time_left) => match never {},
         }
-        join::pass_on_configuration(&*self.cluster, &self.ledger, &no_time_left).await;
         // The last decision of `bypass` still applies, although leaving ends the connections to the peers.
         let stored = OptionFuture::from(self.members.as_ref().map(|members| members.store_departure(disk_timeout())));
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;

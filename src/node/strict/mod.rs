@@ -168,13 +168,15 @@ impl StrictLimits {
 
     /// To be called when the node gets a stop signal, so that peers which stop too give it no permits.
     pub fn announce_stop(&self) {
-        stop::announce(&self.context);
+        self.context.escrow.change(|escrow, _| escrow.announce_signal());
+        peers::exchange(&self.context);
     }
 
     /// Passes the permits on to a peer, the database or the next process. If no peer answers, tries again until
     /// `no_time_left` is cancelled. To be called when the proxy is closed, and before the node leaves the cluster.
-    pub async fn stop(&self, no_time_left: &CancellationToken) {
-        stop::pass_on(&self.context, no_time_left).await;
+    /// `peers_configured` completes when the peers have the configuration, which they need to take permits.
+    pub async fn stop(&self, peers_configured: impl Future<Output = ()>, no_time_left: &CancellationToken) {
+        stop::pass_on(&self.context, peers_configured, no_time_left).await;
     }
 
     /// Like `stop`, for a successor on the same disk.

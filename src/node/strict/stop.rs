@@ -10,7 +10,6 @@ use tidegate_store::DepositTable;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::join;
 use crate::node::strict::context::StrictContext;
 use crate::node::strict::{deposits, handoff, peers, turn, weights};
 
@@ -24,18 +23,16 @@ const NOTICE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of times that the permits are offered to all recipients.
 const OFFERS_MAX: usize = 8;
 
-/// Tells the peers that this node does not merely drain.
-pub(super) fn announce(context: &StrictContext) {
-    context.escrow.change(|escrow, _| escrow.announce_exit());
-    peers::exchange(context);
-}
-
 /// Recipients that do not answer are asked again until `no_time_left` is cancelled.
-pub(super) async fn pass_on(context: &StrictContext, no_time_left: &CancellationToken) {
+pub(super) async fn pass_on(
+    context: &StrictContext,
+    peers_configured: impl Future<Output = ()>,
+    no_time_left: &CancellationToken,
+) {
     context.is_stopping.store(true, Ordering::Relaxed);
     if *context.is_needed.borrow() {
         let transit = timeout(TRANSIT_TIMEOUT, context.transit.acquire());
-        let (_permit, ()) = tokio::join!(transit, depart(context, no_time_left));
+        let (_permit, ()) = tokio::join!(transit, depart(context, peers_configured));
         context.transit.close();
         give_away(context, no_time_left).await;
     }
@@ -58,14 +55,17 @@ async fn save(context: &StrictContext) {
 }
 
 /// Ends the term of this node, if it can take itself out of the automatic weights or leave that to another node.
-async fn depart(context: &StrictContext, no_time_left: &CancellationToken) {
+async fn depart(context: &StrictContext, peers_configured: impl Future<Output = ()>) {
+    context.escrow.change(|escrow, _| escrow.announce_exit());
+    peers::exchange(context);
+
     let rtt_ms = context.peers().iter().filter_map(|(peer, _)| peer.rtt_ms).reduce(f64::max);
     if let Some(rtt_ms) = rtt_ms {
         // Otherwise two nodes would give their permits to each other, and both would be gone before they arrive.
         tokio::time::sleep(Duration::from_millis((2.0 * rtt_ms) as u64).clamp(NOTICE_MIN, NOTICE_MAX)).await;
     }
     // A node that is just joining may be the only one that can take the permits.
-    join::pass_on_configuration(&*context.cluster, &context.ledger, no_time_left).await;
+    peers_configured.await;
     if !context.has_mesh || context.stored_weights().is_manual() {
         return;
     }
@@ -158,8 +158,9 @@ async fn offer(
 }
 
 /// Returns the peers that can take over this node's permits, in the order in which they are asked. Peers that use another
-/// database, and drained ones, come last. The former are still preferred to leaving the permits in this node's database,
-/// because the cluster may be moving away from that database, and nobody would then claim them.
+/// database and drained ones come last, unless they are needed to continue this node's share. The former are still
+/// preferred to leaving the permits in this node's database, because the cluster may be moving away from that database,
+/// and nobody would then claim them.
 fn recipients(context: &StrictContext) -> Vec<String> {
     let me = context.cluster.view().me;
     let databases = context.cluster.database_relations();

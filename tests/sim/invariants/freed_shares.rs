@@ -2,6 +2,7 @@
 //! node gets that share meanwhile.
 
 use tidegate_base::random::Random;
+use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::strict::InheritedShare;
 use tidegate_limits::counter::strict::share::{SHARE_PLACES, Share};
 use tidegate_limits::escrow::LEAD_S;
@@ -73,6 +74,28 @@ fn wrong_starts_beside_a_dead_node(seed: u64) -> Vec<u64> {
 fn random_stops_beside_a_dead_node_cost_no_share() {
     for seed in Seeds::search(0..30) {
         assert_eq!(wrong_starts_beside_a_dead_node(seed), [0; 0], "SEED={seed}");
+    }
+}
+
+/// Three nodes stop together, and the other two before these have exited. Only the two start again.
+#[test]
+fn the_nodes_that_stop_last_get_the_whole_limit_back_without_the_others() {
+    for seed in Seeds::fixed(8) {
+        let mut cluster = settled_cluster(NODES, seed, &mut Random(seed));
+        cluster.options.takes_turns = true;
+        (2..NODES).for_each(|node| cluster.begin_stop(node));
+        let has_left = |it: &LimitCluster, node| it.world.state_of(0, node) == Some(MemberState::Left);
+        assert!(cluster.run_until(SETTLING_MS, |it| (2..NODES).all(|node| has_left(it, node))));
+        (0..2).for_each(|node| cluster.begin_stop(node));
+        assert!(cluster.run_until(SETTLING_MS, |it| it.running().is_empty()));
+
+        cluster.run_ms(2 * LEAD_S * 1_000);
+        (0..2).for_each(|node| cluster.start(node));
+        let started_s = cluster.true_ms() / 1_000;
+        cluster.run_ms(2 * LEAD_S * 1_000);
+        for start_s in started_s..cluster.true_ms() / 1_000 {
+            assert_eq!(cluster.places_at(start_s), SHARE_PLACES, "SEED={seed}");
+        }
     }
 }
 

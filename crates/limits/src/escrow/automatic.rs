@@ -227,8 +227,8 @@ impl WeightsWriter {
 
         let listed = self.roster.without_me(&stored.listed, self.departure_from_s(stored, departure_s))?;
         let mut next = ClusterWeights { listed, ..stored.clone() };
-        // In an embedded store, other changes wait for this one, or may find no writer once this node has stopped. So
-        // it includes them.
+        // Without a database, also retire the nodes whose freed shares this node holds, because no writer may be left
+        // afterwards. And list new members, so that they can take the shares of the nodes that stop next.
         if !self.has_database {
             self.retire_departed(&mut next.listed);
             self.roster.list_members(&mut next.listed);

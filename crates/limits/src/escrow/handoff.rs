@@ -116,12 +116,6 @@ impl FreedShare {
         }
     }
 
-    /// Whether a holder with this `Escrow::continuing_promise` continues the share. Later weights than those that the
-    /// stopped node has promised may have given the share to other nodes.
-    pub(super) fn is_continued_under(&self, promised: Option<AssignmentVersion>) -> bool {
-        promised.is_some() && promised <= self.promised
-    }
-
     /// Removes and returns the shares in the windows that start before `until_s`, as if the node had left only then.
     pub(super) fn take_before(&mut self, until_s: u64) -> Vec<InheritedShare> {
         if until_s <= self.departure_s {

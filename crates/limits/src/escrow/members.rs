@@ -41,8 +41,8 @@ impl Escrow {
             lease_id: self.shares.persisted().history.leases,
             settled: self.shares.persisted().history.settled,
             cut_from: cut.take(CUTS_MAX).map(|peer| peer.node_id.clone()).collect(),
-            is_exiting: Some(self.is_exiting),
-            continues_shares: self.continuing_promise().is_some(),
+            stop_phase: Some(self.stop_phase),
+            continues_shares: self.can_continue_shares(),
         }
     }
 

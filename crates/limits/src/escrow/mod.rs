@@ -58,6 +58,7 @@ use crate::counter::strict::{ConfiguredLimit, CounterFamily, LostWindows, Permit
 use crate::counter::{Counters, Period};
 use crate::escrow::handoff::{Custody, FreedShare};
 use crate::escrow::lease_log::Leases;
+use crate::escrow::peers::StopPhase;
 use crate::escrow::relay::{Arrival, Relays};
 use crate::escrow::share_protocol::ShareProtocol;
 use crate::escrow::transfer::{PermitTransfers, family_field, key_id};
@@ -136,8 +137,8 @@ pub struct Escrow {
     shared_ticket: Option<u64>,
     /// The highest ticket number seen so far, from this process or a peer. The next own ticket is higher.
     highest_ticket: u64,
-    /// Set by `announce_exit`, and gossiped to the peers.
-    is_exiting: bool,
+    /// Gossiped to the peers.
+    stop_phase: StopPhase,
     peers: Vec<EscrowPeer>,
     relays: Relays,
     /// Time since which the shares of this node and its reachable peers add up to less than a whole limit.
@@ -210,7 +211,7 @@ impl Escrow {
             tickets: BTreeSet::new(),
             shared_ticket: None,
             highest_ticket: 0,
-            is_exiting: false,
+            stop_phase: StopPhase::Running,
             peers: Vec::new(),
             relays: Relays::default(),
             short_since_ms: None,
@@ -309,7 +310,10 @@ impl Escrow {
             self.shares.record_family(CounterFamily::UNKNOWN, Period::Second.into());
         }
         self.shares.set_longest(configured_s.max(self.early_length_s));
-        self.continue_freed_shares(self.continuing_promise());
+        // A database confirms the node by itself, and may have listed the departed nodes again.
+        let departed = if self.has_database { &[] } else { self.freed_shares.as_slice() };
+        self.shares.confirm_by_peers(departed, now.cluster_ms / 1000);
+        self.continue_freed_shares(self.shares.persisted().history.floor_s);
         outputs.extend(self.tend_leases(now));
         if now.mono_ms >= self.retry_ms
             && !self.awaits_leases()
@@ -411,7 +415,8 @@ impl Escrow {
     fn write_finished(&mut self, now: Now) {
         let had_saved_permits = self.shares.has_saved_permits();
         let shares = self.shares.persisted().shares.clone();
-        let promised = self.continuing_promise();
+        // Before the write is applied, because it may have promised weights that end the continuation.
+        self.continue_freed_shares(self.shares.pending_floor_s());
         self.shares.write_finished();
         self.has_disk_failed = false;
         self.writing_since_ms = None;
@@ -423,7 +428,6 @@ impl Escrow {
                 self.counters.strict().set_longest(0, LostWindows::before(until_s));
             }
         }
-        self.continue_freed_shares(promised);
         self.apply_schedule();
         if shares != self.shares.persisted().shares {
             self.transfers.shares_changed();

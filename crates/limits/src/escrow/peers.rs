@@ -18,11 +18,22 @@ pub struct EscrowState {
     pub(super) settled: Option<Promise>,
     /// The running nodes to which the node has no direct connection.
     pub(super) cut_from: BTreeSet<String>,
-    /// Whether the node has got a stop signal; `None` from releases before 0.6.0. `EscrowPeer::is_stopping` is also true
-    /// during a drain that an operator has begun, and can end.
-    pub(super) is_exiting: Option<bool>,
+    /// `None` from releases before 0.6.0.
+    pub(super) stop_phase: Option<StopPhase>,
     /// Whether the node can continue the freed shares that it gets (`continuation`).
     pub(super) continues_shares: bool,
+}
+
+/// How far a node is in its stop. `EscrowPeer::is_stopping` is also true during a drain that an operator has begun, and
+/// can end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum StopPhase {
+    Running,
+    /// The node has got a stop signal, and completes its requests.
+    Signalled,
+    /// The node has closed its proxy, and passes its permits on.
+    Exiting,
 }
 
 /// A running peer that uses the same store.
@@ -44,14 +55,18 @@ impl EscrowPeer {
         self.is_direct && !self.is_stopping && self.standing.is_some()
     }
 
-    /// Whether the peer will exit soon. Older releases do not tell that from a drain.
-    pub(super) fn is_exiting(&self) -> bool {
-        self.standing.as_ref().and_then(|standing| standing.is_exiting).unwrap_or(self.is_stopping)
+    /// Whether the peer reports this phase. Older releases report none.
+    pub(super) fn is_in(&self, phase: StopPhase) -> bool {
+        self.standing.as_ref().is_some_and(|standing| standing.stop_phase == Some(phase))
     }
 
-    /// Whether the peer stays, and would keep the share of a stopped node usable.
+    /// Whether the peer keeps running, and would keep the share of a stopped node usable.
     pub(super) fn continues_shares(&self) -> bool {
-        !self.is_exiting() && self.standing.as_ref().is_some_and(|standing| standing.continues_shares)
+        self.is_in(StopPhase::Running) && self.standing.as_ref().is_some_and(|standing| standing.continues_shares)
+    }
+
+    pub(super) fn predates_continuation(&self) -> bool {
+        self.standing.as_ref().is_some_and(|standing| standing.stop_phase.is_none())
     }
 
     pub(super) fn term(&self) -> Option<u64> {

@@ -100,20 +100,14 @@ impl Escrow {
         Some((freed.node_id.clone(), Parcel { freed_shares: vec![freed], ..self.parcel_of(SavedPermits::default()) }))
     }
 
-    /// Removes the freed shares of absent nodes, and returns them in a parcel for the peer with the lowest id. Peers
-    /// that can continue the shares come before all others.
+    /// Removes the freed shares of absent nodes, and returns them in a parcel for the `gathering_peer`.
     ///
     /// This happens only if the weights list a further absent node whose share cannot be frozen, or if changes of an
     /// embedded store have conflicted. One change must then retire all absent nodes together, so one node needs all
     /// their freed shares.
     pub(super) fn freed_shares_to_gather(&mut self) -> Option<(String, Parcel)> {
         let assignment = self.shares.assignment().filter(|_| !self.freed_shares.is_empty())?;
-        let is_writer = |peer: &&EscrowPeer| {
-            peer.is_direct && !peer.is_exiting() && peer.standing.is_some() && peer.term().is_some()
-        };
-        let places = self.peers.iter().filter(is_writer).map(|peer| (!peer.continues_shares(), &peer.node_id));
-        let own_place = (self.continuing_promise().is_none(), &self.me);
-        let first = places.min().filter(|first| *first < own_place)?.1.clone();
+        let first = self.gathering_peer()?;
 
         let is_absent = |node: &String| *node != self.me && self.peers.iter().all(|peer| peer.node_id != *node);
         let has_freed_share = |node: &String| self.freed_shares.iter().any(|freed| freed.node_id == *node);
@@ -131,6 +125,20 @@ impl Escrow {
         (!freed_shares.is_empty()).then(|| (first, Parcel { freed_shares, ..self.parcel_of(SavedPermits::default()) }))
     }
 
+    /// Returns the node that gathers all freed shares; `None` if that is this node. It is the one with the lowest id,
+    /// among those that can continue the shares if there are any.
+    fn gathering_peer(&self) -> Option<String> {
+        // All nodes have to choose the same one, and older releases go by the id alone.
+        let prefers_continuing = !self.has_peer_without_continuation();
+        let continues = |peer: &EscrowPeer| prefers_continuing && peer.is_direct && peer.continues_shares();
+        let writers =
+            self.peers.iter().filter(|peer| (continues(peer) || peer.takes_parcels()) && peer.term().is_some());
+        let first = writers.map(|peer| (!continues(peer), &peer.node_id)).min()?;
+
+        let own = (!(prefers_continuing && self.can_continue_shares()), &self.me);
+        (first < own).then(|| first.1.clone())
+    }
+
     /// Drops the freed shares whose nodes the weights have retired or list with a later term. If this node's own freed
     /// share has come back, resumes it, but only once a peer or the database is reachable: before that, the node could
     /// have been removed without noticing.
@@ -138,7 +146,7 @@ impl Escrow {
         let Some(assignment) = self.shares.assignment().filter(|_| self.is_holding()) else { return };
         let is_settled = self.shares.settled().is_some_and(|settled| settled.version == assignment.version());
         let weights = assignment.automatic_weights();
-        let promised = self.continuing_promise();
+        let can_continue = self.can_continue_shares();
         self.freed_shares.retain_mut(|freed| {
             if !assignment.is_automatic() {
                 return false;
@@ -151,7 +159,7 @@ impl Escrow {
             freed.is_retiring = true;
             let may_be_undone = !self.has_database && !is_settled && !weights.nodes.contains_key(&freed.node_id);
             // The last part of a continued share is inherited when this node has promised the weights.
-            may_be_undone || freed.is_continued_under(promised)
+            may_be_undone || can_continue && self.shares.has_always_listed(freed)
         });
 
         let former_term = self.shares.persisted().history.former_term;

@@ -17,20 +17,25 @@ use crate::escrow::Escrow;
 use crate::escrow::automatic::{EARLY_DEPARTURE_S, LEAD_S};
 use crate::escrow::handoff::{Handoff, Parcel};
 use crate::escrow::inheritance::INHERITED_MAX;
-use crate::escrow::peers::EscrowPeer;
+use crate::escrow::peers::StopPhase;
 use crate::escrow::persisted::{SHARES_MAX, is_needed};
 use crate::escrow::transfer::key_id;
 use crate::process::Now;
 
 impl Escrow {
-    /// Makes `standing` tell the peers that this node has got a stop signal.
+    /// Makes `standing` tell the peers that this node has got a stop signal, so that they give it no permits.
+    pub fn announce_signal(&mut self) {
+        self.stop_phase = StopPhase::Signalled;
+    }
+
+    /// Makes `standing` tell the peers that this node is about to exit.
     pub fn announce_exit(&mut self) {
-        self.is_exiting = true;
+        self.stop_phase = StopPhase::Exiting;
     }
 
     /// Returns the peers that an operator has drained. They keep running, and so can take this node's permits.
     pub fn drained_peers(&self) -> Vec<String> {
-        let drained = self.peers.iter().filter(|peer| peer.is_stopping && !peer.is_exiting());
+        let drained = self.peers.iter().filter(|peer| peer.is_stopping && peer.is_in(StopPhase::Running));
         drained.map(|peer| peer.node_id.clone()).collect()
     }
 
@@ -48,8 +53,7 @@ impl Escrow {
     /// Whether all nodes of an embedded store are stopping. Each then keeps its share. If they left one by one, the last
     /// would have the whole limit, and the others could admit nothing after a restart until it is back too.
     pub(super) fn stops_with_all_peers(&self) -> bool {
-        let is_exiting = |peer: &EscrowPeer| peer.standing.as_ref().is_some_and(|it| it.is_exiting == Some(true));
-        !self.has_database && !self.peers.is_empty() && self.peers.iter().all(is_exiting)
+        !self.has_database && !self.peers.is_empty() && self.peers.iter().all(|peer| peer.is_in(StopPhase::Exiting))
     }
 
     /// Closes the counters, and gives up the shares in all windows that may be open, so that a peer or the database can

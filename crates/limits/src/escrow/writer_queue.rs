@@ -9,7 +9,7 @@
 //!
 //! Nodes that stop together do not write one after another, because the last would wait too long. They *share* their
 //! turn: each waits only for the writers before it, and gives its share to a peer that continues it (`continuation`).
-//! One change then retires them all.
+//! That peer retires all nodes whose shares it holds in one change.
 //!
 //! No limit can be exceeded without the queue. So a node writes out of turn if it would otherwise wait too long.
 
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::escrow::Escrow;
 use crate::escrow::assignment::{AssignmentVersion, ShareAssignment};
 use crate::escrow::automatic::Roster;
-use crate::escrow::peers::EscrowPeer;
+use crate::escrow::peers::{EscrowPeer, StopPhase};
 use crate::escrow::weights::ClusterWeights;
 use crate::process::Now;
 
@@ -169,8 +169,9 @@ impl Escrow {
         // This node could not write anyway while a listed node does not answer.
         let is_blocked =
             reports.iter().any(|(node, report)| report.is_none() && stored.listed.nodes.contains_key(node));
-        let stops_with_peer = self.peers.iter().any(EscrowPeer::is_exiting);
-        is_blocked || stops_with_peer && self.peers.iter().any(EscrowPeer::continues_shares)
+        let stops_with_peer = self.peers.iter().any(|peer| peer.is_in(StopPhase::Exiting));
+        let has_heir = self.peers.iter().any(EscrowPeer::continues_shares) && !self.has_peer_without_continuation();
+        is_blocked || stops_with_peer && has_heir
     }
 }
 

@@ -70,6 +70,8 @@ pub struct ShareProtocol {
     was_verified: bool,
     /// `PersistedShares::gone`. It is added to each write, so that `poll` need not copy and compare it.
     gone: BTreeMap<String, u64>,
+    /// The value of `gone` when the last promise reached the disk.
+    gone_at_promise: BTreeMap<String, u64>,
     /// Whether it is known that no other disk has had permits of the current windows.
     is_first_disk: bool,
     /// Whether the node leaves the weights.
@@ -125,6 +127,7 @@ impl ShareProtocol {
             is_confirmed: state.standalone || !state.history.is_automatic,
             is_verified: state.standalone || !state.history.is_automatic,
             was_verified: !std::mem::take(&mut state.is_unverified),
+            gone_at_promise: state.gone.clone(),
             gone: std::mem::take(&mut state.gone),
             reclaimed_s: state.history.reclaimed_s.unwrap_or(0),
             persisted: PersistedShares { saved: None, ..state },
@@ -336,7 +339,6 @@ impl ShareProtocol {
             return self.last_content();
         }
         self.end_discovery(now_s);
-        self.is_confirmed = self.is_confirmed || self.is_confirmed_by_peers(now_s);
         let mut next = self.persisted.clone();
         next.history.lost = next.history.lost.union(self.lost);
         next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
@@ -382,6 +384,9 @@ impl ShareProtocol {
     /// Applies the content that was written.
     pub fn write_finished(&mut self) {
         if let Some(next) = self.pending.take() {
+            if next.promised != self.persisted.promised {
+                self.gone_at_promise.clone_from(&self.gone);
+            }
             self.persisted = next;
             self.has_file = true;
             self.has_saved_permits = false;
@@ -463,22 +468,6 @@ impl ShareProtocol {
         if self.is_config_loaded && self.assignment.is_none() && now_s >= self.started_s + DISCOVERY_S {
             self.initial_epoch.get_or_insert(0);
         }
-    }
-
-    /// Whether this restarted node may open further windows without reading the weights from the database. It may if it
-    /// has no share in these windows anyway, or if a majority of the listed nodes have promised the same weights as it
-    /// has.
-    fn is_confirmed_by_peers(&self, now_s: u64) -> bool {
-        if !self.persisted.has_future_share() {
-            return true;
-        }
-        let Some(promised) = self.persisted.promised else { return true };
-        let nodes = &self.persisted.nodes;
-        let agreeing = nodes.iter().filter(|node| self.promised_from(node, promised.version).is_some()).count();
-        let is_latest = self.assignment.as_ref().is_some_and(|assignment| assignment.version() <= promised.version);
-        // Nodes that were removed together agree with each other, and may meet before the node that removed them answers.
-        let has_heard_all = agreeing > 1 && agreeing == nodes.len();
-        is_latest && agreeing * 2 > nodes.len() && (has_heard_all || now_s >= self.started_s + DISCOVERY_S)
     }
 
     /// Gives a standalone node the whole limit also in windows that began before its first start, once it is certain

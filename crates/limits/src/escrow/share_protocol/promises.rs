@@ -76,6 +76,19 @@ impl ShareProtocol {
         }
     }
 
+    /// Returns the time before which no share can grow in the place of a continued one, given that the running write
+    /// has reached the disk.
+    pub(in crate::escrow) fn pending_floor_s(&self) -> u64 {
+        let next = self.pending.as_ref().unwrap_or(&self.persisted);
+        match next.promised {
+            _ if next.promised == self.persisted.promised => next.history.floor_s,
+            // Shares may grow from the time of the new promise on.
+            Some(promise) if next.nodes.contains(&self.me) => next.history.floor_s.min(promise.from_s),
+            // The new weights have removed this node, so shares may have grown without its promise.
+            Some(_) | None => 0,
+        }
+    }
+
     /// Returns the assignment's version with the latest `from_s` of all promises for it; `None` until every listed node
     /// has promised it. Frozen nodes, which are absent and keep their shares, need not promise.
     pub(super) fn promised_by_all(&self, assignment: &ShareAssignment) -> Option<Promise> {

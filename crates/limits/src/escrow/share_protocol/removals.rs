@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::escrow::handoff::FreedShare;
-use crate::escrow::share_protocol::ShareProtocol;
+use crate::escrow::share_protocol::{DISCOVERY_S, ShareProtocol};
 use crate::escrow::weights::{AutomaticWeights, NODES_MAX};
 
 impl ShareProtocol {
@@ -40,6 +40,27 @@ impl ShareProtocol {
         self.is_verified
     }
 
+    /// Lets this restarted node open further windows without reading the weights from the database. It may if it has no
+    /// share in these windows anyway, or if a majority of the listed nodes have promised the same weights as it has.
+    /// The nodes of the `departed` shares do not count, as if this node had retired them before it stopped.
+    pub(in crate::escrow) fn confirm_by_peers(&mut self, departed: &[FreedShare], now_s: u64) {
+        self.is_confirmed = self.is_confirmed || self.is_confirmed_by_peers(departed, now_s);
+    }
+
+    fn is_confirmed_by_peers(&self, departed: &[FreedShare], now_s: u64) -> bool {
+        if !self.persisted.has_future_share() {
+            return true;
+        }
+        let Some(promised) = self.persisted.promised else { return true };
+        let has_left = |node: &String| departed.iter().any(|it| it.node_id == *node && self.has_always_listed(it));
+        let nodes = Vec::from_iter(self.persisted.nodes.iter().filter(|node| !has_left(node)));
+        let agreeing = nodes.iter().filter(|node| self.promised_from(node, promised.version).is_some()).count();
+        let is_latest = self.assignment.as_ref().is_some_and(|assignment| assignment.version() <= promised.version);
+        // Nodes that were removed together agree with each other, and may meet before the node that removed them answers.
+        let has_heard_all = agreeing > 1 && agreeing == nodes.len();
+        is_latest && agreeing * 2 > nodes.len() && (has_heard_all || now_s >= self.started_s + DISCOVERY_S)
+    }
+
     /// Whether the node refuses all requests under strict limits.
     pub fn is_suspended(&self) -> bool {
         self.skewed || !self.is_verified
@@ -48,6 +69,14 @@ impl ShareProtocol {
     /// Returns the nodes that any weights have listed as gone, with their last terms.
     pub fn gone(&self) -> &BTreeMap<String, u64> {
         &self.gone
+    }
+
+    /// Whether the weights that this node has promised list the term of a freed share, and none has ended it. Otherwise
+    /// other shares may have grown in its place. Versions do not show that, because concurrent changes of an embedded
+    /// store can undo each other.
+    pub(in crate::escrow) fn has_always_listed(&self, freed: &FreedShare) -> bool {
+        let listed = self.persisted.history.terms.get(&freed.node_id);
+        listed.is_some_and(|term| *term <= freed.term) && self.gone_at_promise.get(&freed.node_id) < listed
     }
 
     /// Adds the nodes that these weights list as gone, and drops those that have returned with a later term.

@@ -1,4 +1,5 @@
 mod changes;
+mod continuation;
 mod leases;
 mod removals;
 
