@@ -26,8 +26,8 @@ fn settled_cluster(count: usize, seed: u64, random: &mut Random) -> LimitCluster
     cluster
 }
 
-/// Kills a node. Then the others stop, restart and are replaced at random, except for one. In the end the dead node
-/// returns, or is removed. Returns the Unix times at which a window would start with another part of the limit than the
+/// Kills a node. Then the others stop, restart and are replaced at random, except for one, which may restart without
+/// downtime. In the end the dead node returns, or is removed. Returns the Unix times at which a window would start with another part of the limit than the
 /// running nodes should have.
 fn wrong_starts_beside_a_dead_node(seed: u64) -> Vec<u64> {
     let mut random = Random(seed);
@@ -49,7 +49,11 @@ fn wrong_starts_beside_a_dead_node(seed: u64) -> Vec<u64> {
         cluster.run_ms([0, 2_000, 40_000][random.below(3)]);
         cluster.start(if random.chance(0.5) { node } else { NODES + node });
     }
-    cluster.run_ms(3 * LEAD_S * 1_000);
+    cluster.run_ms(LEAD_S * 1_000);
+    if random.chance(0.5) {
+        cluster.reload(lasting);
+    }
+    cluster.run_ms(2 * LEAD_S * 1_000);
 
     // All shares are read in the end. Those of windows that have begun are kept for an hour.
     let ended_s = cluster.true_ms() / 1_000;
@@ -97,6 +101,35 @@ fn the_nodes_that_stop_last_get_the_whole_limit_back_without_the_others() {
             assert_eq!(cluster.places_at(start_s), SHARE_PLACES, "SEED={seed}");
         }
     }
+}
+
+#[test]
+fn nodes_that_stop_one_by_one_beside_a_dead_node_have_their_shares_when_they_return() {
+    let mut cluster = settled_cluster(NODES, 1, &mut Random(1));
+    cluster.end_process(0, false);
+    let of_others = cluster.places_at(cluster.true_ms() / 1_000);
+    for node in 1..NODES {
+        cluster.begin_stop(node);
+        assert!(cluster.run_until(SETTLING_MS, |it| it.processes[node].is_none()));
+    }
+
+    (1..NODES).for_each(|node| cluster.start(node));
+    cluster.run_ms(3 * LEAD_S * 1_000);
+    assert_eq!(cluster.places_at(cluster.true_ms() / 1_000), of_others);
+}
+
+#[test]
+fn a_dead_node_that_returns_beside_one_serving_peer_has_its_share() {
+    let mut cluster = settled_cluster(NODES, 1, &mut Random(1));
+    cluster.end_process(0, false);
+    cluster.end_process(1, false);
+    (2..4).for_each(|node| cluster.begin_stop(node));
+    cluster.run_ms(2 * LEAD_S * 1_000);
+
+    cluster.start(0);
+    cluster.run_ms(2 * LEAD_S * 1_000);
+    let places = cluster.places_at(cluster.true_ms() / 1_000);
+    assert!(places.abs_diff(SHARE_PLACES / 5 * 4) < 5, "{places}");
 }
 
 /// Whether two shares have a place in common in a window of any length.

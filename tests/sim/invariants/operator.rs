@@ -203,7 +203,7 @@ impl LimitCluster {
     }
 
     /// Restarts a node without downtime. Its requests end first, so the old process does not drain.
-    fn reload(&mut self, region: usize) {
+    pub fn reload(&mut self, region: usize) {
         let node = self.regions[region];
         if !self.is_awake(node) || !self.process(node).is_serving() || self.volumes[node].lock().unwrap().is_full {
             return;

@@ -310,9 +310,9 @@ impl Escrow {
             self.shares.record_family(CounterFamily::UNKNOWN, Period::Second.into());
         }
         self.shares.set_longest(configured_s.max(self.early_length_s));
-        // A database confirms the node by itself, and may have listed the departed nodes again.
-        let departed = if self.has_database { &[] } else { self.freed_shares.as_slice() };
-        self.shares.confirm_by_peers(departed, now.cluster_ms / 1000);
+        // With a database, freed shares prove nothing: other nodes can have changed the weights without this one.
+        let freed_shares = if self.has_database { &[] } else { self.freed_shares.as_slice() };
+        self.shares.confirm_by_peers(&self.peers, freed_shares, now.cluster_ms / 1000);
         self.continue_freed_shares(self.shares.persisted().history.floor_s);
         outputs.extend(self.tend_leases(now));
         if now.mono_ms >= self.retry_ms
@@ -366,7 +366,7 @@ impl Escrow {
     }
 
     /// Whether the node may have been removed from the weights while it was down. It then opens no further windows
-    /// until `confirm_assignment` is called, or a majority of the nodes have promised the same weights as it has.
+    /// until `confirm_assignment` is called, or enough peers have promised the same weights as it has.
     pub fn needs_confirmation(&self) -> bool {
         !self.shares.is_confirmed()
     }

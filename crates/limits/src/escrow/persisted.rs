@@ -68,6 +68,9 @@ pub struct PersistedShares {
     /// Whether the last process has stopped before a peer or the database had shown that its permits are still valid.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_unverified: bool,
+    /// Whether the last process could open further windows when it stopped, because it knew that it was not removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_confirmed: bool,
 }
 
 /// The fields of `strict.json` that describe how earlier processes have used this disk: terms, lost windows and leases.

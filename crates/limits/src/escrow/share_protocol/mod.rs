@@ -66,7 +66,8 @@ pub struct ShareProtocol {
     is_confirmed: bool,
     /// Whether the permits from the disk may be spent, because no reclaim is known to have replaced them (`removals`).
     is_verified: bool,
-    /// `is_verified` of the previous process when it stopped.
+    /// `is_confirmed` and `is_verified` of the previous process when it stopped.
+    was_confirmed: bool,
     was_verified: bool,
     /// `PersistedShares::gone`. It is added to each write, so that `poll` need not copy and compare it.
     gone: BTreeMap<String, u64>,
@@ -126,6 +127,7 @@ impl ShareProtocol {
             has_saved_permits: state.saved.is_some(),
             is_confirmed: state.standalone || !state.history.is_automatic,
             is_verified: state.standalone || !state.history.is_automatic,
+            was_confirmed: std::mem::take(&mut state.is_confirmed),
             was_verified: !std::mem::take(&mut state.is_unverified),
             gone_at_promise: state.gone.clone(),
             gone: std::mem::take(&mut state.gone),
@@ -459,6 +461,7 @@ impl ShareProtocol {
             accounts: accounts.clone(),
             gone: self.gone.clone(),
             is_unverified: !self.is_verified,
+            is_confirmed: self.is_confirmed,
             ..next
         })
     }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::escrow::handoff::FreedShare;
+use crate::escrow::peers::EscrowPeer;
 use crate::escrow::share_protocol::{DISCOVERY_S, ShareProtocol};
 use crate::escrow::weights::{AutomaticWeights, NODES_MAX};
 
@@ -18,9 +19,11 @@ impl ShareProtocol {
         self.is_verified |= self.persisted.nodes.iter().all(|node| *node == self.me || has_left(node));
     }
 
-    /// Verifies the successor of a verified process. The node has run without a pause, so it cannot have been removed.
+    /// Verifies the successor of a verified process, and confirms that of a confirmed one. The node has run without a
+    /// pause, so it cannot have been removed.
     pub fn verify_successor(&mut self) {
         self.is_verified |= self.was_verified;
+        self.is_confirmed |= self.was_confirmed;
     }
 
     /// Verifies the process once a peer has reported its weights, unless a peer has later ones than this node.
@@ -40,25 +43,57 @@ impl ShareProtocol {
         self.is_verified
     }
 
-    /// Lets this restarted node open further windows without reading the weights from the database. It may if it has no
-    /// share in these windows anyway, or if a majority of the listed nodes have promised the same weights as it has.
-    /// The nodes of the `departed` shares do not count, as if this node had retired them before it stopped.
-    pub(in crate::escrow) fn confirm_by_peers(&mut self, departed: &[FreedShare], now_s: u64) {
-        self.is_confirmed = self.is_confirmed || self.is_confirmed_by_peers(departed, now_s);
+    /// Lets this restarted node open further windows without reading the weights from the database, if its `peers` show
+    /// that it was not removed. `freed_shares` are those that it holds in an embedded store.
+    pub(in crate::escrow) fn confirm_by_peers(
+        &mut self,
+        peers: &[EscrowPeer],
+        freed_shares: &[FreedShare],
+        now_s: u64,
+    ) {
+        self.is_confirmed = self.is_confirmed || self.is_confirmed_by_peers(peers, freed_shares, now_s);
     }
 
-    fn is_confirmed_by_peers(&self, departed: &[FreedShare], now_s: u64) -> bool {
+    fn is_confirmed_by_peers(&self, peers: &[EscrowPeer], freed_shares: &[FreedShare], now_s: u64) -> bool {
+        // Without a share in further windows, there is nothing to confirm.
         if !self.persisted.has_future_share() {
             return true;
         }
         let Some(promised) = self.persisted.promised else { return true };
-        let has_left = |node: &String| departed.iter().any(|it| it.node_id == *node && self.has_always_listed(it));
-        let nodes = Vec::from_iter(self.persisted.nodes.iter().filter(|node| !has_left(node)));
-        let agreeing = nodes.iter().filter(|node| self.promised_from(node, promised.version).is_some()).count();
-        let is_latest = self.assignment.as_ref().is_some_and(|assignment| assignment.version() <= promised.version);
+        if self.assignment.as_ref().is_none_or(|assignment| promised.version < assignment.version()) {
+            return false;
+        }
+
+        let mut voters = 0;
+        let mut agreeing = 0;
+        let mut has_witness = false;
+        for node in &self.persisted.nodes {
+            let peer = peers.iter().find(|peer| peer.node_id == *node);
+            let has_left = freed_shares.iter().any(|freed| freed.node_id == *node && self.has_always_listed(freed));
+            if self.promised_from(node, promised.version).is_some() {
+                agreeing += 1;
+                // Weights without this node cannot have settled without the promise of a peer that continues shares.
+                has_witness |= peer.is_some_and(EscrowPeer::continues_shares);
+            } else if has_left && peer.is_none() {
+                // The node does not count, as if this one had retired it before the stop.
+                continue;
+            } else if has_left && peer.is_some_and(|peer| self.has_no_later_weights(peer)) {
+                // The node has returned, and sends no promise until it has its share back from this one.
+                agreeing += 1;
+            }
+            voters += 1;
+        }
+
         // Nodes that were removed together agree with each other, and may meet before the node that removed them answers.
-        let has_heard_all = agreeing > 1 && agreeing == nodes.len();
-        is_latest && agreeing * 2 > nodes.len() && (has_heard_all || now_s >= self.started_s + DISCOVERY_S)
+        let has_heard_all = agreeing > 1 && agreeing == self.persisted.nodes.len();
+        (has_witness || agreeing * 2 > voters) && (has_heard_all || now_s >= self.started_s + DISCOVERY_S)
+    }
+
+    /// Whether a peer has reported its state, and neither that nor its promise has later weights than this node.
+    fn has_no_later_weights(&self, peer: &EscrowPeer) -> bool {
+        let Some(standing) = &peer.standing else { return false };
+        let reported = standing.settled.iter().chain(self.promises.get(&peer.node_id));
+        reported.map(|promise| promise.version).max() <= self.persisted.promised.map(|promise| promise.version)
     }
 
     /// Whether the node refuses all requests under strict limits.

@@ -203,6 +203,13 @@ fn the_sample_of_an_unverified_stop_is_read_whole() {
 }
 
 #[test]
+fn the_sample_of_a_confirmed_stop_is_read_whole() {
+    let sample = include_str!("../../../../../tests/releases/strict-1-confirmed.json");
+    let file = PersistedShares::from_text(sample).unwrap();
+    assert_eq!((file.to_text().as_str(), file.is_confirmed), (sample.trim(), true));
+}
+
+#[test]
 fn the_sample_with_families_is_read_whole() {
     let sample = include_str!("../../../../../tests/releases/strict-1-families.json");
     assert_eq!(PersistedShares::from_text(sample).map(|file| file.to_text()).as_deref(), Some(sample.trim()));

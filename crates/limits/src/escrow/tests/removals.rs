@@ -21,6 +21,19 @@ fn a_successor_spends_at_once_only_if_its_predecessor_could() {
 }
 
 #[test]
+fn a_successor_opens_further_windows_only_if_its_predecessor_could() {
+    let (_, b, _) = automatic_pair();
+    let disk = b.stop(0);
+    let restarted = node("b", 2, disk.as_deref(), 1_000, false);
+    for (disk, admitted) in [(disk, 5), (restarted.stop(1_000), 0)] {
+        let mut successor = node("b", 3, disk.as_deref(), 2_000, false);
+        successor.escrow.expect_peers(at(2_000));
+        successor.poll(60_000);
+        assert_eq!(successor.admit(10, 60_000, 10), admitted);
+    }
+}
+
+#[test]
 fn a_peer_with_later_weights_verifies_a_node_only_when_these_have_arrived() {
     let (mut a, b, first) = automatic_pair();
     let removal = Roster { removed: [("b".to_owned(), 1)].into(), ..roster(&[&a], 5_000) };
