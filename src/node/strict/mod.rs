@@ -166,7 +166,7 @@ impl StrictLimits {
         handlers.on(reclaim::HOLDINGS, &self.context, reclaim::holdings);
     }
 
-    /// To be called when the node gets a stop signal, so that peers which stop too give it no permits.
+    /// To be called when the node gets a stop signal, so that peers which stop too prefer other heirs.
     pub fn announce_stop(&self) {
         self.context.escrow.change(|escrow, _| escrow.announce_signal());
         peers::exchange(&self.context);

@@ -158,7 +158,7 @@ async fn offer(
 }
 
 /// Returns the peers that can take over this node's permits, in the order in which they are asked. Peers that use another
-/// database and drained ones come last, unless they are needed to continue this node's share. The former are still
+/// database and draining ones come last, unless they are needed to continue this node's share. The former are still
 /// preferred to leaving the permits in this node's database, because the cluster may be moving away from that database,
 /// and nobody would then claim them.
 fn recipients(context: &StrictContext) -> Vec<String> {
@@ -169,7 +169,7 @@ fn recipients(context: &StrictContext) -> Vec<String> {
     let (moved, others) = staying.partition(|(peer, _)| databases.get(peer) == Some(&DatabaseRelation::Other));
     let rank = stopping.iter().filter(|(peer, _)| peer.node_id < me).count();
     context.escrow.read(|escrow, _| {
-        let heirs = [StrictFacts::heirs(others, rank), StrictFacts::heirs(moved, rank), escrow.drained_peers()];
+        let heirs = [StrictFacts::heirs(others, rank), StrictFacts::heirs(moved, rank), escrow.draining_heirs()];
         escrow.prefer_continuing(heirs.concat())
     })
 }

@@ -68,16 +68,24 @@ fn a_node_that_stops_beside_a_dead_one_leaves_its_share_of_later_windows() {
 }
 
 #[test]
-fn a_drained_peer_takes_the_permits_if_there_is_no_other() {
-    let backend = Backend::responding_ok();
-    let mut fleet = limited(2, 2, &backend, "month");
-    fleet.nodes[0].run("drain");
-    fleet.until("the drain is not reported", |fleet| {
-        fleet.cluster_view(1)["nodes"].as_array().unwrap().iter().any(|node| node["draining"] == true)
-    });
-    stop_together(&mut fleet, 1..2);
+fn a_draining_peer_takes_the_permits_if_there_is_no_other() {
+    for has_signal in [false, true] {
+        let backend = Backend::responding_ok();
+        let mut fleet = limited(2, 2, &backend, "month");
+        if has_signal {
+            fleet.nodes[0].restart_with("drain_delay", "600");
+            until_settled(&fleet, &[0, 1]);
+            fleet.nodes[0].signal(Signal::TERM);
+        } else {
+            fleet.nodes[0].run("drain");
+        }
+        fleet.until("the drain is not reported", |fleet| {
+            fleet.cluster_view(1)["nodes"].as_array().unwrap().iter().any(|node| node["draining"] == true)
+        });
+        stop_together(&mut fleet, 1..2);
 
-    assert_eq!(admitted(&fleet.nodes[0], "ann", 70), 60);
+        assert_eq!(admitted(&fleet.nodes[0], "ann", 70), 60, "{has_signal}");
+    }
 }
 
 #[test]
@@ -97,7 +105,8 @@ fn the_last_node_waits_for_one_that_is_just_connecting() {
         }
 
         fleet.nodes[1].start();
-        fleet.until("the first packet gets no answer", |fleet| fleet.relay.forwarded(0, 1) > 0);
+        // The first two answers only ask the new node to prove its address.
+        fleet.until("no handshake begins", |fleet| fleet.relay.forwarded(0, 1) > 2);
         stop_together(&mut fleet, 0..1);
 
         fleet.nodes[1].wait_ready(WAIT_MAX);

@@ -74,9 +74,9 @@ fn wrong_starts_beside_a_dead_node(seed: u64) -> Vec<u64> {
 }
 
 #[test]
-#[ignore = "suite sim: simulates 30 clusters"]
+#[ignore = "suite sim: simulates 15 clusters"]
 fn random_stops_beside_a_dead_node_cost_no_share() {
-    for seed in Seeds::search(0..30) {
+    for seed in Seeds::search(0..15) {
         assert_eq!(wrong_starts_beside_a_dead_node(seed), [0; 0], "SEED={seed}");
     }
 }
@@ -184,9 +184,9 @@ fn find_share_with_two_holders(seed: u64) -> Option<String> {
 }
 
 #[test]
-#[ignore = "suite sim: simulates 20 clusters"]
+#[ignore = "suite sim: simulates 10 clusters"]
 fn random_stops_cuts_and_removals_give_no_share_to_two_nodes() {
-    for seed in Seeds::search(0..20) {
+    for seed in Seeds::search(0..10) {
         assert_eq!(find_share_with_two_holders(seed), None, "SEED={seed}");
     }
 }

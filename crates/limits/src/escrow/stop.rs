@@ -17,13 +17,13 @@ use crate::escrow::Escrow;
 use crate::escrow::automatic::{EARLY_DEPARTURE_S, LEAD_S};
 use crate::escrow::handoff::{Handoff, Parcel};
 use crate::escrow::inheritance::INHERITED_MAX;
-use crate::escrow::peers::StopPhase;
+use crate::escrow::peers::{EscrowPeer, StopPhase};
 use crate::escrow::persisted::{SHARES_MAX, is_needed};
 use crate::escrow::transfer::key_id;
 use crate::process::Now;
 
 impl Escrow {
-    /// Makes `standing` tell the peers that this node has got a stop signal, so that they give it no permits.
+    /// Makes `standing` tell the peers that this node has got a stop signal, so that they prefer other heirs.
     pub fn announce_signal(&mut self) {
         self.stop_phase = StopPhase::Signalled;
     }
@@ -33,10 +33,13 @@ impl Escrow {
         self.stop_phase = StopPhase::Exiting;
     }
 
-    /// Returns the peers that an operator has drained. They keep running, and so can take this node's permits.
-    pub fn drained_peers(&self) -> Vec<String> {
-        let drained = self.peers.iter().filter(|peer| peer.is_stopping && peer.is_in(StopPhase::Running));
-        drained.map(|peer| peer.node_id.clone()).collect()
+    /// Returns the draining peers that can take this node's permits. Those that an operator has drained keep running.
+    /// Those that have got a stop signal pass the permits on later, which is of use only without a database.
+    pub fn draining_heirs(&self) -> Vec<String> {
+        let is_heir = |peer: &&EscrowPeer| {
+            peer.is_in(StopPhase::Running) || !self.has_database && peer.is_in(StopPhase::Signalled)
+        };
+        self.peers.iter().filter(|peer| peer.is_stopping).filter(is_heir).map(|peer| peer.node_id.clone()).collect()
     }
 
     /// Begins to leave the weights: the node gives up its share in windows that start about `LEAD_S` from now. With
