@@ -132,6 +132,25 @@ fn a_dead_node_that_returns_beside_one_serving_peer_has_its_share() {
     assert!(places.abs_diff(SHARE_PLACES / 5 * 4) < 5, "{places}");
 }
 
+#[test]
+fn a_removed_holder_and_one_other_removed_node_are_no_majority() {
+    let mut cluster = settled_cluster(NODES, 1, &mut Random(1));
+    cluster.end_process(4, false);
+    for node in [1, 2, 3, 0] {
+        cluster.begin_stop(node);
+        assert!(cluster.run_until(SETTLING_MS, |it| it.processes[node].is_none()));
+    }
+    (1..4).for_each(|node| cluster.start(node));
+    cluster.removed.extend([0, 4]);
+    cluster.run_ms(3 * LEAD_S * 1_000);
+
+    cluster.world.partition(&[&[0, 4], &[1, 2, 3]]);
+    cluster.start(0);
+    cluster.start(4);
+    cluster.run_ms(3 * LEAD_S * 1_000);
+    assert_eq!(cluster.places_at(cluster.true_ms() / 1_000), SHARE_PLACES);
+}
+
 /// Whether two shares have a place in common in a window of any length.
 fn overlap(one: &InheritedShare, other: &InheritedShare) -> bool {
     let [starts, other_starts] = [one, other].map(InheritedShare::lasting_starts);

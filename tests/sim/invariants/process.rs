@@ -16,7 +16,7 @@ use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::counter::{CounterOptions, Counters};
 use tidegate_limits::escrow::writer_queue::Ticket;
 use tidegate_limits::escrow::{
-    Escrow, EscrowIdentity, EscrowInput, EscrowOutput, EscrowState, Now, PROMISE, PersistedShares, Promise,
+    Escrow, EscrowIdentity, EscrowInput, EscrowOutput, EscrowState, Now, PROMISE, PersistedShares, Promise, Roster,
     StoredLeases, StrictFacts,
 };
 use tidegate_limits::in_flight::InFlightSender;
@@ -87,6 +87,8 @@ pub struct LimitProcess {
     pub write_due_since_ms: Option<u64>,
     /// Set while the process waits for its turn to change the weights, or has it.
     pub ticket: Option<Ticket>,
+    /// The members at the turn of a stopping process, if it writes its departure itself.
+    pub departure_roster: Option<Roster>,
     /// Whether a regular stop looks for a peer that takes all permits.
     pub seeks_recipient: bool,
     /// What peers know about its permits, and the monotonic time at which that is renewed.
@@ -177,6 +179,7 @@ impl LimitCluster {
             stopping: None,
             write_due_since_ms: None,
             ticket: None,
+            departure_roster: None,
             seeks_recipient: true,
             published: None,
             tending_ms: 0,

@@ -34,9 +34,7 @@ pub struct Stopping {
 #[derive(Clone, Copy)]
 enum Step {
     Notice,
-    Departure {
-        can_write: bool,
-    },
+    Departure,
     FinalHandoff,
     Save,
     Leave,
@@ -214,9 +212,10 @@ impl LimitCluster {
                 let Some(roster) = self.turn(node, purpose) else { return };
                 self.depart(node, roster)
             }
-            Step::Departure { can_write } if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
-                if let Some(departure_s) = process.rights.departure_s().filter(|_| can_write) {
-                    let roster = self.roster(node);
+            Step::Departure if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
+                if let Some(departure_s) = process.rights.departure_s()
+                    && let Some(roster) = self.enter(node).0.departure_roster.take()
+                {
                     let writer = self.enter(node).0.rights.begin_write(roster);
                     self.write_weights(node, |stored| writer.without_me(stored?, departure_s));
                 }
@@ -255,12 +254,14 @@ impl LimitCluster {
         let is_reachable = self.world.database.is_none() || self.world.catch_up(node);
         let weights = self.weights(node).filter(|_| self.manual_weights(node).is_none());
         let rights = &self.process(node).rights;
-        let can_write =
-            is_reachable && !rights.shares_turn() && weights.is_some_and(|it| rights.writer(roster).can_depart(&it));
+        let can_write = is_reachable
+            && !rights.shares_turn()
+            && weights.is_some_and(|it| rights.writer(roster.clone()).can_depart(&it));
         let has_trustee = !self.heirs(node).0.is_empty() || self.world.database.is_some() && is_reachable;
         let may_depart = can_write || has_trustee && rights.are_peers_current();
         if may_depart && self.enter(node).0.rights.depart(false) {
-            Step::Departure { can_write }
+            self.enter(node).0.departure_roster = can_write.then_some(roster);
+            Step::Departure
         } else {
             self.give_up(node)
         }

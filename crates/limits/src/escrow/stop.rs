@@ -55,8 +55,12 @@ impl Escrow {
 
     /// Whether all nodes of an embedded store are stopping. Each then keeps its share. If they left one by one, the last
     /// would have the whole limit, and the others could admit nothing after a restart until it is back too.
+    ///
+    /// A node that continues freed shares leaves nonetheless, because its departure also retires their nodes. These would
+    /// otherwise count against the majority that the others need after a restart.
     pub(super) fn stops_with_all_peers(&self) -> bool {
-        !self.has_database && !self.peers.is_empty() && self.peers.iter().all(|peer| peer.is_in(StopPhase::Exiting))
+        let are_all_exiting = !self.peers.is_empty() && self.peers.iter().all(|peer| peer.is_in(StopPhase::Exiting));
+        !self.has_database && are_all_exiting && !self.shares.continues_shares
     }
 
     /// Closes the counters, and gives up the shares in all windows that may be open, so that a peer or the database can

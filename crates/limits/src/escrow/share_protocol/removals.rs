@@ -64,29 +64,20 @@ impl ShareProtocol {
             return false;
         }
 
-        let mut voters = 0;
-        let mut agreeing = 0;
-        let mut has_witness = false;
-        for node in &self.persisted.nodes {
-            let peer = peers.iter().find(|peer| peer.node_id == *node);
-            let has_left = freed_shares.iter().any(|freed| freed.node_id == *node && self.has_always_listed(freed));
-            if self.promised_from(node, promised.version).is_some() {
-                agreeing += 1;
-                // Weights without this node cannot have settled without the promise of a peer that continues shares.
-                has_witness |= peer.is_some_and(EscrowPeer::continues_shares);
-            } else if has_left && peer.is_none() {
-                // The node does not count, as if this one had retired it before the stop.
-                continue;
-            } else if has_left && peer.is_some_and(|peer| self.has_no_later_weights(peer)) {
-                // The node has returned, and sends no promise until it has its share back from this one.
-                agreeing += 1;
-            }
-            voters += 1;
-        }
+        let nodes = &self.persisted.nodes;
+        let has_promised = |node: &String| self.promised_from(node, promised.version).is_some();
+        // A node that has left and returned sends no promise until it has its share back from this one.
+        let has_returned = |node: &String| {
+            freed_shares.iter().any(|freed| freed.node_id == *node && self.has_always_listed(freed))
+                && peers.iter().any(|peer| peer.node_id == *node && self.has_no_later_weights(peer))
+        };
+        let agreeing = nodes.iter().filter(|node| has_promised(node) || has_returned(node)).count();
+        // Weights without this node cannot have settled without the promise of a peer that continues shares.
+        let has_witness = peers.iter().any(|peer| peer.continues_shares() && has_promised(&peer.node_id));
 
         // Nodes that were removed together agree with each other, and may meet before the node that removed them answers.
-        let has_heard_all = agreeing > 1 && agreeing == self.persisted.nodes.len();
-        (has_witness || agreeing * 2 > voters) && (has_heard_all || now_s >= self.started_s + DISCOVERY_S)
+        let has_heard_all = agreeing > 1 && agreeing == nodes.len();
+        (has_witness || agreeing * 2 > nodes.len()) && (has_heard_all || now_s >= self.started_s + DISCOVERY_S)
     }
 
     /// Whether a peer has reported its state, and neither that nor its promise has later weights than this node.
