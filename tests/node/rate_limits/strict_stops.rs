@@ -60,8 +60,9 @@ fn a_node_that_stops_beside_a_dead_one_leaves_its_share_of_later_windows() {
     fleet.clock.next_window(HOUR);
     fleet.clock.next_window(HOUR);
     fleet.clock.next_window(MINUTE);
+    let shortage = "admit only 66 % of their requests until the node node-2 has returned";
     fleet.until("the node lacks a share", |fleet| {
-        problem(&fleet.nodes[0], "strict_rights_missing").is_some_and(|text| text.contains("admit only 66 %"))
+        problem(&fleet.nodes[0], "strict_rights_missing").is_some_and(|text| text.contains(shortage))
     });
     // The three shares have 21, 20 and 19 of the permits.
     assert_eq!(admitted(&fleet.nodes[0], "ann", 60), 41);

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use crate::counter::strict::SavedPermits;
 use crate::counter::strict::share::Share;
 use crate::escrow::Escrow;
+use crate::escrow::handoff::FreedShare;
 use crate::escrow::peers::EscrowPeer;
 
 impl Escrow {
@@ -36,6 +37,18 @@ impl Escrow {
         let persisted = self.shares.persisted();
         let is_automatic = persisted.history.is_automatic && !persisted.standalone;
         !self.has_database && is_automatic && self.is_holding() && self.shares.share(u64::MAX) != Share::EMPTY
+    }
+
+    /// Returns the stopped nodes whose shares this node continues.
+    pub(super) fn continued_nodes(&self) -> impl Iterator<Item = &String> {
+        let is_continued = |freed: &&FreedShare| self.can_continue_shares() && self.shares.has_always_listed(freed);
+        self.freed_shares.iter().filter(is_continued).map(|freed| &freed.node_id)
+    }
+
+    /// Whether this node or a reachable peer continues the share of `node`.
+    pub(super) fn is_continued(&self, node: &String) -> bool {
+        let of_peers = self.reachable_peers().flat_map(|peer| &peer.standing).flat_map(|standing| &standing.continued);
+        self.continued_nodes().chain(of_peers).any(|continued| continued == node)
     }
 
     /// Whether a peer runs a release that continues no shares.

@@ -3,7 +3,7 @@
 //! Shares are measured in *places*; a whole limit has `SHARE_PLACES`. A *donor* is a peer that can give permits to this
 //! node, directly or through a third node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::counter::AnyPeriod;
 use crate::counter::strict::share::SHARE_PLACES;
@@ -14,8 +14,8 @@ use crate::process::Now;
 
 /// Round trip in ms that is assumed through a third node: about the longest between regions.
 const RELAYED_RTT_MS: f64 = 300.0;
-/// Maximum number of broken links that a node reports, so that the names of the peers fit into one gossiped value.
-const CUTS_MAX: usize = 24;
+/// Maximum number of nodes that an `EscrowState` names, so that it fits into one gossiped value.
+const NAMES_MAX: usize = 24;
 /// Time in ms for which shares have to be missing before responses report fewer remaining requests. Shares that have
 /// just moved between nodes also look missing, until the peers' reports arrive.
 const SHORTAGE_MS: u64 = 3_000;
@@ -37,10 +37,12 @@ impl Escrow {
     /// Returns the `EscrowState` that this node gossips to its peers, in addition to its `facts`.
     pub fn standing(&self) -> EscrowState {
         let cut = self.peers.iter().filter(|peer| !peer.is_direct);
+        let cut_from: BTreeSet<String> = cut.take(NAMES_MAX).map(|peer| peer.node_id.clone()).collect();
         EscrowState {
+            continued: self.continued_nodes().take(NAMES_MAX - cut_from.len()).cloned().collect(),
             lease_id: self.shares.persisted().history.leases,
             settled: self.shares.persisted().history.settled,
-            cut_from: cut.take(CUTS_MAX).map(|peer| peer.node_id.clone()).collect(),
+            cut_from,
             stop_phase: Some(self.stop_phase),
             continues_shares: self.can_continue_shares(),
         }
@@ -71,7 +73,7 @@ impl Escrow {
         self.transfers.history.families.keys().map(places).collect()
     }
 
-    fn reachable_peers(&self) -> impl Iterator<Item = &EscrowPeer> {
+    pub(super) fn reachable_peers(&self) -> impl Iterator<Item = &EscrowPeer> {
         self.peers.iter().filter(|peer| peer.is_direct || self.relays.routes.contains_key(&peer.node_id))
     }
 

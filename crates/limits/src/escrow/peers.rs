@@ -22,6 +22,8 @@ pub struct EscrowState {
     pub(super) stop_phase: Option<StopPhase>,
     /// Whether the node can continue the freed shares that it gets (`continuation`).
     pub(super) continues_shares: bool,
+    /// The stopped nodes whose shares the node continues.
+    pub(super) continued: BTreeSet<String>,
 }
 
 /// How far a node is in its stop. `EscrowPeer::is_stopping` is also true during a drain that an operator has begun, and

@@ -34,7 +34,7 @@ pub struct StrictCondition {
     pub periods: Vec<AnyPeriod>,
     /// Sum of all shares in the weights, in places.
     pub assigned: u32,
-    /// The nodes that the weights list.
+    /// The nodes that the weights list, except stopped ones whose shares another node continues.
     pub listed: Vec<String>,
     /// Whether the node spends no permit, or opens no new window, until it knows that it was not removed.
     pub is_unconfirmed: bool,

@@ -70,13 +70,14 @@ impl Escrow {
             true => SHARE_PLACES,
             false => assignment.places(),
         };
+        let listed = assignment.into_iter().flat_map(ShareAssignment::nodes);
         StrictCondition {
             status: self.shares.status(),
             is_automatic: assignment.is_none_or(ShareAssignment::is_automatic),
             facts: self.facts(now),
             periods: self.transfers.history.families.keys().copied().collect(),
             assigned: if persisted.standalone { SHARE_PLACES } else { assignment.map_or(0, assigned) },
-            listed: assignment.into_iter().flat_map(ShareAssignment::nodes).cloned().collect(),
+            listed: listed.filter(|node| !self.is_continued(node)).cloned().collect(),
             is_unconfirmed: self.needs_confirmation() || self.needs_verification(),
             has_disk_failed: self.has_disk_failed
                 || self.leases.as_ref().and_then(|leases| leases.outcome).is_some_and(|it| it != LeaseOutcome::Written),
