@@ -23,19 +23,29 @@ const INCOMPLETE_MAX: usize = 8;
 /// Time limits for all calls, and for the first one to each recipient.
 const SEND_TIMEOUT: Duration = Duration::from_secs(6);
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for which a stopping node waits for the next part of a handoff, and the interval at which it checks.
+const PART_WAIT: Duration = Duration::from_secs(2);
+const PART_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Takes the handoffs of peers.
 pub(super) struct HandoffReceiver {
-    pub context: Arc<StrictContext>,
-    /// The bytes so far, by the id of the handoff, which begins with its time.
-    pub incomplete: Mutex<BTreeMap<Uuid, Vec<u8>>>,
+    context: Arc<StrictContext>,
+    /// By the id of the handoff, which begins with its time.
+    incomplete: Mutex<BTreeMap<Uuid, IncompleteHandoff>>,
+}
+
+/// A handoff whose permits have not been added yet.
+struct IncompleteHandoff {
+    bytes: Vec<u8>,
+    /// Time at which the last part has arrived.
+    received: Instant,
 }
 
 /// A handoff after one of its parts.
 enum Received {
     Complete(Vec<u8>),
     Incomplete,
-    /// The part does not continue the handoff, which is dropped.
+    /// The part does not continue the handoff, which is dropped, or begins one after `close`.
     Invalid,
 }
 
@@ -77,8 +87,23 @@ async fn send_to(context: &StrictContext, recipient: &str, packed: &[u8], deadli
 }
 
 impl HandoffReceiver {
+    pub fn new(context: Arc<StrictContext>) -> Self {
+        Self { context, incomplete: Mutex::default() }
+    }
+
+    /// Lets no further parcel begin, and waits for those that are arriving. To be called before the counters are closed:
+    /// a sender whose last part gets no answer has to assume that its permits have arrived.
+    pub async fn close(&self) {
+        self.context.transit.close();
+        let is_arriving = |handoff: &IncompleteHandoff| handoff.received.elapsed() < PART_WAIT;
+        while self.incomplete.locked().values().any(is_arriving) {
+            tokio::time::sleep(PART_CHECK_INTERVAL).await;
+        }
+    }
+
     /// Returns whether the part was stored, or the permits were added.
     pub async fn take(self: Arc<Self>, part: BequestPart) -> Result<bool, CallError> {
+        let id = part.id;
         let packed = match self.add(part) {
             Received::Complete(packed) => packed,
             Received::Incomplete => return Ok(true),
@@ -89,10 +114,10 @@ impl HandoffReceiver {
             let parcel = Parcel::from_bytes(&packed)?;
             context.escrow.change(|escrow, _| escrow.accept(&parcel)).then(|| parcel.is_gift())
         };
+        let accepted = tokio::task::spawn_blocking(accept).await;
+        self.incomplete.locked().remove(&id);
         // After a panic the permits may have been added.
-        let Some(is_gift) = tokio::task::spawn_blocking(accept).await.map_err(|_| CallError::Lost)? else {
-            return Ok(false);
-        };
+        let Some(is_gift) = accepted.map_err(|_| CallError::Lost)? else { return Ok(false) };
         if is_gift {
             self.context
                 .until(SEND_TIMEOUT, |escrow, _| escrow.is_durable().then_some(()))
@@ -107,18 +132,22 @@ impl HandoffReceiver {
         let offset = part.offset as usize;
         let len = part.len as usize;
         let mut incomplete = self.incomplete.locked();
-        let mut bytes = incomplete.remove(&part.id).unwrap_or_default();
+        let mut bytes = match incomplete.remove(&part.id) {
+            Some(handoff) => handoff.bytes,
+            None if self.context.transit.is_closed() => return Received::Invalid,
+            None => Vec::new(),
+        };
         if offset != bytes.len() || offset + part.bytes.len() > len || len > Parcel::LEN_MAX {
             return Received::Invalid;
         }
+
         bytes.extend(part.bytes);
-        if bytes.len() == len {
-            return Received::Complete(bytes);
-        }
+        let is_complete = bytes.len() == len;
+        let received = if is_complete { Received::Complete(std::mem::take(&mut bytes)) } else { Received::Incomplete };
         if incomplete.len() >= INCOMPLETE_MAX {
             incomplete.pop_first();
         }
-        incomplete.insert(part.id, bytes);
-        Received::Incomplete
+        incomplete.insert(part.id, IncompleteHandoff { bytes, received: Instant::now() });
+        received
     }
 }

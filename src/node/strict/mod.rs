@@ -46,6 +46,7 @@ const VERIFICATION_WAIT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub(crate) struct StrictLimits {
     context: Arc<StrictContext>,
+    receiver: Arc<HandoffReceiver>,
     first_search: FirstSearch,
     reclaimer: Option<Arc<NodeReclaimer>>,
     /// Whether the disk was last used with another database.
@@ -101,7 +102,8 @@ impl StrictLimits {
         supervisor.spawn("strict rebalance", context.clone(), |context| Box::pin(rebalance::give(context)));
         let claimant = Claimant::new(context.clone(), first_search.clone());
         supervisor.spawn("strict deposits", claimant, |claimant| Box::pin(claimant.run()));
-        Self { context, first_search, reclaimer: None, has_moved: false }
+        let receiver = Arc::new(HandoffReceiver::new(context.clone()));
+        Self { context, receiver, first_search, reclaimer: None, has_moved: false }
     }
 
     /// Lets the Admin API reclaim permits, and this node if it `has_moved` to another database.
@@ -157,8 +159,7 @@ impl StrictLimits {
     }
 
     pub fn add_handlers(&self, handlers: &mut Handlers) {
-        let recipient = Arc::new(HandoffReceiver { context: self.context.clone(), incomplete: Mutex::default() });
-        handlers.on(STRICT_BEQUEST, &recipient, HandoffReceiver::take);
+        handlers.on(STRICT_BEQUEST, &self.receiver, HandoffReceiver::take);
         handlers.on_read(peers::SHARES, &self.context, |context, ()| {
             context.escrow.read(|escrow, now| escrow.held_shares(now))
         });
@@ -176,11 +177,11 @@ impl StrictLimits {
     /// `no_time_left` is cancelled. To be called when the proxy is closed, and before the node leaves the cluster.
     /// `peers_configured` completes when the peers have the configuration, which they need to take permits.
     pub async fn stop(&self, peers_configured: impl Future<Output = ()>, no_time_left: &CancellationToken) {
-        stop::pass_on(&self.context, peers_configured, no_time_left).await;
+        stop::pass_on(&self.context, &self.receiver, peers_configured, no_time_left).await;
     }
 
     /// Like `stop`, for a successor on the same disk.
     pub async fn leave_on_disk(&self) {
-        stop::leave_on_disk(&self.context).await;
+        stop::leave_on_disk(&self.context, &self.receiver).await;
     }
 }

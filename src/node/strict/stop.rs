@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::strict::context::StrictContext;
+use crate::node::strict::handoff::HandoffReceiver;
 use crate::node::strict::{deposits, handoff, peers, turn, weights};
 
 /// Time limits for each exchange with the store, for a write of the file, and for a parcel that is on its way.
@@ -26,6 +27,7 @@ const OFFERS_MAX: usize = 8;
 /// Recipients that do not answer are asked again until `no_time_left` is cancelled.
 pub(super) async fn pass_on(
     context: &StrictContext,
+    receiver: &HandoffReceiver,
     peers_configured: impl Future<Output = ()>,
     no_time_left: &CancellationToken,
 ) {
@@ -33,17 +35,17 @@ pub(super) async fn pass_on(
     if *context.is_needed.borrow() {
         let transit = timeout(TRANSIT_TIMEOUT, context.transit.acquire());
         let (_permit, ()) = tokio::join!(transit, depart(context, peers_configured));
-        context.transit.close();
+        receiver.close().await;
         give_away(context, no_time_left).await;
     }
     save(context).await;
 }
 
 /// Takes only the last step, so that the next process has all permits at once.
-pub(super) async fn leave_on_disk(context: &StrictContext) {
+pub(super) async fn leave_on_disk(context: &StrictContext, receiver: &HandoffReceiver) {
     context.is_stopping.store(true, Ordering::Relaxed);
     let _permit = timeout(TRANSIT_TIMEOUT, context.transit.acquire()).await;
-    context.transit.close();
+    receiver.close().await;
     save(context).await;
 }
 

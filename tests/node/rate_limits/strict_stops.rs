@@ -1,6 +1,7 @@
 //! With the embedded store, a regular stop costs no permit, whatever the other nodes do at that time.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -46,6 +47,25 @@ fn nodes_that_stop_together_leave_their_permits_and_their_shares_to_the_others()
     fleet.until("the stopped nodes stay listed", |fleet| fleet.nodes.iter().any(|node| node.log().contains(&staying)));
     until_settled(&fleet, &[0, 1]);
     assert_eq!(admitted(&fleet.nodes[0], "ann", 60), 50);
+}
+
+#[test]
+fn no_permit_is_lost_on_its_way_to_a_node_that_stops_a_moment_later() {
+    let backend = Backend::responding_ok();
+    let mut fleet = limited(4, 4, &backend, "month");
+    for (client, gap_ms) in [("ann", 150), ("bob", 300), ("eve", 450)] {
+        fleet.nodes[2..].iter().for_each(|node| node.signal(Signal::TERM));
+        // The gap is the input. No permit may be lost with any other.
+        std::thread::sleep(Duration::from_millis(gap_ms));
+        stop_together(&mut fleet, 0..2);
+        for node in &mut fleet.nodes[2..] {
+            assert_eq!(node.wait_for_exit(WAIT_MAX), Some(0));
+        }
+
+        start(&mut fleet, 0..4);
+        until_settled(&fleet, &[0, 1, 2, 3]);
+        assert_eq!(admitted(&fleet.nodes[0], client, 61), 60, "after a gap of {gap_ms} ms");
+    }
 }
 
 #[test]
