@@ -15,6 +15,7 @@ mod members;
 mod peers;
 mod persisted;
 mod problems;
+mod prospect;
 pub mod rebalance;
 pub mod reclaim;
 mod relay;
@@ -77,9 +78,6 @@ const RETRY_MS: u64 = 1_000;
 /// Time in ms after the start, or after the first strict limit was configured, in which a node without a share expects
 /// one. Requests wait for it meanwhile.
 const SETTLING_MS: u64 = 5_000;
-/// Time in ms for which requests without a permit still wait after this node has got its share. The peers get their
-/// shares slightly later, and have no permits to give before that.
-const PEERS_SETTLING_MS: u64 = 700;
 /// Maximum number of received frames that are deferred until `strict.json` is written. Further frames are applied at
 /// once, and may then move no permits.
 const DEFERRED_MAX: usize = 1_024;
@@ -455,47 +453,5 @@ impl Escrow {
     /// The first element applies to all counter families, the second to those that were in use at the last crash.
     fn lost_windows(&self) -> [LostWindows; 2] {
         [self.counters.strict().lost(), self.shares.persisted().history.families.lost()]
-    }
-
-    /// Lets requests without a permit wait during the next `SETTLING_MS`, if this node has not promised any weights yet
-    /// and so has no share.
-    fn expect_share(&mut self, now: Now) {
-        if self.shares.persisted().promised.is_none() {
-            self.settling_until_ms = now.mono_ms + SETTLING_MS;
-        }
-    }
-
-    fn update_suspension(&mut self) {
-        self.shares.verify_by_peers();
-        // The only node, after an operator has removed the others, has no peer to wait for.
-        self.shares.verify_if_last(&[]);
-        let is_suspended = self.shares.is_suspended();
-        if std::mem::replace(&mut self.is_suspended, is_suspended) != is_suspended {
-            self.counters.strict().suspend(is_suspended);
-        }
-    }
-
-    /// Passes to the counters whether requests may spend permits, and whether they should wait for one.
-    fn update_prospect(&mut self, now: Now) {
-        self.update_suspension();
-        let persisted = self.shares.persisted();
-        let is_settled = match persisted.standalone {
-            true => !persisted.history.is_unused,
-            false => matches!(self.status, Some(StrictStatus::Active { .. })),
-        };
-        if is_settled {
-            let rest_ms = if persisted.standalone { 0 } else { PEERS_SETTLING_MS };
-            self.settling_until_ms = self.settling_until_ms.min(now.mono_ms + rest_ms);
-        }
-        let prospect = if now.mono_ms < self.waits_until_ms() {
-            PermitProspect::FromShare
-        } else if self.transfers.has_peers() {
-            PermitProspect::FromPeers
-        } else {
-            PermitProspect::None
-        };
-        if std::mem::replace(&mut self.prospect, prospect) != prospect {
-            self.counters.strict().set_prospect(prospect);
-        }
     }
 }
