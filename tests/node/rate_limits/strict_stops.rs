@@ -1,4 +1,4 @@
-//! With the embedded store, a regular stop costs no permit, whatever the other nodes do at that time.
+//! With the embedded store, a regular stop costs no permit while peers stop too, drain, join or are dead.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -126,7 +126,7 @@ fn the_last_node_waits_for_one_that_is_just_connecting() {
         }
 
         fleet.nodes[1].start();
-        // The first two answers only ask the new node to prove its address.
+        // The first two datagrams to the new node are QUIC Retry packets, which precede the handshake.
         fleet.until("no handshake begins", |fleet| fleet.relay.forwarded(0, 1) > 2);
         stop_together(&mut fleet, 0..1);
 

@@ -17,7 +17,7 @@ const NODES: usize = 5;
 /// Number of random events in one run of `find_share_with_two_holders`.
 const EVENTS: usize = 24;
 
-/// Starts `NODES` of `count` nodes, and waits until they have their shares.
+/// Creates `count` nodes, starts the first `NODES` of them, and waits until these have their shares.
 fn settled_cluster(count: usize, seed: u64, random: &mut Random) -> LimitCluster {
     let mut cluster = LimitCluster::unstarted(count, seed, false, EPOCH_MS);
     cluster.used_regions = NODES;
@@ -81,7 +81,7 @@ fn random_stops_beside_a_dead_node_cost_no_share() {
     }
 }
 
-/// Three nodes stop together, and the other two before these have exited. Only the two start again.
+/// Three of five nodes stop together. The other two stop right after them, and only these two start again.
 #[test]
 fn the_nodes_that_stop_last_get_the_whole_limit_back_without_the_others() {
     for seed in Seeds::fixed(8) {

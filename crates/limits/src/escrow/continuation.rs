@@ -31,8 +31,8 @@ impl Escrow {
         BTreeSet::from_iter(first).into_iter().chain(others).collect()
     }
 
-    /// Whether this node can continue freed shares. That needs a share of its own, because later weights might otherwise
-    /// not wait for its promise.
+    /// Whether this node can continue freed shares. The node needs a share of its own, because only then do other
+    /// shares wait for its promise before they grow.
     pub(super) fn can_continue_shares(&self) -> bool {
         let persisted = self.shares.persisted();
         let is_automatic = persisted.history.is_automatic && !persisted.standalone;

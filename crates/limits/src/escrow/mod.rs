@@ -413,7 +413,7 @@ impl Escrow {
     fn write_finished(&mut self, now: Now) {
         let had_saved_permits = self.shares.has_saved_permits();
         let shares = self.shares.persisted().shares.clone();
-        // Before the write is applied, because it may have promised weights that end the continuation.
+        // This comes first: if the write promises weights without a stopped node, its share is no longer continued.
         self.continue_freed_shares(self.shares.pending_floor_s());
         self.shares.write_finished();
         self.has_disk_failed = false;

@@ -34,7 +34,7 @@ impl Escrow {
     }
 
     /// Returns the draining peers that can take this node's permits. Those that an operator has drained keep running.
-    /// Those that have got a stop signal pass the permits on later, which is of use only without a database.
+    /// A peer that has got a stop signal must pass the permits on again, so a database is preferred to such a peer.
     pub fn draining_heirs(&self) -> Vec<String> {
         let is_heir = |peer: &&EscrowPeer| {
             peer.is_in(StopPhase::Running) || !self.has_database && peer.is_in(StopPhase::Signalled)

@@ -30,7 +30,7 @@ const WAIT_MAX_MS: u64 = 10_000;
 const DELAY_MS: u64 = 1_500;
 const DELAYS_MAX: usize = 4;
 
-/// Why a node waits for its turn.
+/// The kind of change of the weights for which a node takes a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TurnPurpose {
     /// The node keeps running, and writes a change that is due.

@@ -242,7 +242,7 @@ impl ShareProtocol {
         may_depart
     }
 
-    /// Whether `depart` has succeeded.
+    /// Whether this stopping node has begun to leave the weights, and so gives up its share in future windows.
     pub(super) fn is_departing(&self) -> bool {
         self.departs
     }

@@ -76,8 +76,8 @@ impl ShareProtocol {
         }
     }
 
-    /// Returns the time before which no share can grow in the place of a continued one, given that the running write
-    /// has reached the disk.
+    /// Returns the Unix time in seconds up to which this node may use the shares of stopped nodes (`continuation`),
+    /// once the pending write of `strict.json` is on the disk.
     pub(in crate::escrow) fn pending_floor_s(&self) -> u64 {
         let next = self.pending.as_ref().unwrap_or(&self.persisted);
         match next.promised {

@@ -66,7 +66,7 @@ impl ShareProtocol {
 
         let nodes = &self.persisted.nodes;
         let has_promised = |node: &String| self.promised_from(node, promised.version).is_some();
-        // A node that has left and returned sends no promise until it has its share back from this one.
+        // A peer that restarts after leaving the weights sends no promise until this node has returned its freed share.
         let has_returned = |node: &String| {
             freed_shares.iter().any(|freed| freed.node_id == *node && self.has_always_listed(freed))
                 && peers.iter().any(|peer| peer.node_id == *node && self.has_no_later_weights(peer))
