@@ -1,4 +1,4 @@
-//! Decides when a new node serves its first configuration, and keeps a stopping node until its peers have that.
+//! Decides when a new node serves its first configuration.
 //!
 //! A node without a configuration of its own that has seeds would respond 404 to every request until it has received
 //! the cluster's configuration. It therefore keeps its proxy closed until it has caught up with its peers, or until
@@ -12,8 +12,6 @@ use std::time::{Duration, Instant};
 use tidegate_cluster::core::view::{Cluster, ClusterView, Member, MemberState};
 use tidegate_cluster::membership::seeds::look_up;
 use tidegate_proto::Revision;
-use tidegate_store::ledger::Ledger;
-use tokio_util::sync::CancellationToken;
 
 /// Interval between two lookups of the seeds' names.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,12 +19,6 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// the same configuration as this node. A peer whose clock is ahead keeps a greater revision, because the other nodes
 /// reject its changes.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
-/// Maximum time for which a stopping node waits for peers to connect and to receive its configuration.
-const PASS_ON_MAX: Duration = Duration::from_secs(10);
-/// Part of that time for the handshakes. A node whose attempts keep failing would otherwise use all of it.
-const CONNECTING_MAX: Duration = Duration::from_secs(4);
-/// Interval at which a stopping node checks whether a peer is still connecting.
-const CONNECTING_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Waits until the node may serve requests. `seeds` are the configured seeds as `HOST:PORT`. After `timeout`, the node
 /// no longer waits for missing seeds, and may serve an empty configuration. It still waits for the transactions of alive
@@ -52,23 +44,6 @@ pub async fn wait_for_configuration(cluster: &dyn Cluster, seeds: &[String], lis
         let wake = if overdue.is_some() { next_lookup } else { next_lookup.min(started + timeout) };
         let _ = tokio::time::timeout_at(wake.into(), changes.next()).await;
     }
-}
-
-/// Waits until the peers, and the nodes that are just connecting, have the configuration of this stopping node. Without
-/// a database, the nodes that replace all others have no other source for it.
-pub async fn pass_on_configuration(cluster: &dyn Cluster, ledger: &Ledger, no_time_left: &CancellationToken) {
-    if ledger.store().name() != "embedded" {
-        return;
-    }
-
-    let passed_on = async {
-        let started = Instant::now();
-        while cluster.has_connecting_peer() && started.elapsed() < CONNECTING_MAX {
-            tokio::time::sleep(CONNECTING_CHECK_INTERVAL).await;
-        }
-        cluster.wait_until_applied(ledger.vector(), PASS_ON_MAX.saturating_sub(started.elapsed())).await
-    };
-    no_time_left.run_until_cancelled(passed_on).await;
 }
 
 /// Whether the node may serve requests. `seeds` are the resolved addresses of the seeds, which may include this node;

@@ -18,6 +18,7 @@ mod lua;
 mod maps;
 pub(crate) mod members;
 mod outbound;
+mod parting;
 mod peer_plugins;
 mod plugin_tools;
 mod poll_schedule;

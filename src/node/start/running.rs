@@ -44,7 +44,7 @@ use crate::node::strict::StrictLimits;
 use crate::node::tasks::full_node;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::telemetry::Telemetry;
-use crate::node::{cluster, join, limits};
+use crate::node::{cluster, limits, parting};
 use crate::settings::Settings;
 
 /// Maximum time for the requests of the Admin API to complete during a drain. The proxy has `drain_timeout`.
@@ -253,7 +253,7 @@ impl Node {
             }
         };
         let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.maps.hand_over(), rollouts));
-        let peers_configured = join::pass_on_configuration(&*self.cluster, &self.ledger, &no_time_left).shared();
+        let peers_configured = parting::pass_on_configuration(&*self.cluster, &self.ledger, &no_time_left).shared();
         let permits = self.strict.stop(peers_configured.clone(), &no_time_left);
         let passed_on = join3(permits, self.counts.save_last(&no_time_left), handed_over);
         tokio::select! {
