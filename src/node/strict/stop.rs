@@ -172,6 +172,6 @@ fn recipients(context: &StrictContext) -> Vec<String> {
     let rank = stopping.iter().filter(|(peer, _)| peer.node_id < me).count();
     context.escrow.read(|escrow, _| {
         let heirs = [StrictFacts::heirs(others, rank), StrictFacts::heirs(moved, rank), escrow.draining_heirs()];
-        escrow.prefer_continuing(heirs.concat())
+        escrow.choose_heirs(heirs.concat())
     })
 }

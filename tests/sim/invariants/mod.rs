@@ -32,6 +32,8 @@ pub mod process;
 #[cfg(test)]
 mod quotas;
 #[cfg(test)]
+mod removed_disks;
+#[cfg(test)]
 mod restarts;
 #[cfg(test)]
 mod sequences;

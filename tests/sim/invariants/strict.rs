@@ -304,7 +304,7 @@ impl LimitCluster {
             self.alive_peers(node).into_iter().partition(|peer| self.process(*peer).stopping.is_some());
         let facts = staying.into_iter().map(|peer| (name(peer), self.process(peer).rights.facts(self.now(peer))));
         let rank = stopping.iter().filter(|peer| **peer < node).count();
-        let mut heirs = self.process(node).rights.prefer_continuing(StrictFacts::heirs(facts.collect(), rank));
+        let mut heirs = self.process(node).rights.choose_heirs(StrictFacts::heirs(facts.collect(), rank));
         // The facts of a crashed peer stay valid until it is missed.
         let runs = |peer: &str| self.alive_peers(node).into_iter().any(|it| name(it) == peer);
         let alive = view.nodes.iter().skip(1).filter(|it| it.state == MemberState::Alive);

@@ -20,7 +20,7 @@ impl Escrow {
     /// Moves the peers that can continue this node's freed share to the front of `heirs`, ordered by id. So one peer
     /// gets the shares of all nodes that stop together, and can retire them at once. Keeps the order if the node has
     /// not departed, or has written its departure itself.
-    pub fn prefer_continuing(&self, heirs: Vec<String>) -> Vec<String> {
+    pub(super) fn prefer_continuing(&self, heirs: Vec<String>) -> Vec<String> {
         let is_listed = self.shares.assignment().is_some_and(|assignment| assignment.has_share(&self.me));
         if !(self.shares.is_departing() && is_listed) {
             return heirs;
@@ -39,10 +39,14 @@ impl Escrow {
         !self.has_database && is_automatic && self.is_holding() && self.shares.share(u64::MAX) != Share::EMPTY
     }
 
+    /// Whether this node continues a freed share that it holds.
+    pub(super) fn continues(&self, freed: &FreedShare) -> bool {
+        self.can_continue_shares() && self.shares.has_always_listed(freed)
+    }
+
     /// Returns the stopped nodes whose shares this node continues.
     pub(super) fn continued_nodes(&self) -> impl Iterator<Item = &String> {
-        let is_continued = |freed: &&FreedShare| self.can_continue_shares() && self.shares.has_always_listed(freed);
-        self.freed_shares.iter().filter(is_continued).map(|freed| &freed.node_id)
+        self.freed_shares.iter().filter(|freed| self.continues(freed)).map(|freed| &freed.node_id)
     }
 
     /// Whether this node or a reachable peer continues the share of `node`.
@@ -59,13 +63,12 @@ impl Escrow {
     /// Inherits the freed shares in the windows that start before `until_s`, and decides whether the next write of
     /// `strict.json` advances the floor.
     pub(super) fn continue_freed_shares(&mut self, until_s: u64) {
-        let can_continue = self.can_continue_shares();
         let mut inherited = Vec::new();
         self.shares.continues_shares = false;
-        for freed in &mut self.freed_shares {
-            if can_continue && self.shares.has_always_listed(freed) {
+        for at in 0..self.freed_shares.len() {
+            if self.continues(&self.freed_shares[at]) {
                 self.shares.continues_shares = true;
-                inherited.extend(freed.take_before(until_s));
+                inherited.extend(self.freed_shares[at].take_before(until_s));
             }
         }
 

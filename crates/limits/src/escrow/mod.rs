@@ -78,8 +78,7 @@ const RETRY_MS: u64 = 1_000;
 /// Time in ms after the start, or after the first strict limit was configured, in which a node without a share expects
 /// one. Requests wait for it meanwhile.
 const SETTLING_MS: u64 = 5_000;
-/// Maximum number of received frames that are deferred until `strict.json` is written. Further frames are applied at
-/// once, and may then move no permits.
+/// Maximum number of received frames that are deferred. Further frames are applied at once, and may then move no permits.
 const DEFERRED_MAX: usize = 1_024;
 
 /// The state machine for the strict limits of this process. It decides the node's share of every limit, and transfers
@@ -98,7 +97,8 @@ pub struct Escrow {
     /// Whether the configuration contains strict limits.
     in_use: bool,
     /// Received frames that wait for a write of `strict.json`: requests for a counter family that the file does not
-    /// list yet, and grants that arrive while the file still has the previous process's permits.
+    /// list yet, and grants that arrive while the file still has the previous process's permits. Requests also wait until
+    /// the process is verified.
     deferred: Vec<EscrowInput>,
     /// Length in seconds of the longest window that a client's request needed before `strict.json` allowed opening it.
     /// If it is not 0, strict limits count as in use, even if `in_use` is false.
@@ -297,6 +297,10 @@ impl Escrow {
 
     /// Does everything that is due, and returns the resulting actions.
     pub fn poll(&mut self, now: Now) -> Vec<EscrowOutput> {
+        if self.shares.is_verified() && !self.transfers.may_give {
+            self.transfers.may_give = true;
+            self.apply_deferred(now);
+        }
         let mut outputs = std::mem::take(&mut self.unsent);
         let frames = self.transfers.poll(now);
         outputs.extend(self.hold_unrecorded(frames));
@@ -395,11 +399,12 @@ impl Escrow {
     }
 
     /// Answers a peer's request for permits. If `strict.json` does not list the counter's family yet, the request is
-    /// deferred until it does, so that a process after a crash does not give the same permits again.
+    /// deferred until it does, so that a process after a crash does not give the same permits again. It is also deferred
+    /// until this process is verified.
     fn receive_request(&mut self, peer: String, request: RightsRequest, now: Now) -> Vec<EscrowOutput> {
+        let is_recorded = |(family, period)| self.shares.record_family(family, period);
         if self.deferred.len() >= DEFERRED_MAX
-            || family_field::with_period(&request)
-                .is_none_or(|(family, period)| self.shares.record_family(family, period))
+            || family_field::with_period(&request).is_none_or(is_recorded) && self.transfers.may_give
         {
             let outputs = self.transfers.receive_request(&peer, &request, now);
             return self.hold_unrecorded(outputs);
@@ -430,6 +435,11 @@ impl Escrow {
         if shares != self.shares.persisted().shares {
             self.transfers.shares_changed();
         }
+        self.apply_deferred(now);
+    }
+
+    /// Applies the deferred frames. Those that still have to wait are deferred again.
+    fn apply_deferred(&mut self, now: Now) {
         for frame in std::mem::take(&mut self.deferred) {
             let outputs = self.apply(frame, now);
             self.unsent.extend(outputs);

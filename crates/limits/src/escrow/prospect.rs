@@ -19,7 +19,7 @@ impl Escrow {
     }
 
     pub(super) fn update_suspension(&mut self) {
-        self.shares.verify_by_peers();
+        self.shares.verify_by_peers(&self.peers);
         // The only node, after an operator has removed the others, has no peer to wait for.
         self.shares.verify_if_last(&[]);
         let is_suspended = self.shares.is_suspended();

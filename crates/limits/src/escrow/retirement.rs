@@ -146,8 +146,8 @@ impl Escrow {
         let Some(assignment) = self.shares.assignment().filter(|_| self.is_holding()) else { return };
         let is_settled = self.shares.settled().is_some_and(|settled| settled.version == assignment.version());
         let weights = assignment.automatic_weights();
-        let can_continue = self.can_continue_shares();
-        self.freed_shares.retain_mut(|freed| {
+        let mut freed_shares = std::mem::take(&mut self.freed_shares);
+        freed_shares.retain_mut(|freed| {
             if !assignment.is_automatic() {
                 return false;
             }
@@ -159,15 +159,16 @@ impl Escrow {
             freed.is_retiring = true;
             let may_be_undone = !self.has_database && !is_settled && !weights.nodes.contains_key(&freed.node_id);
             // The last part of a continued share is inherited when this node has promised the weights.
-            may_be_undone || can_continue && self.shares.has_always_listed(freed)
+            may_be_undone || self.continues(freed)
         });
+        self.freed_shares = freed_shares;
 
         let former_term = self.shares.persisted().history.former_term;
         let is_own =
             |freed: &FreedShare| freed.node_id == self.me && Some(freed.term) == former_term && !freed.is_retiring;
-        let is_informed = self.shares.has_read_database || !self.peers.is_empty();
+        let is_in_contact = self.shares.has_read_database || !self.peers.is_empty();
         if let Some(at) =
-            self.freed_shares.iter().position(is_own).filter(|_| is_informed && assignment.has_share(&self.me))
+            self.freed_shares.iter().position(is_own).filter(|_| is_in_contact && assignment.has_share(&self.me))
         {
             self.shares.returned_share = Some(self.freed_shares.remove(at));
         }

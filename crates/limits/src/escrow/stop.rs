@@ -5,7 +5,7 @@
 //! 1. The caller calls `announce_exit`, and with the embedded store waits for its turn (`writer_queue`). With automatic
 //!    weights, `depart` then ends the node's term. Once `departure_s` is known, the caller writes weights without the
 //!    node. If it cannot, or `shares_turn`, the node that gets the permits writes these weights (`retirement`).
-//! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
+//! 2. If `choose_heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all permits for the first recipient that takes them, or else for the database. So the permits stay
 //!    usable even if this node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to
 //!    peers. A node without a cluster keeps its permits, and leaves `copy_for_new_disk` in the database.
@@ -40,6 +40,12 @@ impl Escrow {
             peer.is_in(StopPhase::Running) || !self.has_database && peer.is_in(StopPhase::Signalled)
         };
         self.peers.iter().filter(|peer| peer.is_stopping).filter(is_heir).map(|peer| peer.node_id.clone()).collect()
+    }
+
+    /// Returns those of the `candidates` that are asked to take this node's permits, in that order. An unverified process
+    /// asks none: a reclaim may have replaced its permits, and a new node would not know that.
+    pub fn choose_heirs(&self, candidates: Vec<String>) -> Vec<String> {
+        if self.needs_verification() { Vec::new() } else { self.prefer_continuing(candidates) }
     }
 
     /// Begins to leave the weights: the node gives up its share in windows that start about `LEAD_S` from now. With

@@ -66,6 +66,8 @@ pub struct ShareProtocol {
     is_confirmed: bool,
     /// Whether the permits from the disk may be spent, because no reclaim is known to have replaced them (`removals`).
     is_verified: bool,
+    /// Whether this process can verify a peer even if the weights do not list this node (`removals`).
+    is_informed: bool,
     /// `is_confirmed` and `is_verified` of the previous process when it stopped.
     was_confirmed: bool,
     was_verified: bool,
@@ -127,6 +129,7 @@ impl ShareProtocol {
             has_saved_permits: state.saved.is_some(),
             is_confirmed: state.standalone || !state.history.is_automatic,
             is_verified: state.standalone || !state.history.is_automatic,
+            is_informed: false,
             was_confirmed: std::mem::take(&mut state.is_confirmed),
             was_verified: !std::mem::take(&mut state.is_unverified),
             gone_at_promise: state.gone.clone(),
@@ -211,6 +214,7 @@ impl ShareProtocol {
     pub fn confirm(&mut self) {
         self.is_confirmed = true;
         self.is_verified = true;
+        self.is_informed = true;
         self.has_read_database = true;
         self.was_unlisted |= self.assignment.as_ref().is_some_and(|it| it.is_automatic() && !it.has_share(&self.me));
     }

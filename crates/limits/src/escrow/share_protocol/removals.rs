@@ -1,8 +1,12 @@
 //! Keeps departures and removals in effect when a node or the database returns with an older state.
 //!
 //! While a node does not run, an operator may remove it and reclaim its permits. Its disk shows neither. So a process
-//! spends no permit until it is *verified*: it has the latest weights of the database, or of at least one peer. These
-//! weights cancel its permits if there was a reclaim.
+//! spends no permit, and gives none to a peer, until it is *verified*: it has the latest weights of the database, or of at
+//! least one peer. These weights cancel its permits if there was a reclaim.
+//!
+//! Only a peer that would know of a reclaim counts: one that the weights list, or an *informed* one. A process is informed
+//! once it has read the database, has met an informed peer, or is both listed and verified. Any other peer may have its
+//! weights from the very disk that is to be verified.
 
 use std::collections::BTreeMap;
 
@@ -26,21 +30,40 @@ impl ShareProtocol {
         self.is_confirmed |= self.was_confirmed;
     }
 
-    /// Verifies the process once a peer has reported its weights, unless a peer has later ones than this node.
-    pub fn verify_by_peers(&mut self) {
-        if self.is_verified {
+    /// Verifies the process once a listed or informed peer has reported its weights, unless a peer has later ones than
+    /// this node. Also decides whether the process is informed.
+    pub(in crate::escrow) fn verify_by_peers(&mut self, peers: &[EscrowPeer]) {
+        if self.is_verified && self.is_informed {
             return;
         }
 
+        let has_informed_peer = peers.iter().any(EscrowPeer::is_informed);
+        let mut heard = self.promises.keys().chain(peers.iter().map(|peer| &peer.node_id));
+        if has_informed_peer || heard.any(|peer| self.is_listed(peer)) {
+            self.is_verified |= self.has_reported_weights();
+        }
+        self.is_informed |= self.is_verified && (has_informed_peer || self.is_listed(&self.me));
+    }
+
+    /// Whether peers have reported weights, and this node has the latest of them.
+    fn has_reported_weights(&self) -> bool {
         // A peer that has restarted with a new term sends no promise, but still reports the weights that were settled.
         let reported = self.promises.values().chain(&self.settled_by_report).map(|promise| promise.version).max();
         let promised = self.persisted.promised.map(|promise| promise.version);
         let known = self.assignment.as_ref().map(|assignment| assignment.version()).max(promised);
-        self.is_verified = reported.is_some() && reported <= known;
+        reported.is_some() && reported <= known
+    }
+
+    fn is_listed(&self, node: &str) -> bool {
+        self.persisted.nodes.contains(node) || self.assignment.as_ref().is_some_and(|it| it.has_share(node))
     }
 
     pub fn is_verified(&self) -> bool {
         self.is_verified
+    }
+
+    pub(in crate::escrow) fn is_informed(&self) -> bool {
+        self.is_informed
     }
 
     /// Lets this restarted node open further windows without reading the weights from the database, if its `peers` show

@@ -43,8 +43,9 @@ impl Leased {
     fn after_crash(&self) -> Self {
         let persisted = self.node.escrow.shares.persisted();
         let mut next = Self::start(&self.node.escrow.me, persisted.standalone, self.files(), self.ms + 1_000);
-        if let Some(promise) = persisted.promised {
-            next.node.escrow.on(EscrowInput::Promise { peer: "peer".to_owned(), promise }, at(next.ms));
+        let peer = persisted.nodes.iter().find(|node| **node != self.node.escrow.me).cloned();
+        if let Some((peer, promise)) = peer.zip(persisted.promised) {
+            next.node.escrow.on(EscrowInput::Promise { peer, promise }, at(next.ms));
         }
         next
     }

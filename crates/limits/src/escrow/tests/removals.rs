@@ -1,9 +1,11 @@
 //! Tests of what a restarted node may spend before it knows whether it was removed.
 
-use crate::escrow::EscrowInput;
+use tidegate_proto::frame::Frame;
+
 use crate::escrow::automatic::Roster;
-use crate::escrow::tests::{Node, agree, at, automatic_pair, node, roster};
+use crate::escrow::tests::{Node, agree, at, automatic_pair, node, requests_to, roster};
 use crate::escrow::weights::AutomaticWeights;
+use crate::escrow::{EscrowInput, EscrowOutput};
 
 #[test]
 fn a_successor_spends_at_once_only_if_its_predecessor_could() {
@@ -48,6 +50,22 @@ fn a_peer_with_later_weights_verifies_a_node_only_when_these_have_arrived() {
     assert!(b.escrow.needs_verification());
     b.set_automatic(&second, 60_000);
     assert!(!b.escrow.needs_verification());
+}
+
+#[test]
+fn a_request_for_permits_is_answered_when_the_donor_is_verified() {
+    let (mut a, b, first) = automatic_pair();
+    let mut b = node("b", 2, b.stop(0).as_deref(), 1_000, false);
+    b.set_automatic(&first, 1_000);
+    b.connect("a", 1_000);
+    a.escrow.on(EscrowInput::Connected { peer: "b".to_owned(), incarnation: 2 }, at(1_000));
+    assert_eq!(a.day(1_000, 60), 50);
+    let request = requests_to("b", a.poll(1_010)).remove(0);
+    assert!(b.receive_request("a", request, 1_010).is_empty() && b.poll(1_020).is_empty());
+
+    b.escrow.on(EscrowInput::Promise { peer: "a".to_owned(), promise: a.promise.unwrap() }, at(1_030));
+    let has_permits = |output: &EscrowOutput| matches!(output, EscrowOutput::Send { frame: Frame::RightsGrant(grant), .. } if grant.total > 0);
+    assert!(b.escrow.poll(at(1_030)).iter().any(has_permits));
 }
 
 #[test]

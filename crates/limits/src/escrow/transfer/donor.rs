@@ -131,7 +131,7 @@ impl PermitTransfers {
 
     /// Subtracts up to `most` permits for a peer's process, so that its total approaches `wanted_total`. This node
     /// keeps `need` permits, or half of its unspent ones if that is less. Returns the new total given to the process,
-    /// and the numbers of this donation.
+    /// and the numbers of this donation; `None` if this node cannot give to it now.
     pub(super) fn give(
         &mut self,
         id: AccountId,
@@ -141,6 +141,10 @@ impl PermitTransfers {
         most: u64,
         need: u64,
     ) -> Option<(u64, Donation)> {
+        if !self.may_give {
+            return None;
+        }
+
         self.account_mut(id)?;
         let Account { given, last_exchange, .. } = self.accounts.get_mut(&id)?;
         let process = (peer.to_owned(), incarnation);
