@@ -269,30 +269,34 @@ fn the_deputies_are_the_nodes_near_the_database_also_when_these_change() {
     run.expect_all_requests(6);
 }
 
-/// Compares the bytes with those of offering each increment to all peers, which follow from a cluster of two nodes. The
-/// variable `REPORT_S` sets the seconds between two reports.
-#[test]
-#[ignore = "suite sim: simulates 24 nodes for ten minutes"]
-fn usage_costs_24_nodes_at_most_a_third_of_a_broadcast_and_their_reports_are_complete() {
-    const NODES: usize = 24;
-    let report_s = std::env::var("REPORT_S").map_or(60, |text| text.parse().unwrap());
-    // The ten minutes contain the end of an hour.
-    let bytes_per_s = |nodes: usize, has_database: bool| {
-        let mut run = TrafficRun::new(nodes, has_database, month_end_s() - 10 * DAY_S - 3_600 - 330);
-        run.groups = NODES;
-        run.serve_ms(20_000);
-        run.cluster.invoices.peer_bytes = 0;
-        for number in 0..600 / report_s {
-            run.serve_ms(report_s * 1_000);
-            run.expect_all_requests(nodes - 1 - number as usize % nodes);
-        }
-        run.cluster.invoices.peer_bytes / 600
-    };
+mod large {
+    use super::*;
 
-    let broadcast = bytes_per_s(2, false) * (NODES * (NODES - 1) / 2) as u64;
-    for has_database in [true, false] {
-        let bytes = bytes_per_s(NODES, has_database);
-        println!("with a database: {has_database}: {bytes} bytes a second, and a broadcast {broadcast}");
-        assert!(3 * bytes <= broadcast);
+    /// Compares the bytes with those of offering each increment to all peers, which follow from a cluster of two nodes. The
+    /// variable `REPORT_S` sets the seconds between two reports.
+    #[test]
+    #[ignore = "suite accuracy: simulates 24 nodes for ten minutes"]
+    fn usage_costs_24_nodes_at_most_a_third_of_a_broadcast_and_their_reports_are_complete() {
+        const NODES: usize = 24;
+        let report_s = std::env::var("REPORT_S").map_or(60, |text| text.parse().unwrap());
+        // The ten minutes contain the end of an hour.
+        let bytes_per_s = |nodes: usize, has_database: bool| {
+            let mut run = TrafficRun::new(nodes, has_database, month_end_s() - 10 * DAY_S - 3_600 - 330);
+            run.groups = NODES;
+            run.serve_ms(20_000);
+            run.cluster.invoices.peer_bytes = 0;
+            for number in 0..600 / report_s {
+                run.serve_ms(report_s * 1_000);
+                run.expect_all_requests(nodes - 1 - number as usize % nodes);
+            }
+            run.cluster.invoices.peer_bytes / 600
+        };
+
+        let broadcast = bytes_per_s(2, false) * (NODES * (NODES - 1) / 2) as u64;
+        for has_database in [true, false] {
+            let bytes = bytes_per_s(NODES, has_database);
+            println!("with a database: {has_database}: {bytes} bytes a second, and a broadcast {broadcast}");
+            assert!(3 * bytes <= broadcast);
+        }
     }
 }
