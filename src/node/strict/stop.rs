@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tidegate_base::backoff::Backoff;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_limits::escrow::writer_queue::TurnPurpose;
 use tidegate_limits::escrow::{Escrow, Receipt, StrictFacts};
@@ -14,7 +15,7 @@ use crate::node::strict::context::StrictContext;
 use crate::node::strict::handoff::HandoffReceiver;
 use crate::node::strict::{deposits, handoff, peers, turn, weights};
 
-/// Time limits for each exchange with the store, for a write of the file, and for a parcel that is on its way.
+/// Time limits for each exchange with the store, for a write of the file, and for permits that are on their way.
 const STORE_TIMEOUT: Duration = Duration::from_secs(6);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 const TRANSIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,7 +23,9 @@ const TRANSIT_TIMEOUT: Duration = Duration::from_secs(5);
 const NOTICE_MIN: Duration = Duration::from_millis(100);
 const NOTICE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of times that the permits are offered to all recipients.
-const OFFERS_MAX: usize = 8;
+const OFFERS_MAX: u32 = 8;
+/// Pauses between the offers. Together they outlast the time in which a peer reconnects after a zero-downtime restart.
+const OFFER_BACKOFF: Backoff = Backoff::from_ms(100, 1_500);
 
 /// Recipients that do not answer are asked again until `no_time_left` is cancelled.
 pub(super) async fn pass_on(
@@ -34,7 +37,7 @@ pub(super) async fn pass_on(
     context.is_stopping.store(true, Ordering::Relaxed);
     if *context.is_needed.borrow() {
         let transit = timeout(TRANSIT_TIMEOUT, context.transit.acquire());
-        let (_permit, ()) = tokio::join!(transit, depart(context, peers_configured));
+        let (_permit, ()) = tokio::join!(transit, depart(context, peers_configured, no_time_left));
         receiver.close().await;
         give_away(context, no_time_left).await;
     }
@@ -57,13 +60,16 @@ async fn save(context: &StrictContext) {
 }
 
 /// Ends the term of this node, if it can take itself out of the automatic weights or leave that to another node.
-async fn depart(context: &StrictContext, peers_configured: impl Future<Output = ()>) {
+async fn depart(context: &StrictContext, peers_configured: impl Future<Output = ()>, no_time_left: &CancellationToken) {
     context.escrow.change(|escrow, _| escrow.announce_exit());
     peers::exchange(context);
+    let arrived = context.until(TRANSIT_TIMEOUT, |escrow, now| (!escrow.expects_permits(now)).then_some(()));
+    no_time_left.run_until_cancelled(arrived).await;
 
     let rtt_ms = context.peers().iter().filter_map(|(peer, _)| peer.rtt_ms).reduce(f64::max);
     if let Some(rtt_ms) = rtt_ms {
-        // Otherwise two nodes would give their permits to each other, and both would be gone before they arrive.
+        // Otherwise two nodes would give their permits to each other, and both would be gone before they arrive. The
+        // grants that a peer repeats on a new connection arrive in this time too.
         tokio::time::sleep(Duration::from_millis((2.0 * rtt_ms) as u64).clamp(NOTICE_MIN, NOTICE_MAX)).await;
     }
     // A node that is just joining may be the only one that can take the permits.
@@ -155,6 +161,7 @@ async fn offer(
             break;
         }
         tracing::info!("no peer has taken the permits of strict limits yet: offering them again");
+        no_time_left.run_until_cancelled(tokio::time::sleep(OFFER_BACKOFF.pause(offers - 1))).await;
     }
     false
 }
@@ -167,11 +174,14 @@ fn recipients(context: &StrictContext) -> Vec<String> {
     let me = context.cluster.view().me;
     let databases = context.cluster.database_relations();
     let (stopping, staying): (Vec<_>, Vec<_>) = context.peers().into_iter().partition(|(peer, _)| peer.draining);
+    // The facts of a process that has just connected are still on their way.
+    let unknown = staying.iter().filter(|(_, facts)| facts.is_none()).map(|(peer, _)| peer.node_id.clone()).collect();
     let staying = staying.into_iter().filter_map(|(peer, facts)| Some((peer.node_id, facts?)));
     let (moved, others) = staying.partition(|(peer, _)| databases.get(peer) == Some(&DatabaseRelation::Other));
     let rank = stopping.iter().filter(|(peer, _)| peer.node_id < me).count();
     context.escrow.read(|escrow, _| {
-        let heirs = [StrictFacts::heirs(others, rank), StrictFacts::heirs(moved, rank), escrow.draining_heirs()];
+        let heirs =
+            [StrictFacts::heirs(others, rank), StrictFacts::heirs(moved, rank), unknown, escrow.draining_heirs()];
         escrow.choose_heirs(heirs.concat())
     })
 }

@@ -1,4 +1,4 @@
-//! With the embedded store, a regular stop costs no permit while peers stop too, drain, join or are dead.
+//! With the embedded store, a regular stop costs no permit while peers stop too, reload, drain, join or are dead.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -65,6 +65,28 @@ fn no_permit_is_lost_on_its_way_to_a_node_that_stops_a_moment_later() {
         start(&mut fleet, 0..4);
         until_settled(&fleet, &[0, 1, 2, 3]);
         assert_eq!(admitted(&fleet.nodes[0], client, 61), 60, "after a gap of {gap_ms} ms");
+    }
+}
+
+#[test]
+fn a_node_that_stops_while_its_only_peer_reloads_leaves_the_permits_to_the_new_process() {
+    let backend = Backend::responding_ok();
+    let mut fleet = limited(2, 2, &backend, "month");
+    // The new process needs several round trips to connect.
+    fleet.relay.set_all(Link::delayed(150));
+    for (earlier_reloads, client) in ["ann", "bob"].into_iter().enumerate() {
+        fleet.nodes[0].change_setting("real_ip_header", &format!("X-{client}"));
+        fleet.nodes[1].signal(Signal::TERM);
+        // The gap is the input. No permit may be lost with any other.
+        std::thread::sleep(Duration::from_millis(600 * earlier_reloads as u64));
+        fleet.nodes[0].run("reload");
+        assert_eq!(fleet.nodes[1].wait_for_exit(WAIT_MAX), Some(0));
+        assert_eq!(admitted(&fleet.nodes[0], client, 61), 60, "{client}");
+
+        start(&mut fleet, 1..2);
+        fleet.until("the node gets no share", |fleet| {
+            fleet.nodes[1].log().matches("received a share of strict limits").count() > earlier_reloads
+        });
     }
 }
 

@@ -4,6 +4,8 @@
 //!
 //! Even seeds have a database. A failure is shrunk to the fewest moves.
 
+#[cfg(test)]
+mod busy_stops;
 mod checks;
 pub mod cluster;
 mod credits;

@@ -33,6 +33,8 @@ pub struct Stopping {
 
 #[derive(Clone, Copy)]
 enum Step {
+    /// Left out unless requested permits may still arrive.
+    Grants,
     Notice,
     Departure,
     FinalHandoff,
@@ -184,7 +186,8 @@ impl LimitCluster {
         process.persister.stop(now);
         process.metering.persister.stop(now);
         process.rights.announce_exit();
-        process.stopping = Some(Stopping { step: Step::Notice, since_ms: now.mono_ms });
+        let step = if process.rights.expects_permits(now) { Step::Grants } else { Step::Notice };
+        process.stopping = Some(Stopping { step, since_ms: now.mono_ms });
         self.exchange_permits(node);
     }
 
@@ -203,6 +206,7 @@ impl LimitCluster {
         let elapsed_ms = now.mono_ms - stopping.since_ms;
         let is_stored = process.persister.status().is_finished && process.metering.persister.is_finished();
         let step = match stopping.step {
+            Step::Grants if !process.rights.expects_permits(now) || elapsed_ms >= STEP_MS => Step::Notice,
             Step::Notice if !self.has_strict_limits(node) => {
                 self.enter(node).0.rights.save(now);
                 Step::Save

@@ -277,7 +277,7 @@ impl Escrow {
             }
             EscrowInput::Skewed(skewed) => {
                 self.shares.set_skewed(skewed);
-                self.transfers.set_idle(skewed);
+                self.transfers.set_idle(skewed || self.stop_phase == StopPhase::Exiting);
             }
             EscrowInput::Leaving => {
                 let outputs = self.transfers.leave(now);

@@ -2,9 +2,10 @@
 //!
 //! The caller takes these steps in order, and polls between them:
 //!
-//! 1. The caller calls `announce_exit`, and with the embedded store waits for its turn (`writer_queue`). With automatic
-//!    weights, `depart` then ends the node's term. Once `departure_s` is known, the caller writes weights without the
-//!    node. If it cannot, or `shares_turn`, the node that gets the permits writes these weights (`retirement`).
+//! 1. The caller calls `announce_exit`, and waits while `expects_permits`. With the embedded store, it also waits for
+//!    its turn (`writer_queue`). With automatic weights, `depart` then ends the node's term. Once `departure_s` is
+//!    known, the caller writes weights without the node. If it cannot, or `shares_turn`, the node that gets the permits
+//!    writes these weights (`retirement`).
 //! 2. If `choose_heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all permits for the first recipient that takes them, or else for the database. So the permits stay
 //!    usable even if this node never returns. Otherwise `hand_over` gives the unspent permits of the open counters to
@@ -28,9 +29,18 @@ impl Escrow {
         self.stop_phase = StopPhase::Signalled;
     }
 
-    /// Makes `standing` tell the peers that this node is about to exit.
+    /// Makes `standing` tell the peers that this node is about to exit. It then requests no further permits for clients.
     pub fn announce_exit(&mut self) {
         self.stop_phase = StopPhase::Exiting;
+        self.transfers.set_idle(true);
+    }
+
+    /// Whether permits that this node has requested may still arrive. Those that find the counters closed are lost.
+    ///
+    /// After a zero-downtime restart, this is true until the connection is back. The grants that the restart has
+    /// interrupted arrive within the next round trip.
+    pub fn expects_permits(&self, now: Now) -> bool {
+        now.mono_ms < self.returning.values().copied().fold(self.transfers.grants_until_ms, u64::max)
     }
 
     /// Returns the draining peers that can take this node's permits. Those that an operator has drained keep running.

@@ -17,7 +17,7 @@ use crate::process::Now;
 
 /// Time in ms for which the unfilled part of a peer's request is kept; a client's request waits this long by default.
 /// Afterwards the peer is only notified of spare permits, so that none are sent to a node that has crashed.
-const BACKORDER_MS: u64 = 1_000;
+pub(super) const BACKORDER_MS: u64 = 1_000;
 
 impl PermitTransfers {
     /// Answers a peer's request with a grant. Ignores requests to or from another incarnation.

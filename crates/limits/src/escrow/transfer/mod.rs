@@ -92,6 +92,8 @@ pub struct PermitTransfers {
     /// Time until which shares that this node sends to a peer may be in transit. Their permits may still turn up, so no
     /// counter of an hour or longer is marked as exhausted before.
     pub(super) in_transit_until_ms: u64,
+    /// Time until which a request of this process can still bring permits.
+    pub(super) grants_until_ms: u64,
     counters: Arc<Counters>,
     pub(super) history: LimitHistory,
     peers: BTreeMap<String, Peer>,
@@ -245,6 +247,7 @@ impl PermitTransfers {
             incarnation,
             reclaimed_s: 0,
             in_transit_until_ms: 0,
+            grants_until_ms: 0,
             counters,
             history: LimitHistory::default(),
             peers: BTreeMap::new(),

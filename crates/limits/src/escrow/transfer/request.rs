@@ -9,6 +9,7 @@ use crate::counter::AnyPeriod;
 use crate::counter::strict::STRICT_LIMIT_MAX;
 use crate::escrow::events::EscrowOutput;
 use crate::escrow::transfer::demand::REQUEST_ROUND_TRIPS;
+use crate::escrow::transfer::donor::BACKORDER_MS;
 use crate::escrow::transfer::{
     Account, AccountId, DEBT, PermitTransfers, REQUEST_MIN_DIVISOR, WAITING, family_field, period_field,
 };
@@ -96,7 +97,13 @@ impl PermitTransfers {
         is_urgent: bool,
         now: Now,
     ) -> Option<EscrowOutput> {
-        let donor_incarnation = self.peers.get(&donor)?.incarnation;
+        let peer = self.peers.get(&donor)?;
+        let donor_incarnation = peer.incarnation;
+        if more > 0 {
+            let backorder_ms = if is_urgent { BACKORDER_MS } else { 0 };
+            self.grants_until_ms = self.grants_until_ms.max(now.mono_ms + peer.timeout_ms() + backorder_ms);
+        }
+
         let mut request = self.empty_request(id, limit, donor_incarnation);
         request.extensions.extend(self.has_debt(id).then(|| (DEBT, Vec::new())));
         let account = self.accounts.get_mut(&id)?;
