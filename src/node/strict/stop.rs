@@ -24,8 +24,8 @@ const NOTICE_MIN: Duration = Duration::from_millis(100);
 const NOTICE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of times that the permits are offered to all recipients.
 const OFFERS_MAX: u32 = 8;
-/// Pauses between the offers. Together they outlast the time in which a peer reconnects after a zero-downtime restart.
-const OFFER_BACKOFF: Backoff = Backoff::from_ms(100, 1_500);
+/// Pauses between the offers. A peer refuses them just before it announces a zero-downtime restart, and just after it.
+const OFFER_BACKOFF: Backoff = Backoff::from_ms(50, 400);
 
 /// Recipients that do not answer are asked again until `no_time_left` is cancelled.
 pub(super) async fn pass_on(
@@ -161,7 +161,11 @@ async fn offer(
             break;
         }
         tracing::info!("no peer has taken the permits of strict limits yet: offering them again");
-        no_time_left.run_until_cancelled(tokio::time::sleep(OFFER_BACKOFF.pause(offers - 1))).await;
+        let pause = async {
+            tokio::time::sleep(OFFER_BACKOFF.pause(offers - 1)).await;
+            context.until(TRANSIT_TIMEOUT, |escrow, now| (!escrow.expects_reconnection(now)).then_some(())).await
+        };
+        no_time_left.run_until_cancelled(pause).await;
     }
     false
 }

@@ -32,6 +32,11 @@ impl Escrow {
         }
     }
 
+    /// Whether a connection that a zero-downtime restart has interrupted is still expected to come back.
+    pub fn expects_reconnection(&self, now: Now) -> bool {
+        self.returning.values().any(|until_ms| now.mono_ms < *until_ms)
+    }
+
     /// Ends the wait for `peer` to reconnect, if there was one. Wakes the waiting requests, so that permits are
     /// requested from the peer at once.
     pub(super) fn end_return(&mut self, peer: &str) {

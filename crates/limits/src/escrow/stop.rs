@@ -40,7 +40,7 @@ impl Escrow {
     /// After a zero-downtime restart, this is true until the connection is back. The grants that the restart has
     /// interrupted arrive within the next round trip.
     pub fn expects_permits(&self, now: Now) -> bool {
-        now.mono_ms < self.returning.values().copied().fold(self.transfers.grants_until_ms, u64::max)
+        now.mono_ms < self.transfers.grants_until_ms || self.expects_reconnection(now)
     }
 
     /// Returns the draining peers that can take this node's permits. Those that an operator has drained keep running.
