@@ -29,14 +29,14 @@ impl LimitCluster {
         let describe = |member: Member| {
             let index = self.world.nodes.iter().position(|it| it.name == member.node_id)?;
             let process = self.processes[index].as_ref().filter(|it| it.incarnation == member.incarnation)?;
-            let (facts, standing) = process.published.clone().unwrap_or_default();
+            let (facts, standing) = process.published.clone().unzip();
             Some(EscrowPeer {
                 node_id: member.node_id,
                 incarnation: member.incarnation,
                 is_direct: member.reachable == Reachability::Direct,
                 is_stopping: process.stopping.is_some(),
-                facts: Some(facts),
-                standing: Some(standing),
+                facts,
+                standing,
             })
         };
         let alive = self.world.view(node).nodes.into_iter().skip(1).filter(|it| it.state == MemberState::Alive);

@@ -71,17 +71,24 @@ fn a_removed_node_uses_no_reclaimed_permit_in_random_moves_with_new_nodes() {
 
 #[test]
 fn a_restarted_node_spends_its_permits_beside_a_new_node_that_has_met_the_cluster() {
-    let mut cluster = settled_cluster(1, false);
-    cluster.end_process(ABSENT, false);
-    cluster.run_ms(SETTLING_MS);
-    cluster.start(ABSENT + 1);
-    cluster.run_ms(SETTLING_MS);
-    (0..ABSENT).for_each(|node| cluster.end_process(node, false));
+    for restarts_too in [false, true] {
+        let mut cluster = settled_cluster(1, false);
+        cluster.end_process(ABSENT, false);
+        cluster.run_ms(SETTLING_MS);
+        let new = ABSENT + 1;
+        cluster.start(new);
+        cluster.run_ms(SETTLING_MS);
+        (0..ABSENT).for_each(|node| cluster.end_process(node, false));
+        if restarts_too {
+            cluster.end_process(new, false);
+            cluster.start(new);
+        }
 
-    cluster.start(ABSENT);
-    cluster.run_ms(2 * SETTLING_MS);
-    let limit = Customer::Loyal.first_plan().limit;
-    let (share, lease) = (limit / 3, limit / 100);
-    let admitted = cluster.use_up_at(ABSENT, Customer::Loyal);
-    assert!((share - lease..=share).contains(&admitted), "{admitted}");
+        cluster.start(ABSENT);
+        cluster.run_ms(2 * SETTLING_MS);
+        let limit = Customer::Loyal.first_plan().limit;
+        let (share, lease) = (limit / 3, limit / 100);
+        let admitted = cluster.use_up_at(ABSENT, Customer::Loyal);
+        assert!((share - lease..=share).contains(&admitted), "{admitted}, {restarts_too}");
+    }
 }

@@ -45,7 +45,8 @@ impl Escrow {
             cut_from,
             stop_phase: Some(self.stop_phase),
             continues_shares: self.can_continue_shares(),
-            is_informed: self.shares.is_informed(),
+            is_uninformed: !self.shares.is_informed(),
+            is_unverified: self.needs_verification(),
         }
     }
 

@@ -24,8 +24,9 @@ pub struct EscrowState {
     pub(super) continues_shares: bool,
     /// The stopped nodes whose shares the node continues.
     pub(super) continued: BTreeSet<String>,
-    /// Whether the node can verify a restarted peer even if the weights do not list it (`share_protocol::removals`).
-    pub(super) is_informed: bool,
+    /// The states of `share_protocol::removals`. Releases before 0.6.0 report neither, and so are trusted.
+    pub(super) is_uninformed: bool,
+    pub(super) is_unverified: bool,
 }
 
 /// How far a node is in its stop. `EscrowPeer::is_stopping` is also true during a drain that an operator has begun, and
@@ -67,10 +68,6 @@ impl EscrowPeer {
     /// Whether the peer keeps running, and would keep the share of a stopped node usable.
     pub(super) fn continues_shares(&self) -> bool {
         self.is_in(StopPhase::Running) && self.standing.as_ref().is_some_and(|standing| standing.continues_shares)
-    }
-
-    pub(super) fn is_informed(&self) -> bool {
-        self.standing.as_ref().is_some_and(|standing| standing.is_informed)
     }
 
     pub(super) fn predates_continuation(&self) -> bool {

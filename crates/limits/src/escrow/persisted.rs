@@ -95,6 +95,9 @@ pub(super) struct DiskHistory {
     /// Whether this disk has had no share yet, so that `floor_s` is only a precaution against an earlier disk of the
     /// node. The floor is then reset to 0 if it turns out that no earlier disk matters.
     pub is_unused: bool,
+    /// Whether this disk has had weights only from unverified peers (`share_protocol::removals`).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_uninformed: bool,
     /// Unix time of the first start on this disk; `None` once the node has made a promise.
     pub new_since_s: Option<u64>,
     /// Epoch of the weights that existed at `new_since_s`; 0 if there were none, and `None` until that is known.
@@ -156,6 +159,7 @@ impl PersistedShares {
         let mut state = file.unwrap_or_else(|| PersistedShares::after_loss(now_s));
         let until_s = state.until_s;
         state.history.is_unused |= is_new;
+        state.history.is_uninformed |= is_new;
         if state.history.format == 0 {
             // A file of release 0.1.0 has neither the history of shares nor the unspent permits, so only its shares
             // from `until_s` on can be used.

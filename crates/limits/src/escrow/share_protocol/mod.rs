@@ -66,7 +66,7 @@ pub struct ShareProtocol {
     is_confirmed: bool,
     /// Whether the permits from the disk may be spent, because no reclaim is known to have replaced them (`removals`).
     is_verified: bool,
-    /// Whether this process can verify a peer even if the weights do not list this node (`removals`).
+    /// Whether this node can verify a peer even if the weights do not list it (`removals`).
     is_informed: bool,
     /// `is_confirmed` and `is_verified` of the previous process when it stopped.
     was_confirmed: bool,
@@ -129,7 +129,7 @@ impl ShareProtocol {
             has_saved_permits: state.saved.is_some(),
             is_confirmed: state.standalone || !state.history.is_automatic,
             is_verified: state.standalone || !state.history.is_automatic,
-            is_informed: false,
+            is_informed: !state.history.is_uninformed,
             was_confirmed: std::mem::take(&mut state.is_confirmed),
             was_verified: !std::mem::take(&mut state.is_unverified),
             gone_at_promise: state.gone.clone(),
@@ -378,6 +378,7 @@ impl ShareProtocol {
         self.unrecorded.iter().for_each(|(family, period)| next.history.families.insert(*family, *period));
         if self.has_file || next != self.persisted {
             next.history.initial_epoch = self.initial_epoch.filter(|_| next.history.new_since_s.is_some());
+            next.history.is_uninformed = !self.is_informed;
         }
         if next == self.persisted && !self.has_saved_permits {
             return None;

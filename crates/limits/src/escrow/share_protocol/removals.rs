@@ -4,9 +4,9 @@
 //! spends no permit, and gives none to a peer, until it is *verified*: it has the latest weights of the database, or of at
 //! least one peer. These weights cancel its permits if there was a reclaim.
 //!
-//! Only a peer that would know of a reclaim counts: one that the weights list, or an *informed* one. A process is informed
-//! once it has read the database, has met an informed peer, or is both listed and verified. Any other peer may have its
-//! weights from the very disk that is to be verified.
+//! A new node may have its weights from the very disk that is to be verified. So a peer that the weights do not list counts
+//! only if it is *informed*: since its disk was new, it has read the database, has been listed, or has met a peer that
+//! was both informed and verified.
 
 use std::collections::BTreeMap;
 
@@ -31,18 +31,18 @@ impl ShareProtocol {
     }
 
     /// Verifies the process once a listed or informed peer has reported its weights, unless a peer has later ones than
-    /// this node. Also decides whether the process is informed.
+    /// this node. Also decides whether this node is informed.
     pub(in crate::escrow) fn verify_by_peers(&mut self, peers: &[EscrowPeer]) {
         if self.is_verified && self.is_informed {
             return;
         }
 
-        let has_informed_peer = peers.iter().any(EscrowPeer::is_informed);
+        let informed = || peers.iter().flat_map(|peer| &peer.standing).filter(|standing| !standing.is_uninformed);
         let mut heard = self.promises.keys().chain(peers.iter().map(|peer| &peer.node_id));
-        if has_informed_peer || heard.any(|peer| self.is_listed(peer)) {
+        if informed().next().is_some() || heard.any(|peer| self.is_listed(peer)) {
             self.is_verified |= self.has_reported_weights();
         }
-        self.is_informed |= self.is_verified && (has_informed_peer || self.is_listed(&self.me));
+        self.is_informed |= self.is_listed(&self.me) || informed().any(|standing| !standing.is_unverified);
     }
 
     /// Whether peers have reported weights, and this node has the latest of them.

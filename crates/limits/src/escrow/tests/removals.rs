@@ -69,6 +69,18 @@ fn a_request_for_permits_is_answered_when_the_donor_is_verified() {
 }
 
 #[test]
+fn a_disk_stays_uninformed_through_a_restart_unless_it_is_of_an_earlier_release() {
+    let sample = include_str!("../../../../../tests/releases/strict-1-uninformed.json").trim();
+    let (_, _, first) = automatic_pair();
+    let mut new = node("c", 1, None, 0, false);
+    new.set_automatic(&first, 0);
+    let released = sample.replace(r#""is_uninformed":true,"#, "");
+    for (disk, is_uninformed) in [(new.disk.as_deref().unwrap(), true), (sample, true), (&released, false)] {
+        assert_eq!(node("c", 2, Some(disk), 1_000, false).escrow.standing().is_uninformed, is_uninformed, "{disk}");
+    }
+}
+
+#[test]
 fn a_node_that_has_left_derives_no_weights_from_its_embedded_store_until_a_peer_has_none_later() {
     let (mut a, mut b, first) = automatic_pair();
     assert!(b.escrow.shares.depart());
