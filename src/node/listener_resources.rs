@@ -181,6 +181,7 @@ impl ListenerResources {
         extras.warms_connections = settings.node.warms_connections;
         extras.ignores_cpu_lag = !settings.node.sheds_for_cpu;
         extras.charset = settings.proxy.charset.clone();
+        extras.header_screen = settings.proxy.header_screen.clone();
         extras.next_upstream = settings.next_upstream.clone();
         extras.error_templates = Arc::clone(&settings.error_templates);
         let borrows = settings.proxy.client_memory_max.is_none() && !has_limited_address_space();

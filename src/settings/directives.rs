@@ -17,9 +17,10 @@ const STREAM_CONTEXTS: [&str; 2] = ["stream", "sproxy"];
 /// Directives of the proxy whose setting has the same name, with the prefix `nginx_http_` or `nginx_proxy_` or none.
 const PREFIXES: [&str; 3] = ["", "nginx_http_", "nginx_proxy_"];
 /// Settings without a prefix that are also directives of nginx.
-const PLAIN_DIRECTIVES: [&str; 8] = [
+const PLAIN_DIRECTIVES: [&str; 9] = [
     "real_ip_header",
     "real_ip_recursive",
+    "underscores_in_headers",
     "client_max_body_size",
     "ssl_protocols",
     "ssl_ciphers",
@@ -40,7 +41,7 @@ const OF_OTHER_CONTEXTS: [(&str, &str); 5] = [
 ];
 
 /// Directives that restrict access, and what to use instead. A name that ends with `*` stands for all that begin so.
-const RESTRICTIONS: [(&[&str], &str); 10] = [
+const RESTRICTIONS: [(&[&str], &str); 11] = [
     (
         &["allow", "deny"],
         "use the plugin ip-restriction for the proxy, and admin_listen or admin_token for the Admin API",
@@ -81,7 +82,6 @@ const RESTRICTIONS: [(&[&str], &str); 10] = [
             "proxy_pass_request_body",
             "proxy_set_body",
             "proxy_method",
-            "underscores_in_headers",
         ],
         "change the request with the plugin request-transformer or pre-function",
     ),
@@ -104,6 +104,7 @@ const RESTRICTIONS: [(&[&str], &str); 10] = [
         ],
         "change the response with the plugin response-transformer or post-function, or with the setting headers",
     ),
+    (&["underscores_in_headers"], "use the setting underscores_in_headers, which applies only to the proxy"),
     (&["grpc_ssl_verify"], "set nginx_proxy_proxy_ssl_verify, which also applies to gRPC"),
     (&["proxy_ssl_crl", "grpc_ssl_crl"], "tidegate reads no revocation lists; trust only a current authority"),
     (&["ssl_protocols"], "set ssl_cipher_suite = modern, which requires TLS 1.3 on all listeners"),

@@ -452,11 +452,11 @@ mod tests {
     fn unknown_names_are_collected_not_rejected() {
         let (raw, problems) = gather(
             Some("a.conf"),
-            &[("KONG_NGINX_HTTP_UNDERSCORES_IN_HEADERS", "on"), ("KONG_SERVICE_PORT", "1"), ("KONG_WASM", "on")],
+            &[("KONG_NGINX_HTTP_TCP_NODELAY", "on"), ("KONG_SERVICE_PORT", "1"), ("KONG_WASM", "on")],
         );
         assert!(problems.is_empty());
         assert_eq!(raw.unknown, ["future_thing", "service_port"]);
-        assert_eq!(without_effect(&raw), ["wasm", "nginx_http_underscores_in_headers"]);
+        assert_eq!(without_effect(&raw), ["wasm", "nginx_http_tcp_nodelay"]);
         assert_eq!(raw.invalid_lines, [3]);
     }
 

@@ -88,6 +88,8 @@ pub static PROPERTIES: &[Property] = &[
     supported("trusted_ips", ValueType::List, ""),
     supported("real_ip_header", ValueType::Text, "X-Real-IP"),
     supported("real_ip_recursive", ValueType::Flag, "off"),
+    supported("allow_path_headers", ValueType::List, ""),
+    supported("underscores_in_headers", ValueType::Flag, "on"),
     supported("headers", ValueType::List, "server_tokens, latency_tokens, X-Kong-Request-Id"),
     supported("headers_upstream", ValueType::List, "X-Kong-Request-Id"),
     supported("client_max_body_size", ValueType::Text, ""),

@@ -381,7 +381,6 @@ fn directives_that_shield_a_service_or_a_client_prevent_the_start() {
             "grpc_set_header = X-User ''",
             "more_clear_input_headers = X-Internal-*",
             "proxy_pass_request_headers = off",
-            "underscores_in_headers = off",
             "proxy_hide_header = X-Powered-By",
             "more_clear_headers = Server",
             "more_set_headers = 'X-A: 1' 'Server: '",
@@ -395,6 +394,8 @@ fn directives_that_shield_a_service_or_a_client_prevent_the_start() {
         }
     }
     assert!(problems("nginx_admin_ssl_protocols = TLSv1.3", &[]).contains("cannot obey"));
+    assert!(problems("nginx_admin_underscores_in_headers = off", &[]).contains("only to the proxy"));
+    assert!(problems("allow_path_headers = X-Path", &[]).contains("'X-Path': use any of SCRIPT_NAME, "));
     let hidden = "nginx_proxy_expires = 1d; proxy_set_header A ''\nnginx_proxy_proxy_set_header = Connection ''";
     assert!(problems(hidden, &[]).contains("nginx_proxy_proxy_set_header for A "));
     assert!(!problems("nginx_proxy_proxy_set_header = Authorization \"Bearer hush\"", &[]).contains("hush"));

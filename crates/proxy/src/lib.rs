@@ -22,6 +22,7 @@ mod exchange;
 mod grpc;
 pub mod gzip;
 mod header_names;
+pub mod header_screen;
 mod hint;
 mod interim;
 mod io;
@@ -62,6 +63,7 @@ use crate::client::certificates::CertificateSelection;
 use crate::error_templates::ErrorTemplates;
 use crate::exchange::connection::client_memory::ClientMemory;
 use crate::exchange::connection::context::{Listener, SharedResources, WorkerContext};
+use crate::header_screen::HeaderScreen;
 use crate::next_upstream::NextUpstreamOptions;
 use crate::options::{BodyOptions, ProxyOptions};
 use crate::stream::listener::{StreamListener, StreamSocket};
@@ -99,6 +101,7 @@ pub struct ProxyExtras {
     /// Lets client connections hold more than `ClientLimits::memory_bytes` while the memory is unused.
     pub memory_loan: Option<&'static MemoryLoan>,
     pub error_templates: Arc<ErrorTemplates>,
+    pub header_screen: HeaderScreen,
 }
 
 struct WorkerThread {
@@ -157,6 +160,7 @@ impl Proxy {
             next_upstream,
             memory_loan,
             error_templates,
+            header_screen,
             charset,
         } = extras;
         let (sockets, addresses) = bind_all(&options, streams.as_ref(), &live)?;
@@ -169,6 +173,7 @@ impl Proxy {
             gzip: bodies.gzip.map(Arc::new),
             error_templates,
             charset,
+            header_screen,
             retries: Arc::new(NodeRetries::new(next_upstream)),
             sheds_for_cpu: !ignores_cpu_lag,
             pools: NodePools {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use http::HeaderName;
 use ipnet::IpNet;
 use tidegate_core::http1::HeadLimits;
+use tidegate_core::http1::header_name::is_alias;
 use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::tls::CertificateSources;
 use tidegate_core::listen::tls::options::ServerTlsOptions;
@@ -16,6 +17,7 @@ use tidegate_core::plugin::tools::BODY_BUFFER_BYTES;
 use tidegate_core::plugin::tools::response_cache::{BODY_BYTES_MAX, ResponseCache};
 use tidegate_proxy::charset::ResponseCharset;
 use tidegate_proxy::gzip::GzipOptions;
+use tidegate_proxy::header_screen::{HeaderScreen, PATH_HEADERS};
 use tidegate_proxy::options::{ClientTimeouts, EnabledHeaders};
 use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
@@ -71,6 +73,7 @@ pub struct ProxySettings {
     /// `None`: responses are not compressed.
     pub(crate) gzip: Option<GzipOptions>,
     pub(crate) charset: ResponseCharset,
+    pub(crate) header_screen: HeaderScreen,
     /// Maximum memory in bytes of the responses that `proxy-cache` stores, and maximum length of one body.
     pub(crate) cache_sizes: (usize, usize),
     /// Whether `proxy_cache_memory_max` is not set, so that the memory budget may lower it.
@@ -160,6 +163,7 @@ impl ProxySettings {
             upstream: upstream_options(reader),
             gzip: gzip_options(reader),
             charset: charset(reader),
+            header_screen: header_screen(reader),
             cache_sizes: cache_sizes(reader),
             has_default_cache: reader.text("proxy_cache_memory_max").is_none(),
         }
@@ -307,6 +311,15 @@ fn request_id_upstream(reader: &mut SettingsReader) -> bool {
     };
     let switches = reader.each("headers_upstream", |item| format!("headers_upstream: invalid entry '{item}'"), parse);
     !switches.is_empty() && switches.into_iter().all(|on| on)
+}
+
+fn header_screen(reader: &mut SettingsReader) -> HeaderScreen {
+    let allowed = reader.each(
+        "allow_path_headers",
+        |item| format!("allow_path_headers has an invalid value '{item}': use any of {}", PATH_HEADERS.join(", ")),
+        |item| PATH_HEADERS.into_iter().find(|name| is_alias(item, name)),
+    );
+    HeaderScreen::new(&allowed, reader.flag("underscores_in_headers"))
 }
 
 /// Reads the charset of text responses. A value that only nginx can evaluate is no error, because Kong starts with it.

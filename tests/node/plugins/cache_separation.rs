@@ -55,6 +55,7 @@ fn personal_responses_are_not_shared() {
 fn what_the_service_is_told_separates_responses() {
     let mut node = Node::new([("database", "embedded"), ("trusted_ips", "127.0.0.0/8")]);
     let other_port = free_address();
+    node.change_setting("allow_path_headers", "X-Original-URL");
     node.change_setting("proxy_listen", &format!("{}, {} ssl, {other_port}", node.proxy, node.proxytls));
     let node = caching_node(node, &service());
     for expected in ["Miss", "Hit"] {

@@ -17,6 +17,7 @@ mod look_around;
 mod names;
 mod open_files;
 mod overload;
+mod path_headers;
 mod regions;
 mod replays;
 mod resets;

@@ -87,6 +87,9 @@ impl ExchangeRecord {
         connection.begin_exchange();
         // Copies nothing, because this is the only reference.
         let own = Rc::make_mut(&mut head);
+        if connection.worker.header_screen.may_remove(fields.bloom_filter) {
+            connection.worker.header_screen.remove_from(&mut own.fields_mut());
+        }
         if connection.worker.is_behind_fly && connection.worker.real_ip.trusts(connection.peer_ip) {
             fly_proxy::correct_headers(&mut own.fields_mut(), &mut fields);
         }

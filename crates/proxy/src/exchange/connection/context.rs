@@ -35,6 +35,7 @@ use crate::exchange::request::fly_proxy;
 use crate::exchange::request::identity_headers::IdentityHeaders;
 use crate::exchange::request::request_id::RequestIdGenerator;
 use crate::gzip::GzipOptions;
+use crate::header_screen::HeaderScreen;
 use crate::io::buffer::BufferPool;
 use crate::io::deadline::DeadlinePool;
 use crate::io::receive_window::WindowBudget;
@@ -62,6 +63,7 @@ pub struct WorkerContext {
     pub real_ip: RealIp,
     /// Whether the trusted peers are the proxy of Fly.io.
     pub is_behind_fly: bool,
+    pub header_screen: HeaderScreen,
     pub counters: Arc<Counters>,
     pub traffic: Arc<Traffic>,
     /// Records the exchanges of this worker in `traffic`.
@@ -104,6 +106,7 @@ pub struct SharedResources {
     pub gzip: Option<Arc<GzipOptions>>,
     pub error_templates: Arc<ErrorTemplates>,
     pub charset: ResponseCharset,
+    pub header_screen: HeaderScreen,
     pub pools: NodePools,
     pub retries: Arc<NodeRetries>,
     pub sheds_for_cpu: bool,
@@ -137,8 +140,17 @@ impl WorkerContext {
         traffic: Arc<Traffic>,
         shared: SharedResources,
     ) -> io::Result<Self> {
-        let SharedResources { client_memory, spool, gzip, error_templates, charset, pools, retries, sheds_for_cpu } =
-            shared;
+        let SharedResources {
+            client_memory,
+            spool,
+            gzip,
+            error_templates,
+            charset,
+            header_screen,
+            pools,
+            retries,
+            sheds_for_cpu,
+        } = shared;
         let connections_max = (options.client_limits.connections_max / options.workers.max(1)).min(CONNECTIONS_MAX);
         let open_connections = OpenConnections::new(connections_max, Arc::clone(&client_memory), Arc::clone(&traffic));
         let buffers = Rc::new(BufferPool::new(Rc::clone(&open_connections.is_memory_scarce)));
@@ -156,6 +168,7 @@ impl WorkerContext {
                 from_proxy_protocol: options.real_ip_from_proxy_protocol,
             },
             is_behind_fly: fly_proxy::is_selected_by(&options.real_ip_header),
+            header_screen,
             connector: connector.making_room_by(make_room).counted_in(traffic.clone()),
             buffers,
             open_connections,

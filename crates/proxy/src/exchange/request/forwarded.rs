@@ -179,14 +179,19 @@ impl<'a> ForwardedHeaders<'a> {
             return !optional.iter().any(|(name, value)| value.is_none() && line.is(name));
         }
         // Only the names that begin with `x` have hyphens.
-        matches!(line.name.first(), Some(b'x' | b'X')) && line.name.contains(&b'_') && is_spelled_with_underscores(line)
+        matches!(line.name.first(), Some(b'x' | b'X')) && line.name.iter().any(is_odd) && is_spelled_oddly(line)
     }
 }
 
-/// Whether a field is one of the gateway's with `_` in place of `-`. CGI and WSGI servers do not distinguish the two.
+/// Whether a byte of a header name is punctuation that servers may read as `-`: CGI and WSGI read `_` so, and PHP `.`.
+fn is_odd(byte: &u8) -> bool {
+    *byte != b'-' && !byte.is_ascii_alphanumeric()
+}
+
+/// Whether a field is one of the gateway's with other punctuation in place of `-`.
 #[cold]
-fn is_spelled_with_underscores(line: FieldLine<'_>) -> bool {
-    let dashed: SmallVec<[u8; 32]> = line.name.iter().map(|&byte| if byte == b'_' { b'-' } else { byte }).collect();
+fn is_spelled_oddly(line: FieldLine<'_>) -> bool {
+    let dashed: SmallVec<[u8; 32]> = line.name.iter().map(|byte| if is_odd(byte) { b'-' } else { *byte }).collect();
     NAMES.contains(&dashed, line.bloom_bit)
 }
 
