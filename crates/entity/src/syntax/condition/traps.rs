@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 use crate::syntax::condition::field::{ConditionField, EntityMember};
-use crate::syntax::condition::tree::{BinaryOperator, Term, Tree};
+use crate::syntax::condition::tree::{BinaryOperator, Term, Tree, UnaryOperator};
 use crate::syntax::condition::value::ConditionValue;
 
 pub(super) fn warnings(tree: &Tree) -> Vec<String> {
@@ -17,6 +17,7 @@ pub(super) fn warnings(tree: &Tree) -> Vec<String> {
         warnings.extend(found.map(|(constant, fix)| format!("in the condition, {field} is never {constant}: {fix}")));
     }
     warnings.extend(terms.iter().filter_map(|term| wrong_junction(tree, term)));
+    warnings.extend(terms.iter().filter_map(|term| backspace_in_pattern(term)));
     if tree.fallback.is_none() {
         let untested = |slot: &usize| terms.iter().all(|term| term.tested_slot() != Some(*slot));
         let slots = terms.iter().flat_map(|term| needed_slots(tree, term)).filter(untested);
@@ -39,6 +40,13 @@ fn wrong_junction(tree: &Tree, term: &Term) -> Option<String> {
         return None;
     }
     Some(format!("in the condition, the two tests of {} together are {outcome}", tree.fields[slot]))
+}
+
+/// Returns a warning for a pattern with `\b` in ordinary quotes, which CEL turns into a backspace.
+fn backspace_in_pattern(term: &Term) -> Option<String> {
+    const WARNING: &str = r#"in the condition, \b in a pattern is a backspace, not a word boundary: write the pattern as r"…", as in r"bot\b""#;
+    let Term::Unary(UnaryOperator::Matches(pattern), _) = term else { return None };
+    pattern.regex().as_str().contains('\u{8}').then(|| WARNING.to_owned())
 }
 
 /// Returns the fix if no request can give the field this value.
