@@ -22,7 +22,9 @@ use tidegate_counters::counter::strict::ConfiguredLimit;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_declaration::{EntityReview, PluginDeclaration, Plugins};
 use tidegate_entity::kind::plugin_facts::PluginFacts;
+use tidegate_entity::kind::plugin_facts::labels::Labels::{self, Allowed, Refused};
 use tidegate_entity::kinds::plugin::PluginInstance;
+use tidegate_entity::kinds::plugin::name::PluginName;
 use tidegate_entity::kinds::streams::has_stream_protocol;
 use tidegate_entity::{Doc, Entity, Kind, Reference};
 use tidegate_lua::review::LuaCallReview;
@@ -46,78 +48,78 @@ use crate::traffic::{
 use crate::transform::transcoding::proto_file::ProtoReview;
 use crate::transform::{correlation_id, grpc_gateway, grpc_web, request_transformer, response_transformer};
 
-/// Declares the plugins, so that none lacks its facts.
+/// Declares the plugins, so that each states its facts and whether it can have labels.
 macro_rules! plugins {
-    ($($definition:expr => $facts:expr,)*) => {
+    ($($definition:expr => $facts:expr, $labels:expr;)*) => {
         /// All plugins, in descending order of priority, then of name.
         pub static PLUGINS: &[&PluginDefinition] = &[$(&$definition),*];
 
-        static FACTS: &[(&PluginDefinition, &PluginFacts)] = &[$((&$definition, &$facts)),*];
+        static FACTS: &[(&PluginDefinition, &PluginFacts, Labels)] = &[$((&$definition, &$facts, $labels)),*];
     };
 }
 
 plugins! {
-    pre_function::PLUGIN => pre_function::FACTS,
-    correlation_id::PLUGIN => correlation_id::FACTS,
-    zipkin::PLUGIN => zipkin::FACTS,
-    bot_detection::PLUGIN => bot_detection::FACTS,
-    cors::PLUGIN => cors::FACTS,
-    session::PLUGIN => session::FACTS,
-    acme::PLUGIN => acme::FACTS,
-    mtls_auth::PLUGIN => mtls_auth::FACTS,
-    jwt::PLUGIN => jwt::FACTS,
-    oauth2::PLUGIN => oauth2::FACTS,
-    key_auth::PLUGIN => key_auth::FACTS,
-    ldap_auth::PLUGIN => ldap_auth::FACTS,
-    basic_auth::PLUGIN => basic_auth::FACTS,
-    openid_connect::PLUGIN => openid_connect::facts::FACTS,
-    hmac_auth::PLUGIN => hmac_auth::FACTS,
-    openid_connect::community::PLUGIN => openid_connect::community::facts::FACTS,
-    forward_auth::PLUGIN => forward_auth::FACTS,
-    grpc_gateway::PLUGIN => grpc_gateway::FACTS,
-    ip_restriction::PLUGIN => ip_restriction::facts::FACTS,
-    request_size_limiting::PLUGIN => request_size_limiting::FACTS,
-    acl::PLUGIN => acl::facts::FACTS,
-    rate_limiting_advanced::PLUGIN => rate_limiting_advanced::facts::FACTS,
-    rate_limiting::PLUGIN => rate_limiting::facts::FACTS,
-    quota::PLUGIN => quota::facts::FACTS,
-    ai_rate_limiting_advanced::PLUGIN => ai_rate_limiting_advanced::facts::FACTS,
-    rate_limiting_advanced::SERVICE_PROTECTION => rate_limiting_advanced::facts::SERVICE_PROTECTION,
-    response_ratelimiting::PLUGIN => response_ratelimiting::facts::FACTS,
-    metering::PLUGIN => metering::FACTS,
-    concurrency_limiting::PLUGIN => concurrency_limiting::FACTS,
-    connection_limiting::PLUGIN => connection_limiting::FACTS,
-    request_validator::PLUGIN => request_validator::FACTS,
-    oas_validation::PLUGIN => oas_validation::FACTS,
-    request_transformer::ADVANCED => request_transformer::ADVANCED_FACTS,
-    request_transformer::PLUGIN => request_transformer::FACTS,
-    response_transformer::ADVANCED => response_transformer::ADVANCED_FACTS,
-    response_transformer::PLUGIN => response_transformer::FACTS,
-    redirect::PLUGIN => redirect::FACTS,
-    ai_request_transformer::PLUGIN => ai_request_transformer::FACTS,
-    ai_prompt_template::PLUGIN => ai_prompt_template::FACTS,
-    ai_prompt_decorator::PLUGIN => ai_prompt_decorator::FACTS,
-    ai_prompt_guard::PLUGIN => ai_prompt_guard::FACTS,
-    ai_proxy_advanced::PLUGIN => ai_proxy_advanced::FACTS,
-    ai_proxy::PLUGIN => ai_proxy::FACTS,
-    ai_response_transformer::PLUGIN => ai_response_transformer::FACTS,
-    standard_webhooks::PLUGIN => standard_webhooks::FACTS,
-    aws_lambda::PLUGIN => aws_lambda::FACTS,
-    azure_functions::PLUGIN => azure_functions::FACTS,
-    proxy_cache::PLUGIN => proxy_cache::FACTS,
-    opentelemetry::PLUGIN => opentelemetry::FACTS,
-    prometheus::PLUGIN => prometheus::FACTS,
-    http_log::PLUGIN => http_log::FACTS,
-    statsd::PLUGIN => statsd::FACTS,
-    datadog::PLUGIN => datadog::FACTS,
-    file_log::PLUGIN => file_log::FACTS,
-    udp_log::PLUGIN => udp_log::FACTS,
-    tcp_log::PLUGIN => tcp_log::FACTS,
-    loggly::PLUGIN => loggly::FACTS,
-    syslog::PLUGIN => syslog::FACTS,
-    grpc_web::PLUGIN => grpc_web::FACTS,
-    request_termination::PLUGIN => request_termination::FACTS,
-    post_function::PLUGIN => post_function::FACTS,
+    pre_function::PLUGIN => pre_function::FACTS, Allowed;
+    correlation_id::PLUGIN => correlation_id::FACTS, Refused("a request has one id");
+    zipkin::PLUGIN => zipkin::FACTS, Labels::TRACER;
+    bot_detection::PLUGIN => bot_detection::FACTS, Allowed;
+    cors::PLUGIN => cors::FACTS, Refused("a response has one CORS policy");
+    session::PLUGIN => session::FACTS, Labels::LOGIN;
+    acme::PLUGIN => acme::FACTS, Refused("one instance orders all certificates");
+    mtls_auth::PLUGIN => mtls_auth::FACTS, Labels::LOGIN;
+    jwt::PLUGIN => jwt::FACTS, Labels::LOGIN;
+    oauth2::PLUGIN => oauth2::FACTS, Labels::LOGIN;
+    key_auth::PLUGIN => key_auth::FACTS, Labels::LOGIN;
+    ldap_auth::PLUGIN => ldap_auth::FACTS, Labels::LOGIN;
+    basic_auth::PLUGIN => basic_auth::FACTS, Labels::LOGIN;
+    openid_connect::PLUGIN => openid_connect::facts::FACTS, Labels::LOGIN;
+    hmac_auth::PLUGIN => hmac_auth::FACTS, Labels::LOGIN;
+    openid_connect::community::PLUGIN => openid_connect::community::facts::FACTS, Labels::LOGIN;
+    forward_auth::PLUGIN => forward_auth::FACTS, Labels::LOGIN;
+    grpc_gateway::PLUGIN => grpc_gateway::FACTS, Labels::TRANSLATOR;
+    ip_restriction::PLUGIN => ip_restriction::facts::FACTS, Allowed;
+    request_size_limiting::PLUGIN => request_size_limiting::FACTS, Allowed;
+    acl::PLUGIN => acl::facts::FACTS, Allowed;
+    rate_limiting_advanced::PLUGIN => rate_limiting_advanced::facts::FACTS, Allowed;
+    rate_limiting::PLUGIN => rate_limiting::facts::FACTS, Allowed;
+    quota::PLUGIN => quota::facts::FACTS, Allowed;
+    ai_rate_limiting_advanced::PLUGIN => ai_rate_limiting_advanced::facts::FACTS, Allowed;
+    rate_limiting_advanced::SERVICE_PROTECTION => rate_limiting_advanced::facts::SERVICE_PROTECTION, Allowed;
+    response_ratelimiting::PLUGIN => response_ratelimiting::facts::FACTS, Allowed;
+    metering::PLUGIN => metering::FACTS, Refused("a request is recorded once");
+    concurrency_limiting::PLUGIN => concurrency_limiting::FACTS, Allowed;
+    connection_limiting::PLUGIN => connection_limiting::FACTS, Allowed;
+    request_validator::PLUGIN => request_validator::FACTS, Allowed;
+    oas_validation::PLUGIN => oas_validation::FACTS, Allowed;
+    request_transformer::ADVANCED => request_transformer::ADVANCED_FACTS, Allowed;
+    request_transformer::PLUGIN => request_transformer::FACTS, Allowed;
+    response_transformer::ADVANCED => response_transformer::ADVANCED_FACTS, Allowed;
+    response_transformer::PLUGIN => response_transformer::FACTS, Allowed;
+    redirect::PLUGIN => redirect::FACTS, Allowed;
+    ai_request_transformer::PLUGIN => ai_request_transformer::FACTS, Allowed;
+    ai_prompt_template::PLUGIN => ai_prompt_template::FACTS, Labels::TRANSLATOR;
+    ai_prompt_decorator::PLUGIN => ai_prompt_decorator::FACTS, Allowed;
+    ai_prompt_guard::PLUGIN => ai_prompt_guard::FACTS, Allowed;
+    ai_proxy_advanced::PLUGIN => ai_proxy_advanced::FACTS, Labels::DESTINATION;
+    ai_proxy::PLUGIN => ai_proxy::FACTS, Labels::DESTINATION;
+    ai_response_transformer::PLUGIN => ai_response_transformer::FACTS, Allowed;
+    standard_webhooks::PLUGIN => standard_webhooks::FACTS, Allowed;
+    aws_lambda::PLUGIN => aws_lambda::FACTS, Labels::DESTINATION;
+    azure_functions::PLUGIN => azure_functions::FACTS, Labels::DESTINATION;
+    proxy_cache::PLUGIN => proxy_cache::FACTS, Refused("a response is stored once");
+    opentelemetry::PLUGIN => opentelemetry::FACTS, Labels::TRACER;
+    prometheus::PLUGIN => prometheus::FACTS, Refused("a node has one set of metrics");
+    http_log::PLUGIN => http_log::FACTS, Allowed;
+    statsd::PLUGIN => statsd::FACTS, Allowed;
+    datadog::PLUGIN => datadog::FACTS, Allowed;
+    file_log::PLUGIN => file_log::FACTS, Allowed;
+    udp_log::PLUGIN => udp_log::FACTS, Allowed;
+    tcp_log::PLUGIN => tcp_log::FACTS, Allowed;
+    loggly::PLUGIN => loggly::FACTS, Allowed;
+    syslog::PLUGIN => syslog::FACTS, Allowed;
+    grpc_web::PLUGIN => grpc_web::FACTS, Labels::TRANSLATOR;
+    request_termination::PLUGIN => request_termination::FACTS, Allowed;
+    post_function::PLUGIN => post_function::FACTS, Allowed;
 }
 
 /// The kinds of tickets: entities that plugins create for their clients, such as OAuth 2 tokens and sessions.
@@ -135,15 +137,20 @@ pub fn declared_limits(entity: &Entity) -> DeclaredLimits {
         let scope = Scope { route: id(plugin.route), service: id(plugin.service), consumer: id(plugin.consumer) };
         let context =
             BuildContext { id: plugin.id, config: &plugin.config, scope, tools: &Tools::none(), previous_state: None };
-        Some(definition(&plugin.name)?.build?(context).ok()?.limits())
+        let mut instance = definition(&plugin.name)?.build?(context).ok()?;
+        if let Some(label) = PluginName::split(&plugin.name).label {
+            instance.set_label(label);
+        }
+        Some(instance.limits())
     });
     declared.unwrap_or_default()
 }
 
 /// Returns the strict limits that a plugin entity configures, even if it is disabled.
 pub fn strict_limits(entity: &Entity) -> Vec<ConfiguredLimit> {
-    let may_be_strict = |doc: Doc| value_at(&doc, "config.guarantee") == "strict" || value_at(&doc, "name") == "quota";
-    let is_strict = entity.contains("\"strict\"") && may_be_strict(entity.doc());
+    let is_quota = || entity.text_member("name").is_some_and(|it| without_label(&it) == quota::PLUGIN.declaration.name);
+    let is_strict =
+        entity.contains("\"strict\"") && (is_quota() || value_at(&entity.doc(), "config.guarantee") == "strict");
     let declared = is_strict.then(|| declared_limits(entity).strict).into_iter().flatten();
     let plugin = entity.id();
     declared
@@ -151,8 +158,9 @@ pub fn strict_limits(entity: &Entity) -> Vec<ConfiguredLimit> {
         .collect()
 }
 
-/// Returns the plugin with this name, or `None` if this program does not have it.
+/// Returns the plugin that runs under a name, which may have a label; `None` if this program does not have it.
 pub fn definition(name: &str) -> Option<&'static PluginDefinition> {
+    let name = without_label(name);
     let plugins = PLUGINS.iter();
     #[cfg(any(test, feature = "testing"))]
     let plugins = plugins.chain(test_plugins::PLUGINS);
@@ -168,8 +176,20 @@ pub fn reach(name: &str, config: &Value) -> Option<String> {
 /// Returns the facts about the bundled plugin with this name, or else `PluginFacts::UNKNOWN`. `installed::facts` also
 /// considers a custom plugin that replaces the bundled one.
 pub fn facts(name: &str) -> &'static PluginFacts {
-    let found = FACTS.iter().find(|(definition, _)| definition.declaration.name == name);
-    found.map_or(&PluginFacts::UNKNOWN, |(_, facts)| *facts)
+    let name = without_label(name);
+    let found = FACTS.iter().find(|(definition, ..)| definition.declaration.name == name);
+    found.map_or(&PluginFacts::UNKNOWN, |(_, facts, _)| *facts)
+}
+
+/// Returns whether the bundled plugin with exactly this name can have labels.
+fn labels(plugin: &str) -> Labels {
+    let found = FACTS.iter().find(|(definition, ..)| definition.declaration.name == plugin);
+    found.map_or(Labels::CUSTOM, |(.., labels)| *labels)
+}
+
+/// Returns the name of a bundled plugin without its label. Any other name stays whole.
+pub fn without_label(name: &str) -> &str {
+    PluginName::labelled_plugin(name).filter(|plugin| labels(plugin) == Allowed).unwrap_or(name)
 }
 
 /// Whether a plugin entity runs for streams. As in Kong, one protocol of streams selects all of them.
@@ -190,6 +210,7 @@ pub fn declarations() -> Plugins {
     Plugins::new(PLUGINS.iter().map(|definition| definition.declaration))
         .with_unsupported(unsupported.map(|definition| definition.declaration.name))
         .with_facts(facts)
+        .with_labels(labels)
         .with_identification(tidegate_auth::identification::of_plugin)
         .with_inert_fields(inert::FIELDS)
         .with_review(Arc::new(ProtoReview))

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
+use tidegate_core::plugin::PluginDefinition;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::kind::plugin_facts::PluginFacts;
@@ -27,7 +28,7 @@ pub fn load(enabled: &[&str], tools: &Tools) -> Result<(), Vec<String>> {
             let loaded = if has_handler(name, &search_path) { custom::load(name, tools) } else { Ok(None) };
             match loaded {
                 Ok(Some(plugin)) => plugins.push(plugin),
-                Ok(None) if bundled::definition(name).is_some() => {}
+                Ok(None) if is_bundled(name) => {}
                 Ok(None) => absent.push(name.to_owned()),
                 Err(reason) => problems.push(format!("cannot load the plugin '{name}': {reason}")),
             }
@@ -51,19 +52,27 @@ pub fn common_declarations() -> Plugins {
 
 /// Returns the facts about the plugin that this node runs under a name. A custom plugin can have a bundled one's name.
 pub fn facts(name: &str) -> &'static PluginFacts {
-    if registry::named(name).is_some() { &PluginFacts::UNKNOWN } else { bundled::facts(name) }
+    if bundled_definition(name).is_some() { bundled::facts(name) } else { &PluginFacts::UNKNOWN }
+}
+
+/// Returns the bundled plugin that this node runs under a name. A name in the setting `plugins` is never read as a
+/// label, and a custom plugin that replaces a bundled one has no labels.
+pub fn bundled_definition(name: &str) -> Option<&'static PluginDefinition> {
+    let is_absent = ABSENT.get().is_some_and(|absent| absent.iter().any(|absent| absent == name));
+    let is_custom = registry::named(name).is_some() || registry::named(bundled::without_label(name)).is_some();
+    if is_absent || is_custom { None } else { bundled::definition(name) }
 }
 
 /// Whether this node can run the plugin with this name.
 pub fn can_run(name: &str) -> bool {
-    registry::named(name).is_some() || bundled::definition(name).is_some_and(|plugin| plugin.build.is_some())
+    registry::named(name).is_some() || bundled_definition(name).is_some_and(|plugin| plugin.build.is_some())
 }
 
 /// Returns a warning for each plugin that is absent or replaced, and for each part of a custom plugin that does not run.
 pub fn warnings() -> impl Iterator<Item = String> {
     let of_custom = registry::all().iter().flat_map(|plugin| {
         let name = plugin.declaration.name;
-        let replaces = bundled::definition(name).map(|_| format!("{} replaces the bundled one", plugin.file.display()));
+        let replaces = is_bundled(name).then(|| format!("{} replaces the bundled one", plugin.file.display()));
         let notices = plugin.declaration.notices.iter().map(|notice| notice.text.to_owned());
         replaces.into_iter().chain(notices).map(move |text| format!("plugin '{name}': {text}"))
     });
@@ -73,11 +82,15 @@ pub fn warnings() -> impl Iterator<Item = String> {
 /// Whether an entry of the search path has a handler for a plugin. For a bundled one, an installation of Kong itself does
 /// not count.
 fn has_handler(name: &str, search_path: &str) -> bool {
-    let is_bundled = bundled::definition(name).is_some();
     search_path.split(';').filter(|template| template.contains('?')).any(|template| {
         let has = |module: &str| Path::new(&template.replace('?', module)).is_file();
-        has(&handler_path(name)) && !(is_bundled && has("kong/runloop/handler"))
+        has(&handler_path(name)) && !(is_bundled(name) && has("kong/runloop/handler"))
     })
+}
+
+/// Whether this is the name of a bundled plugin, without a label.
+fn is_bundled(name: &str) -> bool {
+    bundled::definition(name).is_some_and(|plugin| plugin.declaration.name == name)
 }
 
 /// Returns what replaces the `?` of a template in the search for a handler.

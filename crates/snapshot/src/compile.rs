@@ -17,6 +17,7 @@ use tidegate_core::router::stream::StreamRule;
 use tidegate_core::router::{RouteRule, expression};
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
+use tidegate_entity::kinds::plugin::name::PluginName;
 use tidegate_entity::kinds::plugin::{PluginInstance, is_for_streams_only};
 use tidegate_entity::kinds::route::Route;
 use tidegate_entity::kinds::service::Service;
@@ -30,6 +31,7 @@ use tidegate_lua::custom::{self, registry};
 use tidegate_plugins::broken;
 use tidegate_plugins::bundled::{config_without_secrets, definition, runs_for_streams};
 use tidegate_plugins::conditional::instance_condition;
+use tidegate_plugins::installed::bundled_definition;
 use uuid::Uuid;
 
 use crate::compile_cache::CompileOutput;
@@ -268,6 +270,7 @@ fn placeholder_condition(entity: &Entity, placeholder: &Instance) -> Option<Arc<
 }
 
 /// What runs the instances of a plugin.
+#[derive(Clone, Copy)]
 enum PluginCode {
     Bundled(fn(BuildContext<'_>) -> BuildResult),
     Custom(&'static CustomPlugin),
@@ -284,7 +287,7 @@ fn build(
     let id = |reference: Option<tidegate_entity::Reference>| reference.map(|reference| reference.id);
     let scope = Scope { route: id(plugin.route), service: id(plugin.service), consumer: id(plugin.consumer) };
     let failed = |reason: String| ((scope, plugin.name.clone()), reason.into_boxed_str());
-    let (declaration, code) = match (registry::named(&plugin.name), definition(&plugin.name)) {
+    let (declaration, code) = match (registry::named(&plugin.name), bundled_definition(&plugin.name)) {
         (Some(custom), _) => (&custom.declaration, PluginCode::Custom(custom)),
         (None, Some(&PluginDefinition { declaration, build: Some(build), .. })) => {
             (declaration, PluginCode::Bundled(build))
@@ -333,6 +336,9 @@ fn build(
             failed("the plugin rejects its config. The reason is hidden, because it may contain a secret".into())
         }
     })?;
+    if let (PluginCode::Bundled(_), Some(label)) = (code, PluginName::split(&plugin.name).label) {
+        running.set_label(label);
+    }
     running.read_tags(entity);
     let consumer_group = plugin.consumer_group.map(|group| group.id);
     if let Some(group) = consumer_group {
@@ -342,7 +348,7 @@ fn build(
         tracing::warn!(plugin = %plugin.id, "{notice}");
     }
     let instance =
-        Instance { id: plugin.id, name: declaration.name.into(), priority: declaration.priority, plugin: running };
+        Instance { id: plugin.id, name: plugin.name.as_str().into(), priority: declaration.priority, plugin: running };
     let runs_for = PluginTraffic::of(entity);
     let condition = condition.map(|condition| Arc::new(instance_condition(condition, &instance, config)));
     Ok(CompiledPlugin::Running(RunningPlugin {

@@ -48,7 +48,8 @@ pub struct Snapshot {
     pub plugins_without_effect: Arc<BTreeSet<&'static str>>,
     /// Ids of the enabled plugin entities that could not be built. Placeholders fail their requests.
     pub broken_plugins: Arc<BTreeSet<Uuid>>,
-    /// Names of the plugins that have enabled instances, whether or not they can run.
+    /// Names of the plugins that have enabled instances, whether or not they can run. A labelled name is listed with
+    /// and without its label.
     pub plugin_names: Arc<BTreeSet<Box<str>>>,
     /// What the enabled instances declare together.
     pub limits: DeclaredLimits,

@@ -174,6 +174,12 @@ pub trait Plugin: Send + Sync {
         let _ = id;
     }
 
+    /// Receives the label in the name of the instance, if it has one, before any other method is called. A limit must
+    /// then share no counter with an instance that has another label or none.
+    fn set_label(&mut self, label: &str) {
+        let _ = label;
+    }
+
     /// Receives the plugin entity for the settings in its tags, before any phase runs.
     fn read_tags(&mut self, entity: &Entity) {
         let _ = entity;

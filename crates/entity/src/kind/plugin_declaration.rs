@@ -15,6 +15,9 @@ use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::kind::identification::Identification;
 use crate::kind::plugin_facts::PluginFacts;
+use crate::kind::plugin_facts::labels::Labels;
+use crate::kinds::plugin::name::{PluginName, label_rule};
+use crate::syntax::excerpt::shorten;
 
 /// Static description of a plugin, from which its entities are validated and its schema is shown.
 #[derive(Debug)]
@@ -110,6 +113,8 @@ pub struct Plugins {
     inert_fields: &'static [InertFields],
     /// Returns the facts about a bundled plugin by its name.
     facts: Option<fn(&str) -> &'static PluginFacts>,
+    /// Returns whether a bundled plugin can have labels, by its name.
+    labels: Option<fn(&str) -> Labels>,
     /// Returns what a bundled authentication plugin finds out about a client, by its name and its config.
     identification: Option<fn(&str, &Value) -> Identification>,
     /// Whether the settings of the node describe a cluster, even one without other members.
@@ -212,7 +217,7 @@ impl Plugins {
 
     /// Whether the node has a plugin that only the setting `plugins` leaves out.
     pub(crate) fn is_disabled(&self, name: &str) -> bool {
-        self.disabled.contains(&name)
+        self.disabled.contains(&PluginName::split(name).plugin)
     }
 
     /// Removes the plugin with this name.
@@ -262,6 +267,21 @@ impl Plugins {
         Self { facts: Some(facts), ..self }
     }
 
+    /// Sets the function that returns whether a bundled plugin can have labels.
+    #[must_use]
+    pub fn with_labels(self, labels: fn(&str) -> Labels) -> Self {
+        Self { labels: Some(labels), ..self }
+    }
+
+    /// Returns whether the plugin that runs under a name can have labels.
+    pub fn labels(&self, name: &str) -> Labels {
+        let plugin = PluginName::split(name).plugin;
+        match self.labels {
+            Some(labels) if self.program(name).is_none() && self.program(plugin).is_none() => labels(plugin),
+            _ => Labels::CUSTOM,
+        }
+    }
+
     /// Sets the function that returns what a bundled authentication plugin finds out about a client.
     #[must_use]
     pub fn with_identification(self, identification: fn(&str, &Value) -> Identification) -> Self {
@@ -275,8 +295,10 @@ impl Plugins {
 
     /// Returns the facts about a plugin; `PluginFacts::UNKNOWN` if it is custom or not enabled.
     pub fn facts(&self, name: &str) -> &'static PluginFacts {
-        let is_bundled = self.program(name).is_none() && self.named(name).is_some();
-        self.facts.filter(|_| is_bundled).map_or(&PluginFacts::UNKNOWN, |facts| facts(name))
+        match (self.facts, self.named(name)) {
+            (Some(facts), Some(plugin)) if self.program(plugin.name).is_none() => facts(plugin.name),
+            _ => &PluginFacts::UNKNOWN,
+        }
     }
 
     /// Sets whether the settings of the node describe a cluster. A limit that omits its policy then gets a warning.
@@ -301,6 +323,7 @@ impl Plugins {
 
     /// Returns the warnings about a valid config that depend on the settings of the node.
     pub fn review(&self, name: &str, config: &Doc) -> Vec<String> {
+        let name = self.without_label(name);
         let mut warnings = Vec::from_iter(self.config_reviews.iter().flat_map(|review| review.warnings(name, config)));
         if self.facts(name).has_functions() {
             warnings.extend(self.config_reviews.iter().flat_map(|review| review.function_warnings(config)));
@@ -310,6 +333,7 @@ impl Plugins {
 
     /// Returns the `ConfigReview::advice` about a valid config.
     pub(crate) fn advice(&self, name: &str, config: &Doc) -> Vec<String> {
+        let name = self.without_label(name);
         self.config_reviews.iter().filter_map(|review| review.advice(name, config)).collect()
     }
 
@@ -318,8 +342,34 @@ impl Plugins {
         self.kinds.iter().copied().find(|other| *other == kind).unwrap_or(kind)
     }
 
+    /// Returns the plugin that runs under a name, which may have a label.
     pub fn named(&self, name: &str) -> Option<&'static PluginDeclaration> {
-        self.declarations.iter().copied().find(|plugin| plugin.name == name)
+        let find = |name: &str| self.iter().find(|plugin| plugin.name == name);
+        find(name).or_else(|| {
+            let plugin = find(PluginName::labelled_plugin(name)?)?;
+            (self.labels(plugin.name) == Labels::Allowed).then_some(plugin)
+        })
+    }
+
+    /// Returns the error text for a name that is an enabled plugin with a label that it cannot have.
+    pub(crate) fn label_refusal(&self, name: &str) -> Option<String> {
+        let PluginName { plugin, label: Some(label) } = PluginName::split(name) else { return None };
+        if self.named(name).is_some() || self.named(plugin).is_none() {
+            return None;
+        }
+
+        let name = shorten(name);
+        Some(match self.labels(plugin) {
+            Labels::Refused(reason) => format!(
+                "'{name}': {plugin} cannot have a label, because {reason}; write '{plugin}', and use instance_name to \
+                 tell its instances apart"
+            ),
+            Labels::Allowed => format!("'{name}' has the label '{}': {}", shorten(label), label_rule()),
+        })
+    }
+
+    fn without_label<'n>(&self, name: &'n str) -> &'n str {
+        self.named(name).map_or(name, |plugin| plugin.name)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &'static PluginDeclaration> + '_ {

@@ -11,6 +11,7 @@ use crate::declare::{Field, FieldType, Shorthand};
 use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::Plugins;
+use crate::kinds::plugin::name::PluginName;
 use crate::syntax::excerpt::shorten;
 use crate::syntax::misspelling::nearest;
 use crate::validate::rejection::Rejection;
@@ -37,6 +38,11 @@ pub fn of_rejection(kind: Kind, plugin: Option<&str>, rejection: &Rejection, plu
     let Some((fields, name)) = kind.plugin_fields().zip(plugin) else { return search.found };
 
     let Some(plugin) = plugins.named(name) else {
+        let name = PluginName::split(name).plugin;
+        if plugins.named(name).is_some() {
+            // The label is the mistake, and the rejection says so.
+            return Vec::new();
+        }
         return Vec::from_iter(nearest(name, plugins.iter().map(|plugin| plugin.name)).map(|nearest| Misspelling {
             path: vec![fields.name.to_owned()],
             unknown: format!("plugin '{name}'"),

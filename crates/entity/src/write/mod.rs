@@ -253,7 +253,8 @@ fn validate_input(
         return Ok(disabled);
     }
     if let Some(fields) = kind.plugin_fields()
-        && let Some(text) = input.get(fields.name).and_then(|name| plugins.absence(name.as_str()?))
+        && let Some(name) = input.get(fields.name).and_then(Value::as_str)
+        && let Some(text) = plugins.absence(name).or_else(|| plugins.label_refusal(name))
     {
         return Err(Rejection::Schema(Violations::field(fields.name, text)));
     }

@@ -40,7 +40,8 @@ fn of_scope(plugin: &PluginDeclaration, errors: &Doc) -> Option<String> {
 
 /// Kong's text sends the reader to the setting `plugins`, which helps only for a plugin that exists.
 fn of_unknown(name: &str, plugins: &Plugins) -> Option<String> {
-    if plugins.absence(name).is_some() || is_lacking(name) || plugins.is_disabled(name) {
+    let has_reason = plugins.absence(name).is_some() || plugins.label_refusal(name).is_some();
+    if has_reason || is_lacking(name) || plugins.is_disabled(name) {
         return None;
     }
     let search = name.to_lowercase();

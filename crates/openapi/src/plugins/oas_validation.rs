@@ -12,6 +12,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kind::plugin_facts::counting::NOTIFY_ONLY;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
@@ -23,7 +24,7 @@ use crate::api::reader::{BasePath, CompiledApi};
 use crate::document::servers::checked_base_path;
 use crate::plugins::compiled::{CompilePurpose, CompiledCache};
 use crate::plugins::validation::{
-    ALL_DETAILS_MAX, DETAILS_MAX, NOTIFY_ONLY, RequestValidation, RuleSource, ValidationPlugin, notify_loophole,
+    ALL_DETAILS_MAX, DETAILS_MAX, RequestValidation, RuleSource, ValidationPlugin, notify_loophole,
 };
 use crate::request::rules::CheckOptions;
 

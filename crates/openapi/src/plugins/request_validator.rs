@@ -10,6 +10,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kind::plugin_facts::counting::NOTIFY_ONLY;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
@@ -18,9 +19,7 @@ use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse
 use tidegate_plugin_kit::fields::{TEXT, flag};
 
 use crate::plugins::compiled::{CompilePurpose, CompiledCache};
-use crate::plugins::validation::{
-    DETAILS_MAX, NOTIFY_ONLY, RequestValidation, RuleSource, ValidationPlugin, notify_loophole,
-};
+use crate::plugins::validation::{DETAILS_MAX, RequestValidation, RuleSource, ValidationPlugin, notify_loophole};
 use crate::request::rules::{CheckOptions, RequestRules};
 use crate::route::reader::{FieldProblem, RouteSchemas};
 

@@ -12,6 +12,7 @@ use tidegate_core::plugin::exchange::validation_note::ValidationNote;
 use tidegate_core::plugin::{BuildContext, Exchange, Plugin, Step};
 use tidegate_counters::counter::{CounterName, ShadowedOperation};
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
+use tidegate_entity::kind::plugin_facts::counting::NOTIFY_ONLY;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_entity::syntax::path_readings::request_path;
 use tidegate_plugin_kit::decode::body::forwarded_body;
@@ -27,8 +28,6 @@ use crate::request::rejection::{Rejection, RejectionKind};
 use crate::request::rules::{CheckOptions, ParameterPlace, RequestRules};
 use crate::schema::work::{CheckEffort, TooCostly};
 
-/// Name of the config field that makes the plugin report invalid requests instead of refusing them.
-pub(super) const NOTIFY_ONLY: &str = "notify_only_request_validation_failure";
 /// Maximum number of errors in a rejection, by default and with `collect_all_errors`.
 pub(super) const DETAILS_MAX: usize = 5;
 pub(super) const ALL_DETAILS_MAX: usize = 50;
@@ -41,7 +40,8 @@ pub(super) struct ValidationPlugin(pub Arc<RequestValidation>);
 
 pub(super) struct RequestValidation {
     id: Uuid,
-    name: &'static str,
+    /// With its label.
+    name: String,
     source: RuleSource,
     options: CheckOptions,
     /// Whether a refusal has the details.
@@ -58,6 +58,16 @@ pub(super) enum RuleSource {
 impl Plugin for ValidationPlugin {
     fn may_refuse(&self) -> bool {
         !self.0.only_notifies
+    }
+
+    fn is_shadow(&self) -> bool {
+        self.0.only_notifies
+    }
+
+    fn set_label(&mut self, label: &str) {
+        if let Some(validation) = Arc::get_mut(&mut self.0) {
+            validation.name = format!("{}.{label}", validation.name);
+        }
     }
 
     fn reads_request_map(&self) -> bool {
@@ -97,10 +107,10 @@ impl Plugin for ValidationPlugin {
 }
 
 impl RequestValidation {
-    pub(super) fn new(build: &BuildContext<'_>, name: &'static str, source: RuleSource, options: CheckOptions) -> Self {
+    pub(super) fn new(build: &BuildContext<'_>, name: &str, source: RuleSource, options: CheckOptions) -> Self {
         let is_on = |field: &str| build.config.get(field).is_some_and(|value| value == true);
         let (is_verbose, only_notifies) = (is_on("verbose_response"), is_on(NOTIFY_ONLY));
-        Self { id: build.id, name, source, options, is_verbose, only_notifies }
+        Self { id: build.id, name: name.to_owned(), source, options, is_verbose, only_notifies }
     }
 
     fn check(self: &Arc<Self>, exchange: &mut Exchange<'_>, mut input: RequestInput) -> Step {

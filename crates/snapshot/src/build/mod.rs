@@ -419,7 +419,8 @@ impl SnapshotBuilder {
     /// Rebuilds the index of plugin instances and the chain for unmatched requests.
     fn update_instances(&mut self) {
         let running = || self.plugins.compiled().filter_map(CompiledPlugin::running);
-        let names: BTreeSet<&str> = running().map(|plugin| &*plugin.instance.name).collect();
+        let names = running().map(|plugin| &*plugin.instance.name);
+        let names: BTreeSet<&str> = names.flat_map(|name| [name, bundled::without_label(name)]).collect();
         self.plugin_names = Arc::new(names.into_iter().map(Box::from).collect());
         self.broken_plugins = Arc::new(self.plugins.cache().errors().map(|(id, _)| id).collect());
         self.limits = running().map(|plugin| plugin.instance.plugin.limits()).collect();

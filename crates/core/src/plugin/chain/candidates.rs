@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidegate_entity::kinds::plugin::name::PluginName;
 use uuid::Uuid;
 
 use crate::plugin::chain::conditions::{ChainConditions, OnRoute};
@@ -14,6 +15,7 @@ use crate::plugin::{Exchange, Phases, Plugin};
 /// A plugin instance that is ready to run.
 pub struct Instance {
     pub id: Uuid,
+    /// With its label.
     pub name: Box<str>,
     pub priority: i32,
     pub plugin: Box<dyn Plugin>,
@@ -187,9 +189,9 @@ impl Candidates {
         }
     }
 
-    /// Returns the name of the plugin.
+    /// Returns the name of the plugin, without a label.
     pub(super) fn name(&self) -> Option<&str> {
-        self.instances().next().map(|instance| &*instance.name)
+        self.instances().next().map(|instance| PluginName::split(&instance.name).plugin)
     }
 
     /// Returns the sum of the ids of the instances if they charge, and else 0.

@@ -1,7 +1,7 @@
 //! The plugins of one route in execution order, and the instances that one exchange selected from them.
 //!
-//! A chain has one `Candidates` entry per plugin name, highest priority first, and further ones for stacked and shadow
-//! instances. An exchange selects at most one instance of each entry: the one with the most specific scope.
+//! A chain has one `Candidates` entry per name with its label, highest priority first, and further ones for stacked and
+//! shadow instances. An exchange selects at most one instance of each entry: the one with the most specific scope.
 //! `scoped_instances` builds the chain for the route and its
 //! service. The consumer is known only while `access` runs, because authentication plugins set it.
 //!
@@ -27,6 +27,7 @@ use std::cmp::Reverse;
 
 use http::Method;
 use smallvec::SmallVec;
+use tidegate_entity::kinds::plugin::name::PluginName;
 use uuid::Uuid;
 
 use crate::plugin::chain::blocked::BlockCheck;
@@ -43,7 +44,7 @@ use crate::plugin::{BodyFilter, Exchange, Phases, Resume, Step};
 /// The plugins of one route, highest priority first, each with its candidate instances.
 #[derive(Default)]
 pub struct PluginChain {
-    /// In execution order: descending priority, then descending name.
+    /// In execution order, by `sort_key`.
     pub(crate) plugins: Box<[Candidates]>,
     /// The plugins that conditions skip for all requests of the route. Only operators ask for them.
     left_out: Box<[Candidates]>,
@@ -99,10 +100,11 @@ impl ChainRun {
 }
 
 impl PluginChain {
-    /// Returns the key that sorts instances in execution order: by priority, then by name, both descending; stacked
-    /// instances and shadows follow.
-    pub(crate) fn sort_key(instance: &Instance) -> (Reverse<i32>, Reverse<&str>, bool, &str) {
-        (Reverse(instance.priority), Reverse(&instance.name), instance.plugin.is_shadow(), instance.plugin.stack_key())
+    /// Returns the key that sorts instances in execution order: by priority, then by plugin, both descending. Within a
+    /// plugin, labels follow in ascending order, each with its stacked instances, and shadows come last.
+    pub(crate) fn sort_key(instance: &Instance) -> (Reverse<i32>, Reverse<&str>, bool, Option<&str>, &str) {
+        let PluginName { plugin, label } = PluginName::split(&instance.name);
+        (Reverse(instance.priority), Reverse(plugin), instance.plugin.is_shadow(), label, instance.plugin.stack_key())
     }
 
     /// Creates a chain from candidates that are already in execution order.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidegate_entity::kinds::plugin::name::PluginName;
 use uuid::Uuid;
 
 use crate::plugin::chain::candidates::{Candidates, Requester};
@@ -19,9 +20,9 @@ impl PluginChain {
     }
 
     /// Returns a selection for each instance of the plugin that can act on one request: first the ordinary one, then the
-    /// stacked ones.
+    /// stacked and the labelled ones.
     pub fn selections(&self, name: &str) -> impl Iterator<Item = InstanceSelection> {
-        let acts = move |it: &Arc<Instance>| *it.name == *name && !it.plugin.is_shadow();
+        let acts = move |it: &Arc<Instance>| PluginName::split(&it.name).plugin == name && !it.plugin.is_shadow();
         let acting = self.plugins.iter().filter(move |plugin| plugin.instances().next().is_some_and(acts));
         acting.map(|plugin| InstanceSelection(plugin.clone(), self.latest_groups.clone()))
     }

@@ -4,6 +4,9 @@ use tidegate_counters::counter::Consistency;
 
 use crate::kind::plugin_facts::config_view::ConfigView;
 
+/// The field of a config that makes a validator report invalid requests instead of refusing them.
+pub const NOTIFY_ONLY: &str = "notify_only_request_validation_failure";
+
 #[derive(Clone, Copy, Debug)]
 pub struct Counting {
     pub sharing: CountSharing,

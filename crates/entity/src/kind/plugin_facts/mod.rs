@@ -6,6 +6,7 @@
 pub mod config_view;
 pub mod counting;
 pub mod forwarding;
+pub mod labels;
 pub mod protection;
 pub mod reach;
 pub mod stranger;
@@ -14,7 +15,9 @@ pub mod weakening;
 use serde_json::Value;
 
 use crate::kind::plugin_facts::config_view::ConfigView;
-use crate::kind::plugin_facts::counting::{CountSharing, Counting, LocalCount, PluginLayer, SharedCounters};
+use crate::kind::plugin_facts::counting::{
+    CountSharing, Counting, LocalCount, NOTIFY_ONLY, PluginLayer, SharedCounters,
+};
 use crate::kind::plugin_facts::forwarding::Forwarding;
 use crate::kind::plugin_facts::protection::{Protection, ProtectionKind};
 use crate::kind::plugin_facts::reach::Reach;
@@ -142,9 +145,12 @@ impl PluginFacts {
         self.protection?.weakening(old.into(), new.into())
     }
 
-    /// Returns the layer of an instance. Of the instances of one plugin in one layer, at most one runs for a request.
+    /// Returns the layer of an instance. Of the instances with one name in one layer, at most one runs for a request.
     pub fn layer(&self, config: &Value) -> PluginLayer {
-        self.counting.map(|counting| (counting.layer)(config.into())).unwrap_or_default()
+        match self.counting {
+            Some(counting) => (counting.layer)(config.into()),
+            None => PluginLayer { is_shadow: config[NOTIFY_ONLY] == true, ..PluginLayer::default() },
+        }
     }
 
     /// Returns the counters that an instance may share with others.

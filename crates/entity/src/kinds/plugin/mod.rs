@@ -2,6 +2,7 @@
 //! (`PluginDeclaration`) describes the fields of `config`.
 
 pub(crate) mod condition_scope;
+pub mod name;
 pub(crate) mod plan_overlaps;
 
 use std::ops::RangeInclusive;
