@@ -192,9 +192,15 @@ fn responses_are_well_framed(case: &Case<'_>, _: &mut Gateway) -> Result<bool, V
 
 /// A chain with a condition responds and forwards like the chain of the plugins that run. That includes what a limit
 /// has left, and whether the cache has the response. Only the headers of a skipped login must not arrive.
+/// Nor must the credentials that it hides, which `skipped_logins` tests.
 pub fn equals_decided_chain(case: &Case<'_>, runs: bool, gateway: &mut Gateway) -> Result<bool, Violation> {
     let Case { chain, request, exchange, .. } = *case;
-    let name = chain.plugins[chain.condition.as_ref().unwrap().at].0;
+    let (name, instance) = &chain.plugins[chain.condition.as_ref().unwrap().at];
+    let name = *name;
+    if !runs && instance.config["hide_credentials"].as_bool().unwrap_or(name == "openid-connect") {
+        return Ok(false);
+    }
+
     let mut honest = request.clone();
     if !runs && name == "forward-auth" {
         honest.headers.retain(|(name, _)| !name.to_lowercase().replace(['_', '.'], "-").starts_with("x-user"));

@@ -82,7 +82,7 @@ fn a_skipped_login_removes_the_headers_that_the_service_trusts() {
     let gateway = Gateway::start();
     let url = gateway.backend.url();
     let openid = json!({
-        "issuer": url, "upstream_id_token_header": "X-Id:bearer", "upstream_session_id_header": "X-Sid",
+        "issuer": url, "hide_credentials": false, "upstream_id_token_header": "X-Id:bearer", "upstream_session_id_header": "X-Sid",
         "session_request_headers": ["subject"], "upstream_headers": [{"header": "X-Mail", "path": ["email"]}],
     });
     let oidc = json!({"client_id": "a", "client_secret": "b", "discovery": url, "disable_userinfo_header": "yes"});
@@ -231,18 +231,21 @@ fn the_cache_keeps_apart_what_a_condition_has_told_apart() {
 }
 
 /// A node with the consumers of the random chains. Its route `all` leads to a service that returns the request's head.
-struct Gateway {
-    node: Node,
+pub struct Gateway {
+    pub node: Node,
     http2: SocketAddr,
-    backend: Backend,
+    pub backend: Backend,
 }
 
 impl Gateway {
-    fn start() -> Self {
+    pub fn start() -> Self {
+        Self::on(Node::new([("database", "embedded"), ("nginx_worker_processes", "1")]))
+    }
+
+    pub fn on(mut node: Node) -> Self {
         let fields = "Content-Type: text/plain\r\nCache-Control: public, max-age=600\r\n";
         let backend = Backend::answering(move |request| response(200, fields, &request.head));
         let http2 = free_address();
-        let mut node = Node::new([("database", "embedded"), ("nginx_worker_processes", "1")]);
         node.change_setting("proxy_listen", &format!("{}, {http2} http2", node.proxy));
         let mut config = consumers();
         config["services"] = json!([{"name": "app", "url": backend.url()}]);
@@ -253,12 +256,12 @@ impl Gateway {
         gateway
     }
 
-    fn route(&self, name: &str, paths: &[&str]) {
+    pub fn route(&self, name: &str, paths: &[&str]) {
         self.node.admin_ok("POST", "/services/app/routes", &json!({"name": name, "paths": paths, "strip_path": false}));
     }
 
     /// Adds an instance with the name of its plugin. `scope` is the path of an entity, or empty.
-    fn plugin(&self, scope: &str, name: &str, condition: &str, config: Value) {
+    pub fn plugin(&self, scope: &str, name: &str, condition: &str, config: Value) {
         let plugin = json!({"name": name, "instance_name": name, "condition": condition, "config": config});
         self.node.admin_ok("POST", &format!("{scope}/plugins"), &plugin);
     }
@@ -267,12 +270,12 @@ impl Gateway {
         self.node.admin_ok("PATCH", entity, &fields);
     }
 
-    fn delete(&self, entity: &str) {
+    pub fn delete(&self, entity: &str) {
         assert_eq!(send(self.node.admin, "DELETE", entity, &[], "").status, 204);
     }
 
     /// Logs in, and returns the cookie.
-    fn session(&self, login: (&str, &str)) -> String {
+    pub fn session(&self, login: (&str, &str)) -> String {
         get(self.node.proxy, "/", &[login]).header("set-cookie").unwrap().split(';').next().unwrap().to_owned()
     }
 

@@ -20,5 +20,6 @@ mod plugins_cluster;
 mod prometheus;
 pub mod reference;
 mod response_cache;
+mod skipped_logins;
 mod unseen_fields;
 mod validation;

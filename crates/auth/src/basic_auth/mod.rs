@@ -6,6 +6,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::HeaderValue;
 use serde::Deserialize;
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind};
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::declare::{Field, Literal, RecordSchema};
@@ -108,15 +109,24 @@ impl Plugin for BasicAuth {
             |Unauthorized| unauthorized("Unauthorized", &self.challenge),
         );
         if self.hide_credentials {
-            let directory = exchange.directory;
-            let is_valid = |login: Login| {
-                directory
-                    .find_credential(CREDENTIALS.kind, login.user())
-                    .is_some_and(|found| has_password(&found, login.password()))
-            };
-            authentication::hide_unused(exchange, |value| Login::find_basic(value).is_some_and(is_valid));
+            hide_valid_logins(exchange);
         }
         step
+    }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
+}
+
+impl LoginPlugin for BasicAuth {
+    fn acts_if_skipped(&self) -> bool {
+        self.hide_credentials
+    }
+
+    fn access_skipped(&self, exchange: &mut Exchange<'_>, _: bool) -> Step {
+        hide_valid_logins(exchange);
+        Step::Continue
     }
 }
 
@@ -139,6 +149,17 @@ impl BasicAuth {
         }
         Err(Unauthorized)
     }
+}
+
+/// Removes the headers with a valid login. Other values may be credentials for the upstream.
+fn hide_valid_logins(exchange: &mut Exchange<'_>) {
+    let directory = exchange.directory;
+    let is_valid = |login: Login| {
+        directory
+            .find_credential(CREDENTIALS.kind, login.user())
+            .is_some_and(|found| has_password(&found, login.password()))
+    };
+    authentication::hide_unused(exchange, |value| Login::find_basic(value).is_some_and(is_valid));
 }
 
 /// Whether the password is right. As in Kong, it may end at a line feed, which `echo USER:PASSWORD | base64` appends.

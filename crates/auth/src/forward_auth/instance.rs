@@ -9,6 +9,7 @@ use serde::Deserialize;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, GroupList};
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::HttpCall;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
@@ -112,7 +113,13 @@ impl Plugin for ForwardAuth {
             headers.append(SET_COOKIE, cookie);
         }
     }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
 }
+
+impl LoginPlugin for ForwardAuth {}
 
 impl Options {
     async fn ask(self: Arc<Self>, call: HttpCall, names: Vec<SpelledName>) -> Result<Decision, String> {

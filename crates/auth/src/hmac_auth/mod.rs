@@ -14,6 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, VerificationData};
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -153,9 +154,24 @@ impl Plugin for HmacAuth {
             |error| unauthorized(error.message(), &self.challenge),
         );
         if self.config.hide_credentials {
-            authentication::hide_unused(exchange, |value| find_scheme(value, "hmac ").is_some());
+            hide_signatures(exchange);
         }
         step
+    }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
+}
+
+impl LoginPlugin for HmacAuth {
+    fn acts_if_skipped(&self) -> bool {
+        self.config.hide_credentials
+    }
+
+    fn access_skipped(&self, exchange: &mut Exchange<'_>, _: bool) -> Step {
+        hide_signatures(exchange);
+        Step::Continue
     }
 }
 
@@ -256,6 +272,10 @@ fn has_valid_digest(exchange: &Exchange<'_>) -> bool {
     let Some(received) = exchange.header_values(&DIGEST).next() else { return body.is_empty() };
     let expected = STANDARD.encode(digest::digest(&digest::SHA256, body));
     received.as_bytes().strip_prefix(b"SHA-256=") == Some(expected.as_bytes())
+}
+
+fn hide_signatures(exchange: &mut Exchange<'_>) {
+    authentication::hide_unused(exchange, |value| find_scheme(value, "hmac ").is_some());
 }
 
 #[cfg(test)]

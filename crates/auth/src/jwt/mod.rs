@@ -17,6 +17,8 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, Directory};
+use tidegate_core::plugin::entry::credential_names::CredentialNames;
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
@@ -227,6 +229,18 @@ impl Plugin for Jwt {
             },
             |rejection| self.response(&rejection),
         )
+    }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
+}
+
+impl LoginPlugin for Jwt {
+    fn add_credential_names(&self, names: &mut CredentialNames) {
+        names.headers.extend(self.header_names.iter().map(ToString::to_string));
+        names.arguments.extend(self.query_names.iter().map(ToString::to_string));
+        names.cookies.extend(self.cookie_names.iter().map(ToString::to_string));
     }
 }
 

@@ -15,7 +15,9 @@ use http::{HeaderName, HeaderValue, Method};
 use serde::Deserialize;
 use tidegate_core::plugin::directory::api_keys::bearer_token;
 use tidegate_core::plugin::directory::{Credential, Directory, Principal};
+use tidegate_core::plugin::entry::credential_names::CredentialNames;
 use tidegate_core::plugin::exchange::validation_note::ValidationNote;
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::format;
@@ -178,7 +180,7 @@ impl Plugin for KeyAuth {
             )
         };
         if self.config.hide_credentials {
-            self.hide_unused(exchange);
+            self.hide_unused(exchange, |_| true);
         }
         step
     }
@@ -189,6 +191,30 @@ impl Plugin for KeyAuth {
 
     fn reads_only_body_fields(&self) -> bool {
         true
+    }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
+}
+
+impl LoginPlugin for KeyAuth {
+    fn add_credential_names(&self, names: &mut CredentialNames) {
+        if self.config.key_in_header {
+            names.headers.extend_from_slice(&self.config.key_names);
+        }
+        if self.config.key_in_query {
+            names.arguments.extend_from_slice(&self.config.key_names);
+        }
+    }
+
+    fn acts_if_skipped(&self) -> bool {
+        self.config.hide_credentials
+    }
+
+    fn access_skipped(&self, exchange: &mut Exchange<'_>, has_later_login: bool) -> Step {
+        self.hide_unused(exchange, |name| has_later_login || name.header == AUTHORIZATION);
+        Step::Continue
     }
 }
 
@@ -285,16 +311,19 @@ impl KeyAuth {
             || fields.is_some_and(|fields| is_other(fields.value(&name.text)))
     }
 
-    /// Removes the valid keys that `authenticate` has not read: those under further names, in preflight requests, and
-    /// beside the credential of another plugin. Other values may be credentials for the upstream.
-    fn hide_unused(&self, exchange: &mut Exchange<'_>) {
+    /// Removes the keys that `authenticate` has not read: those under further names, in preflight requests, and beside
+    /// the credential of another plugin. Under a name that `is_shared`, a value that is no valid key stays, because it
+    /// may be a credential for the upstream.
+    fn hide_unused(&self, exchange: &mut Exchange<'_>, is_shared: impl Fn(&KeyName) -> bool) {
         let fields = self.fields(exchange);
         for name in &self.names {
             let is_valid = |key: &[u8]| find_credential(exchange, key).is_ok();
             let has_key = match self.parameter(name, exchange, fields.as_ref()) {
                 ParameterValue::Missing | ParameterValue::NotText => false,
                 ParameterValue::Multiple => true,
-                ParameterValue::Text(key) => is_valid(&key) || self.bearer_key(name, exchange).is_some_and(is_valid),
+                ParameterValue::Text(key) => {
+                    !is_shared(name) || is_valid(&key) || self.bearer_key(name, exchange).is_some_and(is_valid)
+                }
             };
             if has_key {
                 self.hide(name, exchange);

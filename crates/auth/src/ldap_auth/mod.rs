@@ -17,6 +17,7 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::tools::outbound::{Outbound, RemoteServer, StartTls, TcpCall};
 use tidegate_core::plugin::values::utf8_value::utf8_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Resume, Step};
@@ -196,6 +197,24 @@ impl Plugin for LdapAuth {
 
     fn state(&self) -> Option<PluginState> {
         Some(self.0.cache.clone())
+    }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
+}
+
+impl LoginPlugin for LdapAuth {
+    fn acts_if_skipped(&self) -> bool {
+        self.0.config.hide_credentials
+    }
+
+    fn access_skipped(&self, exchange: &mut Exchange<'_>, has_later_login: bool) -> Step {
+        // With the scheme `basic`, the header may be meant for the later login.
+        if !has_later_login {
+            self.0.hide_unused(exchange);
+        }
+        Step::Continue
     }
 }
 

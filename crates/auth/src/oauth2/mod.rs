@@ -21,6 +21,8 @@ use http::{HeaderName, Method};
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::plugin::directory::CredentialKind;
+use tidegate_core::plugin::entry::credential_names::CredentialNames;
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::declare::{Auto, Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
@@ -171,6 +173,30 @@ impl Plugin for Oauth2 {
             }
             None => self.0.authenticate(exchange),
         }
+    }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
+}
+
+impl LoginPlugin for Oauth2 {
+    fn add_credential_names(&self, names: &mut CredentialNames) {
+        names.headers.push(self.0.header_name.to_string());
+    }
+
+    fn acts_if_skipped(&self) -> bool {
+        true
+    }
+
+    fn access_skipped(&self, exchange: &mut Exchange<'_>, has_later_login: bool) -> Step {
+        if Endpoint::of_path(exchange.path).is_some() {
+            return self.access(exchange);
+        }
+        if self.0.config.hide_credentials {
+            self.0.hide_unused(exchange, has_later_login);
+        }
+        Step::Continue
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use http::header::AUTHORIZATION;
 use http::{Method, StatusCode};
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_without};
 use tidegate_core::plugin::values::utf8_value::utf8_value;
@@ -54,22 +55,24 @@ impl AuthorizationServer {
             },
         );
         if self.config.hide_credentials {
-            self.hide_unused(exchange);
+            self.hide_unused(exchange, true);
         }
         step
     }
 
-    /// Removes valid tokens that `identify` has not removed: a second copy, or any if another plugin has identified the
-    /// consumer. Other values may be credentials for the upstream.
-    fn hide_unused(&self, exchange: &mut Exchange<'_>) {
+    /// Removes the tokens that `identify` has not removed: a second copy, or any if it has not run. An unknown token stays
+    /// in `Authorization`, and anywhere if `spares_unknown`, because it may be a credential for the upstream.
+    pub(super) fn hide_unused(&self, exchange: &mut Exchange<'_>, spares_unknown: bool) {
         let parameters = Parameters::of(exchange);
         let directory = exchange.directory;
         let now_s = exchange.now_s;
         let is_known = |text: &str| by_access_token(directory, text, now_s).is_some();
-        if self.sent_token(exchange, &parameters).is_some_and(|sent| sent.is_in_header && is_known(&sent.text)) {
+        let is_shared = spares_unknown || self.header_name == AUTHORIZATION;
+        let in_header = self.sent_token(exchange, &parameters).filter(|sent| sent.is_in_header);
+        if in_header.is_some_and(|sent| !is_shared || is_known(&sent.text)) {
             self.hide_token(exchange, true);
         }
-        if parameters.text(PARAMETER).is_some_and(|text| is_known(&text)) {
+        if parameters.text(PARAMETER).is_some_and(|text| !spares_unknown || is_known(&text)) {
             self.hide_token(exchange, false);
         }
     }

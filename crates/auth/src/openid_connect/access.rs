@@ -37,10 +37,7 @@ enum Arrival {
 }
 
 pub(crate) fn run(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> Step {
-    let is_exempt = (engine.skips_authenticated && exchange.credential.is_some())
-        || (!engine.runs_on_preflight && exchange.request.method == Method::OPTIONS)
-        || engine.exempt_paths.as_ref().is_some_and(|paths| matches_all_readings(paths, exchange.path));
-    if is_exempt {
+    if is_exempt(engine, exchange) {
         remove_own_headers(engine, exchange);
         return Step::Continue;
     }
@@ -49,25 +46,50 @@ pub(crate) fn run(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> St
         let context = engine.endpoints().context(&request, login.client, true);
         return with_return(engine, login, context);
     }
-    let clients = &engine.endpoints().clients;
-    let session = engine.sessions.as_ref().and_then(|sessions| {
-        let session = sessions.open(exchange)?;
-        // A route without clients accepts the sessions that other routes have begun.
-        let client = clients.position(&session.content.client_id).or(clients.all.is_empty().then_some(0))?;
-        Some((sessions, session, client))
-    });
-    let Some((sessions, mut session, client)) = session else { return without_session(engine, exchange) };
+    let Some((sessions, mut session, client)) = open_session(engine, exchange) else {
+        return without_session(engine, exchange);
+    };
     let context = engine.endpoints().context(&request, client, true);
     if engine.logout.is_requested(&request) {
         // Also after a timeout of the session, because some providers need its ID token.
-        sessions.delete(exchange);
-        sessions.hide(exchange);
-        end_session(engine, sessions, session, context)
+        log_out(engine, exchange, sessions, session, context)
     } else if sessions.resume(&mut session, exchange.now_s) {
         with_session(engine, exchange, sessions, session, context)
     } else {
         without_session(engine, exchange)
     }
+}
+
+/// Whether the config lets a request pass without authentication.
+pub(super) fn is_exempt(engine: &OpenidEngine, exchange: &Exchange<'_>) -> bool {
+    (engine.skips_authenticated && exchange.credential.is_some())
+        || (!engine.runs_on_preflight && exchange.request.method == Method::OPTIONS)
+        || engine.exempt_paths.as_ref().is_some_and(|paths| matches_all_readings(paths, exchange.path))
+}
+
+/// Returns the session in the cookies of a request, and the position of its client.
+pub(super) fn open_session<'e>(
+    engine: &'e OpenidEngine,
+    exchange: &Exchange<'_>,
+) -> Option<(&'e SessionCookies, BrowserSession, usize)> {
+    let sessions = engine.sessions.as_ref()?;
+    let session = sessions.open(exchange)?;
+    let clients = &engine.endpoints().clients;
+    // A route without clients accepts the sessions that other routes have begun.
+    let client = clients.position(&session.content.client_id).or(clients.all.is_empty().then_some(0))?;
+    Some((sessions, session, client))
+}
+
+pub(super) fn log_out(
+    engine: &Arc<OpenidEngine>,
+    exchange: &mut Exchange<'_>,
+    sessions: &SessionCookies,
+    session: BrowserSession,
+    context: CallContext,
+) -> Step {
+    sessions.delete(exchange);
+    sessions.hide(exchange);
+    end_session(engine, sessions, session, context)
 }
 
 fn matches_all_readings(patterns: &RegexSet, path: &[u8]) -> bool {
@@ -175,7 +197,7 @@ fn without_token(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client
     )
 }
 
-fn without_credentials(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client: usize) -> Step {
+pub(super) fn without_credentials(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client: usize) -> Step {
     let request = RequestParameters::of(exchange);
     if engine.sessions.is_some() && engine.logout.is_requested(&request) {
         // The provider's session may outlast that of the gateway.

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use http::HeaderName;
 use http::header::AUTHORIZATION;
 use tidegate_core::plugin::Exchange;
+use tidegate_core::plugin::entry::credential_names::CredentialNames;
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, decode, form_without};
 use tidegate_plugin_kit::decode::body::remove_field;
 use tidegate_plugin_kit::decode::request_headers::remove_named_cookies;
@@ -75,6 +76,51 @@ impl CredentialSearch {
     pub(crate) fn reads_body(&self) -> bool {
         let lists = [&self.token_parts, &self.refresh_parts, &self.password_parts, &self.client_parts];
         lists.iter().any(|parts| parts.contains(&RequestPart::Body))
+    }
+
+    /// Adds the names that logs do not redact anyway.
+    pub(crate) fn add_names(&self, names: &mut CredentialNames) {
+        if self.token_parts.contains(&RequestPart::Header) {
+            names.headers.extend(self.token_headers.iter().map(ToString::to_string));
+        }
+        names.cookies.extend(self.token_cookie.clone());
+        if self.refresh_parts.contains(&RequestPart::Header) {
+            names.headers.extend(header_spellings(&self.refresh_parameter).map(|name| name.to_string()));
+        }
+        if self.refresh_parts.contains(&RequestPart::Query) {
+            names.arguments.push(self.refresh_parameter.clone());
+        }
+        if self.password_parts.contains(&RequestPart::Query) {
+            names.arguments.push("password".to_owned());
+        }
+    }
+
+    /// Returns all places in which a request has an access token, and that of its grant. A grant in the body is left out,
+    /// because the service's own forms have fields such as `username` and `password` too.
+    pub(crate) fn used_places(&self, request: &RequestParameters<'_, '_>) -> Vec<CredentialPlace> {
+        let exchange = request.exchange;
+        let mut places = Vec::new();
+        for part in self.token_parts.iter().copied() {
+            let name = match part {
+                RequestPart::Header => {
+                    let has_token =
+                        |name: &&HeaderName| exchange.header_bytes(name).any(|it| header_token(name, it).is_some());
+                    places.extend(self.token_headers.iter().filter(has_token).cloned().map(CredentialPlace::Header));
+                    None
+                }
+                RequestPart::Cookie => self.token_cookie.as_deref(),
+                RequestPart::Query => {
+                    (request.in_query(TOKEN_PARAMETER) != ParameterValue::Missing).then_some(TOKEN_PARAMETER)
+                }
+                RequestPart::Body => {
+                    (request.in_body(TOKEN_PARAMETER) != ParameterValue::Missing).then_some(TOKEN_PARAMETER)
+                }
+            };
+            places.extend(name.map(|name| CredentialPlace::In(part, vec![name.to_owned()])));
+        }
+        let of_grant = self.grants(request).map(|(_, place)| place);
+        places.extend(of_grant.filter(|place| !matches!(place, CredentialPlace::In(RequestPart::Body, _))));
+        places
     }
 
     /// Returns the first access token of a request. A repeated parameter is an error: the service might read the other.

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::entry::credential_names::CredentialNames;
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildResult, Exchange, Phases, Plugin, Step};
 use tidegate_entity::Doc;
@@ -12,6 +14,7 @@ use crate::openid_connect::browser::login::BrowserLogin;
 use crate::openid_connect::config::EngineConfig;
 use crate::openid_connect::engine::OpenidEngine;
 use crate::openid_connect::responses::write_response_headers;
+use crate::openid_connect::skipped;
 
 /// Maximum length in bytes of a request body that is searched for parameters.
 const BODY_MAX: usize = 64 << 10;
@@ -43,5 +46,23 @@ impl Plugin for OpenidConnect {
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         write_response_headers(exchange, head);
+    }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
+}
+
+impl LoginPlugin for OpenidConnect {
+    fn add_credential_names(&self, names: &mut CredentialNames) {
+        self.0.search.add_names(names);
+    }
+
+    fn acts_if_skipped(&self) -> bool {
+        self.0.hides_session || self.0.sessions.is_some() || self.0.login.is_some()
+    }
+
+    fn access_skipped(&self, exchange: &mut Exchange<'_>, has_later_login: bool) -> Step {
+        skipped::run(&self.0, exchange, has_later_login)
     }
 }

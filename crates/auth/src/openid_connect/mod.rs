@@ -26,6 +26,7 @@ mod responses;
 pub mod review;
 mod schema;
 mod second_tokens;
+mod skipped;
 mod token_rules;
 mod tokens;
 pub mod users;

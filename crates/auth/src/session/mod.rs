@@ -29,6 +29,7 @@ use serde_json::Value;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::directory::{CredentialRef, Principal, uuid_header};
+use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
 use tidegate_core::plugin::tools::sessions::replica::{PeerUnreachable, SessionReplica};
@@ -217,6 +218,24 @@ impl Plugin for SharedSession {
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         self.0.update_client(exchange, head);
+    }
+
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
+        Some(self)
+    }
+}
+
+impl LoginPlugin for SharedSession {
+    fn acts_if_skipped(&self) -> bool {
+        true
+    }
+
+    fn access_skipped(&self, exchange: &mut Exchange<'_>, _: bool) -> Step {
+        if self.0.is_logout(exchange) && self.0.open(exchange).is_some() {
+            self.access(exchange)
+        } else {
+            Step::Continue
+        }
     }
 }
 

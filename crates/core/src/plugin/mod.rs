@@ -21,6 +21,7 @@ pub mod exchange;
 pub mod limit_headers;
 pub mod limit_reports;
 pub mod limits;
+pub mod login;
 mod phases;
 mod response;
 pub mod stand_in;
@@ -63,6 +64,7 @@ use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::limits::DeclaredLimits;
+use crate::plugin::login::LoginPlugin;
 pub use crate::plugin::phases::Phases;
 pub use crate::plugin::response::{PluginResponse, ResponseStream};
 use crate::plugin::stand_in::StandIn;
@@ -125,6 +127,11 @@ pub trait Plugin: Send + Sync {
 
     /// Returns the rest of the interface of an instance that `stands_in_for_service`.
     fn as_stand_in(&self) -> Option<&dyn StandIn> {
+        None
+    }
+
+    /// Returns the rest of the interface of an instance that reads credentials from requests.
+    fn as_login(&self) -> Option<&dyn LoginPlugin> {
         None
     }
 

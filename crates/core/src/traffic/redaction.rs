@@ -43,9 +43,9 @@ pub fn admin_path(path: &str, exists: impl Fn(Kind, Uuid) -> bool) -> String {
 /// Returns the path and query of a request to the proxy without credentials: see `proxy_query`, and `admin_path` for a
 /// route that leads to the Admin API.
 #[inline]
-pub(crate) fn proxy_target(target: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'_, [u8]> {
+pub(crate) fn proxy_target(target: &[u8], is_secret: impl Fn(&[u8], &[u8]) -> bool) -> Cow<'_, [u8]> {
     let (path, query) = target.split_at(memchr::memchr(b'?', target).unwrap_or(target.len()));
-    let shown_query = query.get(1..).map(|query| proxy_query(query, is_key));
+    let shown_query = query.get(1..).map(|query| proxy_query(query, is_secret));
     match (proxy_path(path), shown_query) {
         (Cow::Borrowed(_), None | Some(Cow::Borrowed(_))) => target.into(),
         (path, None) => path,
@@ -69,8 +69,8 @@ pub fn proxy_path(path: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Returns a query without the values of the arguments in which authentication plugins expect a credential by default,
-/// and without the values for which `is_key` is true.
-pub(crate) fn proxy_query(query: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'_, [u8]> {
+/// and without those of the arguments for whose encoded name and value `is_secret` is true.
+pub(crate) fn proxy_query(query: &[u8], is_secret: impl Fn(&[u8], &[u8]) -> bool) -> Cow<'_, [u8]> {
     let mut shown = Vec::new();
     let mut copied = 0;
     let mut start = 0;
@@ -79,7 +79,7 @@ pub(crate) fn proxy_query(query: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'
         if let Some(at) = argument.iter().position(|byte| *byte == b'=') {
             let name = &argument[..at];
             let value = &argument[at + 1..];
-            if !value.is_empty() && (names_credential(name) || is_key(value)) {
+            if !value.is_empty() && (names_credential(name) || is_secret(name, value)) {
                 shown.extend([&query[copied..=start + at], REDACTED.as_bytes()].concat());
                 copied = end;
             }
@@ -150,7 +150,7 @@ mod tests {
             ("/admin-api/key-auths/k?a=1", "/admin-api/key-auths/*?a=1"),
             ("/admin-api/oauth2_tokens/k", "/admin-api/oauth2_tokens/*"),
         ] {
-            let shown = proxy_target(target.as_bytes(), |value| value == b"the-key");
+            let shown = proxy_target(target.as_bytes(), |_, value| value == b"the-key");
             assert_eq!(String::from_utf8_lossy(&shown), expected.replace('*', REDACTED));
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use http::{HeaderValue, Version};
 use rustls::pki_types::CertificateDer;
 use tidegate_core::http1::request::RequestHead;
+use tidegate_core::plugin::entry::credential_names::CredentialNames;
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 use tidegate_core::plugin::exchange::details::{ExchangeDetails, ResponseSource};
 use tidegate_core::plugin::exchange::external_consumers::ExternalConsumers;
@@ -57,6 +58,10 @@ impl ExchangeDetails for RequestDetails<'_> {
         } else {
             "http"
         }
+    }
+
+    fn credential_names(&self) -> Option<&CredentialNames> {
+        Some(self.plan.map_or(&self.snapshot.unmatched, |plan| &plan.chain).credential_names())
     }
 
     fn server_name(&self) -> Option<&str> {

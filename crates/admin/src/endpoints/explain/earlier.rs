@@ -37,7 +37,7 @@ impl EarlierPlugin<'_> {
         match field {
             // A skipped login removes these headers too.
             Header(name) | HeaderList(name) if self.controls_header(name) => true,
-            _ if self.is_skipped => false,
+            _ if self.is_skipped && !self.hides_credentials() => false,
             Header(name) | HeaderList(name) => self.may_edit(name),
             Query(name) | QueryList(name) => self.may_edit(name) || rewrites_target(),
             ConditionField::Method => self.is_code() || rewrites_target(),
@@ -47,6 +47,11 @@ impl EarlierPlugin<'_> {
             }
             _ => false,
         }
+    }
+
+    /// Whether the plugin is a login that removes its credentials, which it does even if it is skipped.
+    fn hides_credentials(&self) -> bool {
+        self.config["hide_credentials"] == true
     }
 
     fn controls_header(&self, name: &str) -> bool {

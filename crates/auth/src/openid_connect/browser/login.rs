@@ -7,10 +7,10 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use http::Method;
+use http::{Method, Uri};
 use serde::{Deserialize, Serialize};
 use tidegate_core::plugin::tools::http_url::HttpUrl;
-use tidegate_core::plugin::values::parameter::ParameterValue;
+use tidegate_core::plugin::values::parameter::{ParameterValue, decode};
 use tidegate_core::plugin::{Exchange, Step};
 use tidegate_entity::write::random_secret;
 
@@ -183,6 +183,14 @@ impl BrowserLogin {
             issuer,
             target: state.target,
         })
+    }
+
+    /// Whether a request has a `state` of this instance, and the path of the redirect URI in that state. The callbacks
+    /// of the service's own logins have another state.
+    pub(crate) fn is_callback(&self, request: &RequestParameters<'_, '_>) -> bool {
+        let Some(state) = self.returned_state(request).and_then(|(_, text)| self.open(&text)) else { return false };
+        let path = request.exchange.request.target.path();
+        state.redirect_uri.parse::<Uri>().is_ok_and(|uri| decode(uri.path().as_bytes()) == decode(path))
     }
 
     /// Returns the return of a browser that has a session already: that of a second tab, or a reload of the redirect URI.

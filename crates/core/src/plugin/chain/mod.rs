@@ -15,6 +15,7 @@ pub mod held_counts;
 mod later_phases;
 pub mod latest_groups;
 mod limit_rooms;
+mod logins;
 mod own_paths;
 pub mod responders;
 mod roles;
@@ -37,6 +38,7 @@ use crate::plugin::chain::held_counts::{HeldCounts, is_refusal};
 use crate::plugin::chain::latest_groups::LatestGroups;
 use crate::plugin::chain::roles::{ChainRoles, Turn};
 use crate::plugin::directory::groups::GroupDirectory;
+use crate::plugin::entry::credential_names::CredentialNames;
 use crate::plugin::exchange::body_members::MemberEdits;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::{BodyFilter, Exchange, Phases, Resume, Step};
@@ -58,6 +60,7 @@ pub struct PluginChain {
     /// The sum of the ids of the instances that charge.
     charging: u128,
     latest_groups: LatestGroups,
+    credential_names: CredentialNames,
 }
 
 /// The instances that one exchange selected from its chain.
@@ -112,11 +115,11 @@ impl PluginChain {
         let left_out = plugins.extract_if(.., |plugin| plugin.is_needless()).collect();
         let has_conditions = plugins.iter().any(|plugin| plugin.conditions.is_some());
         for plugin in &mut plugins {
-            plugin.phases = plugin.unskipped().map(|it| it.plugin.phases()).reduce(Phases::union).unwrap_or_default();
+            plugin.phases = plugin.acting().map(|it| it.plugin.phases()).reduce(Phases::union).unwrap_or_default();
         }
         Candidates::assign_own_paths(&mut plugins);
         let charging = plugins.iter().map(Candidates::charging).fold(0, u128::wrapping_add);
-        let instances = || plugins.iter().flat_map(Candidates::unskipped).map(|instance| &instance.plugin);
+        let instances = || plugins.iter().flat_map(Candidates::acting).map(|instance| &instance.plugin);
         let mut phases = plugins.iter().map(|plugin| plugin.phases).reduce(Phases::union).unwrap_or_default();
         // Conditions are evaluated in `access`.
         phases.skips_access &= !has_conditions;
@@ -127,6 +130,7 @@ impl PluginChain {
         });
         let plugins = plugins.into_boxed_slice();
         let chain = Self {
+            credential_names: logins::credential_names(&plugins),
             plugins,
             left_out,
             phases,
@@ -223,9 +227,9 @@ impl PluginChain {
                 match self.prepare_access(roles, instance, run, exchange) {
                     Ok(true) => {}
                     Ok(false) => continue,
-                    Err(failure) => {
+                    Err(step) => {
                         run.selected.push(Selected { plugin: position, scope });
-                        return self.select_rest(*failure, exchange, run);
+                        return self.select_rest(*step, exchange, run);
                     }
                 }
             }
@@ -246,7 +250,7 @@ impl PluginChain {
     }
 
     /// Gives the instance whose turn has come what it needs in `access`. Returns whether it takes this turn, or the
-    /// failure of its condition.
+    /// failure of its condition, or the step with which it answers although it is skipped.
     #[inline(never)]
     fn prepare_access(
         &self,
@@ -258,7 +262,7 @@ impl PluginChain {
         let Turn { position, is_for_cors } = roles.access_order[run.next - 1];
         let plugin = &self.plugins[position];
         if plugin.conditions.is_some() && !plugin.meets_condition(instance, exchange, run)? {
-            return Ok(false);
+            return self.access_skipped(position, instance, exchange, run).map(|()| false);
         }
         if is_for_cors && exchange.method() != Method::OPTIONS {
             instance.plugin.allow_origin(exchange);

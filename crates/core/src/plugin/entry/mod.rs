@@ -8,6 +8,7 @@
 //! Departures from Kong: invalid UTF-8 is replaced by U+FFFD, while Kong writes the raw bytes; `/` is not escaped as
 //! `\/`; numbers are not rounded; API keys and tokens are redacted (`redaction`).
 
+pub mod credential_names;
 pub mod document;
 pub mod redaction;
 pub mod tls;

@@ -1,5 +1,5 @@
-//! Finds the API keys in an authenticated request, whatever the header or argument is called, so that logs and traces
-//! can leave them out.
+//! Finds the credentials in a request, so that logs and traces can leave them out: the values under the names that logins
+//! read, and in an authenticated request the API keys under any name.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -10,9 +10,10 @@ use crate::http1::request::RequestHead;
 use crate::http1::target::RequestTarget;
 use crate::plugin::directory::api_keys::{HashedKey, bearer_token};
 use crate::plugin::directory::{Credential, CredentialRef, Directory};
+use crate::plugin::entry::credential_names::CredentialNames;
 use crate::plugin::values::header_lines::HeaderLines;
 use crate::plugin::values::parameter::decode;
-use crate::traffic::redaction::{proxy_path, proxy_query, proxy_target};
+use crate::traffic::redaction::{REDACTED, proxy_path, proxy_query, proxy_target};
 use crate::traffic::requests::{is_secret_argument, suggests_secret};
 
 /// Minimum length in bytes of a value that is masked in a message. Shorter ones occur in ordinary words.
@@ -26,7 +27,14 @@ pub struct RequestRedaction<'a> {
     pub credential: Option<CredentialRef>,
 }
 
-impl RequestRedaction<'_> {
+/// Removes from one request what `RequestRedaction` does, and the values under the names of its route's logins.
+#[derive(Clone, Copy)]
+pub struct RouteRedaction<'a> {
+    keys: RequestRedaction<'a>,
+    names: &'a CredentialNames,
+}
+
+impl RouteRedaction<'_> {
     /// Returns the path and query of the client's request.
     #[inline]
     pub fn target<'t>(&self, target: &'t RequestTarget) -> Cow<'t, [u8]> {
@@ -36,18 +44,30 @@ impl RequestRedaction<'_> {
     /// As `target`, for any path and query.
     #[inline(never)]
     pub fn uri<'t>(&self, uri: &'t [u8]) -> Cow<'t, [u8]> {
-        proxy_target(uri, |value| self.is_encoded_key(value))
+        proxy_target(uri, |name, value| self.is_credential_argument(name, value))
     }
 
     pub fn query<'q>(&self, query: &'q [u8]) -> Cow<'q, [u8]> {
-        proxy_query(query, |value| self.is_encoded_key(value))
+        proxy_query(query, |name, value| self.is_credential_argument(name, value))
     }
 
     pub fn headers(&self, mut headers: HeaderLines) -> HeaderLines {
-        if self.credential.is_some() {
-            let own = self.own_key();
-            headers.redact(|value| self.is_key(value, own.as_deref()));
+        let Self { keys, names } = self;
+        let is_authenticated = keys.credential.is_some();
+        if !is_authenticated && names.headers.is_empty() && names.cookies.is_empty() {
+            return headers;
         }
+
+        let own = keys.own_key();
+        headers.redact(|name, value| {
+            if names.has_header(name) || (is_authenticated && keys.is_key(value, own.as_deref())) {
+                REDACTED.as_bytes().into()
+            } else if !names.cookies.is_empty() && name.eq_ignore_ascii_case(b"cookie") {
+                names.redacted_cookies(value).into()
+            } else {
+                value.into()
+            }
+        });
         headers
     }
 
@@ -60,12 +80,15 @@ impl RequestRedaction<'_> {
                 message = message.replace(value, "***");
             }
         };
-        let own = self.own_key();
+        let own = self.keys.own_key();
         for line in head.fields().lines() {
             if line.is("cookie") {
                 let cookies = line.value.split(|byte| *byte == b';');
                 cookies.filter_map(|cookie| cookie.splitn(2, |byte| *byte == b'=').nth(1)).for_each(&mut mask);
-            } else if suggests_secret(&String::from_utf8_lossy(line.name)) || self.is_key(line.value, own.as_deref()) {
+            } else if suggests_secret(&String::from_utf8_lossy(line.name))
+                || self.names.has_header(line.name)
+                || self.keys.is_key(line.value, own.as_deref())
+            {
                 mask(line.value);
                 // The credential without its scheme, such as `Bearer`.
                 line.value.rsplit(|byte| *byte == b' ').take(1).for_each(&mut mask);
@@ -74,12 +97,53 @@ impl RequestRedaction<'_> {
         let query = String::from_utf8_lossy(head.target.query().unwrap_or_default());
         for (name, value) in query.split('&').filter_map(|argument| argument.split_once('=')) {
             let decoded = decode(value.as_bytes());
-            if is_secret_argument(name, value) || self.is_key(&decoded, own.as_deref()) {
+            if is_secret_argument(name, value)
+                || self.names.has_argument(name.as_bytes())
+                || self.keys.is_key(&decoded, own.as_deref())
+            {
                 mask(value.as_bytes());
                 mask(&decoded);
             }
         }
         message
+    }
+
+    fn is_credential_argument(&self, name: &[u8], value: &[u8]) -> bool {
+        self.names.has_argument(name) || self.keys.is_encoded_key(value)
+    }
+}
+
+impl<'a> RequestRedaction<'a> {
+    /// Returns the redaction for a route whose logins have these names. `None`: the names are unknown.
+    #[inline]
+    pub fn on_route(self, names: Option<&'a CredentialNames>) -> RouteRedaction<'a> {
+        static NONE: CredentialNames =
+            CredentialNames { headers: Vec::new(), arguments: Vec::new(), cookies: Vec::new() };
+        RouteRedaction { keys: self, names: names.unwrap_or(&NONE) }
+    }
+
+    /// Returns the path and query of the client's request.
+    #[inline]
+    pub fn target<'t>(&self, target: &'t RequestTarget) -> Cow<'t, [u8]> {
+        self.on_route(None).target(target)
+    }
+
+    /// As `target`, for any path and query.
+    pub fn uri<'t>(&self, uri: &'t [u8]) -> Cow<'t, [u8]> {
+        self.on_route(None).uri(uri)
+    }
+
+    pub fn query<'q>(&self, query: &'q [u8]) -> Cow<'q, [u8]> {
+        self.on_route(None).query(query)
+    }
+
+    pub fn headers(&self, headers: HeaderLines) -> HeaderLines {
+        self.on_route(None).headers(headers)
+    }
+
+    /// Returns the message of a plugin without the credentials of the request, which Lua code may have quoted.
+    pub fn message(&self, message: String, head: &RequestHead) -> String {
+        self.on_route(None).message(message, head)
     }
 
     /// Returns the least directory with which the redaction of this request gives the same results.

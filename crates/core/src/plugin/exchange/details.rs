@@ -9,6 +9,7 @@ use rustls::pki_types::CertificateDer;
 use tidegate_entity::Entity;
 use uuid::Uuid;
 
+use crate::plugin::entry::credential_names::CredentialNames;
 use crate::plugin::exchange::client_certificate::ClientCertificate;
 use crate::plugin::exchange::external_consumers::ExternalConsumers;
 use crate::plugin::exchange::variables::VariableSource;
@@ -93,6 +94,11 @@ pub trait ExchangeDetails {
     /// Whether the request may have a body, for which a plugin can make a `BodyDemand`.
     fn may_have_body(&self) -> bool {
         false
+    }
+
+    /// Returns the names under which the logins of the request look for credentials.
+    fn credential_names(&self) -> Option<&CredentialNames> {
+        None
     }
 
     /// Returns the place for the consumers that plugins name; `None` if the exchange has none.

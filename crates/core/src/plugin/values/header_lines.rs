@@ -3,6 +3,8 @@
 //! The values in a `HeaderMap` share the memory of the whole buffer that they were received in. A copy takes only the
 //! memory of its text, and costs less than a copy of the map.
 
+use std::borrow::Cow;
+
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::http1::field_list::FieldLine;
@@ -54,11 +56,11 @@ impl HeaderLines {
         self.push_spelled(line.name, if line.is_sensitive { REDACTED.as_bytes() } else { line.value });
     }
 
-    /// Replaces the values for which `is_secret` is true by `REDACTED`.
-    pub(crate) fn redact(&mut self, is_secret: impl Fn(&[u8]) -> bool) {
+    /// Replaces each value by what `shown` returns for the name and the value of its line.
+    pub(crate) fn redact(&mut self, shown: impl for<'v> Fn(&[u8], &'v [u8]) -> Cow<'v, [u8]>) {
         let mut redacted = Self { text: Vec::with_capacity(self.text.len() + REDACTED.len()) };
         for (name, value) in self.lines() {
-            redacted.push_spelled(name, if is_secret(value) { REDACTED.as_bytes() } else { value });
+            redacted.push_spelled(name, &shown(name, value));
         }
         *self = redacted;
     }

@@ -92,7 +92,7 @@ impl SpanBuilder<'_> {
         let scheme = details.scheme();
         let host = details.host();
         let redaction = RequestRedaction { directory: exchange.directory, credential: exchange.credential };
-        let target = redaction.target(&request.target);
+        let target = redaction.on_route(details.credential_names()).target(&request.target);
         let target = String::from_utf8_lossy(&target);
         let route = details.route().and_then(|route| {
             let doc = route.doc();

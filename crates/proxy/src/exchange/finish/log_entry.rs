@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tidegate_core::http1::request::RequestHead;
-use tidegate_core::plugin::entry::redaction::RequestRedaction;
+use tidegate_core::plugin::entry::redaction::{RequestRedaction, RouteRedaction};
 use tidegate_core::plugin::entry::{
     HttpLatencies, LogEntry, LogSource, LoggedCredential, LoggedHttp, LoggedRequest, LoggedResponse, LoggedTraffic,
     LoggedTry, TryFailure,
@@ -72,8 +72,11 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant, headers: HeaderLines) -
 
 /// Returns what removes the credentials from the request of an exchange.
 #[inline]
-pub(super) fn redaction(record: &ExchangeRecord) -> RequestRedaction<'_> {
-    RequestRedaction { directory: &record.plugins.snapshot().directory, credential: record.plugins.state().credential }
+pub(super) fn redaction(record: &ExchangeRecord) -> RouteRedaction<'_> {
+    let snapshot = record.plugins.snapshot();
+    let chain = record.plugins.plan().map_or(&snapshot.unmatched, |plan| &plan.chain);
+    let keys = RequestRedaction { directory: &snapshot.directory, credential: record.plugins.state().credential };
+    keys.on_route(Some(chain.credential_names()))
 }
 
 /// Returns the path and query for the upstream; `None` if the request has no route with a service.

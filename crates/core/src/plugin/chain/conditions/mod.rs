@@ -1,4 +1,4 @@
-//! Skips the instances of a chain whose `condition` is false. No plugin knows of conditions.
+//! Skips the instances of a chain whose `condition` is false. Only a `LoginPlugin` learns that it is skipped.
 //!
 //! An instance is first selected by its scope. If it is then skipped, no wider instance takes its place, and it has no
 //! later phase. A condition that the route and its service decide is settled when the chain is built. Any other one is

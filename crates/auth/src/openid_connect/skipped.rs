@@ -1,0 +1,56 @@
+//! The turn of an instance whose condition is false. It answers its callback and its logout, and hides its credentials.
+
+use std::sync::Arc;
+
+use tidegate_core::plugin::{Exchange, Step};
+
+use crate::openid_connect::access::{self, is_exempt, log_out, open_session, without_credentials};
+use crate::openid_connect::engine::OpenidEngine;
+use crate::openid_connect::request::RequestParameters;
+
+pub(crate) fn run(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, has_later_login: bool) -> Step {
+    if !is_exempt(engine, exchange)
+        && let Some(step) = answer(engine, exchange)
+    {
+        return step;
+    }
+
+    if let Some(sessions) = engine.sessions.as_ref().filter(|_| engine.hides_session)
+        && (!has_later_login || sessions.open(exchange).is_some())
+    {
+        sessions.hide(exchange);
+    }
+    if engine.hides_tokens && !has_later_login {
+        // `Authorization` may have the token that an earlier login has accepted, and forwards.
+        let spares_authorization = exchange.credential.is_some();
+        for place in engine.search.used_places(&RequestParameters::of(exchange)) {
+            if !(spares_authorization && place.is_authorization()) {
+                place.hide(exchange);
+            }
+        }
+    }
+    Step::Continue
+}
+
+/// Returns the step for a callback or a logout. Only the callback identifies the client, so no parameter makes the
+/// instance accept a credential on another path.
+fn answer(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> Option<Step> {
+    let request = RequestParameters::of(exchange);
+    if engine.login.as_ref().is_some_and(|login| login.is_callback(&request)) {
+        return Some(access::run(engine, exchange));
+    }
+    if engine.sessions.is_none() || !engine.logout.is_requested(&request) {
+        return None;
+    }
+    if let Some((sessions, session, client)) = open_session(engine, exchange) {
+        let context = engine.endpoints().context(&request, client, true);
+        return Some(log_out(engine, exchange, sessions, session, context));
+    }
+
+    // A request with a token or a password goes to the service, as it does if the instance runs.
+    if !matches!(engine.search.token(&request), Ok(None)) || engine.search.grants(&request).is_some() {
+        return None;
+    }
+    let client = engine.endpoints().clients.select(&request);
+    Some(without_credentials(engine, exchange, client))
+}
