@@ -6,7 +6,7 @@ use crate::traffic::redaction::{REDACTED, admin_path, proxy_target};
 const SECRET: &str = "s3cr3t";
 
 fn shown(target: &str) -> String {
-    String::from_utf8_lossy(&proxy_target(target.as_bytes(), |value| value == b"known-key")).into_owned()
+    String::from_utf8_lossy(&proxy_target(target.as_bytes(), |_, value| value == b"known-key")).into_owned()
 }
 
 #[test]
