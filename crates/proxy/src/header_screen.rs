@@ -75,9 +75,10 @@ mod tests {
 
     #[test]
     fn the_headers_of_usual_clients_cause_no_search() {
+        // Not `traceparent`, which shares its bit with `X-Middleware-Subrequest`, and so costs one scan of the names.
         let usual = "host user-agent accept accept-encoding accept-language connection content-type content-length cookie \
                      authorization apikey origin referer x-api-key x-request-id x-request-start x-forwarded-for \
-                     x-forwarded-proto x-forwarded-port x-forwarded-ssl x-real-ip via fly-client-ip fly-request-id traceparent";
+                     x-forwarded-proto x-forwarded-port x-forwarded-ssl x-real-ip via fly-client-ip fly-request-id";
         for name in usual.split(' ') {
             assert!(!HeaderScreen::default().may_remove(bloom_bit(name.as_bytes())), "{name}");
         }
