@@ -259,7 +259,7 @@ fn validate_input(
         return Err(Rejection::Schema(Violations::field(fields.name, text)));
     }
     let plugin = plugin_of(kind, &input, stored, plugins);
-    let stored = stored.map(|stored| merge_base(kind, stored, plugin));
+    let stored = stored.map(|stored| merge_base(kind, stored, plugin, plugins));
     let stored = stored.as_deref();
     let omitted_policy = plugin.and_then(|plugin| OmittedPolicy::find(kind, plugin.name, &input, stored, plugins));
     let program = plugin.and_then(|plugin| plugins.program(plugin.name));
@@ -431,11 +431,11 @@ fn set_id(input: &mut Doc, intent: &Intent<'_>) {
     }
 }
 
-/// Returns the document that a PATCH is merged into: the stored one, but without `config` when the PATCH changes the
-/// plugin's name. Kong merges the configurations of both plugins, and then rejects the old plugin's fields.
-fn merge_base<'a>(kind: Kind, stored: &'a Doc, plugin: Option<&PluginDeclaration>) -> Cow<'a, Doc> {
+/// Returns the document that a PATCH is merged into: the stored one, but without `config` when the PATCH names another
+/// plugin. Kong merges the configurations of both plugins, and then rejects the old plugin's fields.
+fn merge_base<'a>(kind: Kind, stored: &'a Doc, plugin: Option<&PluginDeclaration>, plugins: &Plugins) -> Cow<'a, Doc> {
     match kind.plugin_fields().zip(plugin) {
-        Some((fields, plugin)) if stored.get(fields.name).and_then(Value::as_str) != Some(plugin.name) => {
+        Some((fields, plugin)) if plugin_of(kind, stored, None, plugins).is_none_or(|it| it.name != plugin.name) => {
             let mut stored = stored.clone();
             stored.shift_remove(fields.config);
             Cow::Owned(stored)
