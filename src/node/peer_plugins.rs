@@ -31,6 +31,7 @@ pub fn share(plugins: Plugins, cluster: &Arc<dyn Cluster>) -> Plugins {
     let names = plugins.iter().map(|plugin| plugin.name).filter(|name| installed::can_run(name));
     let names: Vec<&str> = names
         .chain([plugin_lists::HASHED_KEYS, plugin_lists::BLOCKS, PLAN_OPTIONS, IPV6_PREFIX, VERIFIED_USERS, KEY_TAGS])
+        .chain([plugin_lists::LABELS])
         .collect();
     let custom: Vec<&str> = registry::all().iter().map(|plugin| plugin.declaration.name).collect();
     cluster.publish(plugin_lists::KEY, plugin_lists::published_form(&names, &custom));

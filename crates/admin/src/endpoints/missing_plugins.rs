@@ -30,9 +30,10 @@ fn clause<'a>(name: &str, me: &'a str, peers: Option<&PeerPluginLists<'a>>) -> O
     let is_custom_here = registry::named(name).is_some();
     let is_custom = is_custom_here || peers.is_some_and(|peers| !peers.with_custom(name, true).is_empty());
     let is_bundled = bundled::definition(name).is_some();
+    let entry = if bundled::without_label(name) == name { name } else { plugin_lists::LABELS };
 
     let (of_peers, effect, way_out) = match (is_bundled, is_custom) {
-        (true, false) => (peers.map(|peers| peers.too_old_for(name)), FAILS, "upgrade these nodes"),
+        (true, false) => (peers.map(|peers| peers.too_old_for(entry)), FAILS, "upgrade these nodes"),
         (true, true) => (peers.map(|peers| peers.with_custom(name, false)), "the bundled one runs instead", INSTALL),
         (false, true) => (peers.map(|peers| peers.lacking(name)), FAILS, INSTALL),
         (false, false) => {

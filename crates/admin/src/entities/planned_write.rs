@@ -209,7 +209,12 @@ impl<'a> EntityApi<'a> {
 
     /// Executes a write on a draft that is not committed.
     pub(crate) fn try_out(&self, write: PlannedWrite<'_>) -> Reply {
-        let tried = self.ledger.read(|catalog| self.checked(&write, &mut Draft::new(catalog, self.now_s)));
+        let tried = self.ledger.read(|catalog| {
+            let mut draft = Draft::new(catalog, self.now_s);
+            let reply = self.checked(&write, &mut draft)?;
+            self.ledger.check_for_members(catalog, &[], &draft.into_changes())?;
+            Ok(reply)
+        });
         tried.unwrap_or_else(reply::rejected)
     }
 

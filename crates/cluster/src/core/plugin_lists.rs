@@ -15,6 +15,8 @@ pub const KEY: &str = "plugins";
 pub const HASHED_KEYS: &str = "key-auth.hash_key";
 /// An entry that is no plugin: the node enforces blocks.
 pub const BLOCKS: &str = "entities.blocks";
+/// An entry that is no plugin: the node runs plugins whose names have labels.
+pub const LABELS: &str = "plugins.labels";
 /// Maximum number of nodes that a text names.
 const NAMED_MAX: usize = 3;
 

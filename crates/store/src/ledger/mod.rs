@@ -14,13 +14,13 @@ mod adoption;
 pub(crate) mod catalog_state;
 mod clock;
 mod comparison;
-mod conditions;
 pub mod copy;
 mod forward;
 mod group;
 mod history;
 mod merge;
 pub mod near_peers;
+mod older_members;
 mod origins;
 mod peers;
 mod poll;
@@ -58,6 +58,7 @@ use crate::ledger::catalog_state::PreparedUpdates;
 use crate::ledger::comparison::{changes_to, in_catalog_order};
 use crate::ledger::group::{CHANGES_MAX, CommitOutcome, WriteGroup, WriteLock, WriteLockGuard};
 use crate::ledger::near_peers::WriteForwarding;
+use crate::ledger::older_members::OlderMembers;
 use crate::ledger::peers::Peers;
 use crate::ledger::smallest_member::SmallestMember;
 use crate::ledger::state::{LedgerState, UpdateOutcome};
@@ -98,8 +99,7 @@ pub struct Ledger {
     forwarding: OnceLock<WriteForwarding>,
     problems: Arc<ProblemBoard>,
     smallest: Mutex<SmallestMember>,
-    /// Names the members that ignore the conditions of plugins.
-    ignoring_conditions: Mutex<Option<String>>,
+    older_members: Mutex<OlderMembers>,
     /// Returns the plugins whose configs are validated when a peer sends them.
     plugins: fn() -> Plugins,
 }
@@ -149,7 +149,7 @@ impl Ledger {
             forwarding: OnceLock::new(),
             problems: Arc::default(),
             smallest: Mutex::new(SmallestMember::this_machine()),
-            ignoring_conditions: Mutex::default(),
+            older_members: Mutex::default(),
             #[cfg(feature = "plugins")]
             plugins: tidegate_plugins::installed::common_declarations,
             #[cfg(not(feature = "plugins"))]
