@@ -97,7 +97,9 @@ impl Plugin for Decorator {
         let format = self.llm_format.or_detected(exchange);
         let decorated = self.max_request_body_size.object(exchange).and_then(|body| {
             let decorated = self.decorate(body.clone(), format);
-            exchange.extensions.insert(Undecorated(body));
+            if exchange.extensions.find::<Undecorated>().is_none() {
+                exchange.extensions.insert(Undecorated(body));
+            }
             decorated.ok_or_else(|| Refusal::bad_request("this LLM route only supports llm/chat type requests"))
         });
         decorated.map_or_else(

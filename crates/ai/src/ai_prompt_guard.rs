@@ -138,8 +138,8 @@ impl Plugin for Guard {
             return Step::Continue;
         }
         let format = self.config.llm_format.or_detected(exchange);
-        let body = match exchange.extensions.remove() {
-            Some(Undecorated(body)) => Ok(body),
+        let body = match exchange.extensions.find() {
+            Some(Undecorated(body)) => Ok(body.clone()),
             None => self.config.max_request_body_size.object(exchange),
         };
         // The message does not tell clients that there is a guard.

@@ -102,7 +102,7 @@ plugins! {
     ai_prompt_guard::PLUGIN => ai_prompt_guard::FACTS, Allowed;
     ai_proxy_advanced::PLUGIN => ai_proxy_advanced::FACTS, Labels::DESTINATION;
     ai_proxy::PLUGIN => ai_proxy::FACTS, Labels::DESTINATION;
-    ai_response_transformer::PLUGIN => ai_response_transformer::FACTS, Allowed;
+    ai_response_transformer::PLUGIN => ai_response_transformer::FACTS, Refused("it replaces the whole response");
     standard_webhooks::PLUGIN => standard_webhooks::FACTS, Allowed;
     aws_lambda::PLUGIN => aws_lambda::FACTS, Labels::DESTINATION;
     azure_functions::PLUGIN => azure_functions::FACTS, Labels::DESTINATION;

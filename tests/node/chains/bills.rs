@@ -24,6 +24,8 @@ pub struct Tariff {
     statuses_on: Option<Charger>,
     /// The instances besides the plan.
     others: Vec<Charger>,
+    /// Whether the `Stacked` instance has a label in place of `stack`.
+    has_label: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -50,6 +52,7 @@ impl Tariff {
             header_on: random.pick(&places),
             statuses_on: random.pick(&places),
             others: second.into_iter().chain(metering).collect(),
+            has_label: random.chance(0.5),
         }
     }
 
@@ -84,10 +87,11 @@ impl Tariff {
         let limit = |name, period| json!({"name": name, "limit": 1_000_000_000, "period": period, "mode": self.mode});
         let other = if charger == Charger::Plan { limit("burst", "hour") } else { limit("extra", "day") };
         config["limits"] = json!([limit("billed", "year"), other]);
-        config["stack"] = (charger == Charger::Stacked).into();
+        let has_label = charger == Charger::Stacked && self.has_label;
+        config["stack"] = (charger == Charger::Stacked && !has_label).into();
         config["shadow"] = (charger == Charger::Shadow).into();
         config["strict_wait_ms"] = 10_000.into();
-        json!({"name": "quota", "config": config})
+        json!({"name": if has_label { "quota.second" } else { "quota" }, "config": config})
     }
 }
 

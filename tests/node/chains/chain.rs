@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
+use tidegate_plugins::bundled;
 
 use crate::chains::bills::Tariff;
 use crate::chains::choices::Mostly;
@@ -38,6 +39,9 @@ pub struct Chain {
     #[serde(default)]
     pub tariff_seed: u64,
     pub condition: Option<Condition>,
+    /// The position of a plugin that runs a second time, with the same config and a label.
+    #[serde(default)]
+    pub twin: Option<usize>,
 }
 
 /// A selection of the plugins of a chain, which has a host and a service of its own.
@@ -78,7 +82,10 @@ impl Chain {
         let crowd = random.chance(CROWD_SHARE).then(|| Crowd::generate(random, &plugins));
         let tariff_seed = random.next_u64();
         let condition = random.chance(CONDITION_SHARE).then(|| Condition::generate(random, &plugins, count));
-        Self { seed, protocol, plugins, style, requests, crowd, tariff_seed, condition }
+        let has_condition = |at: usize| condition.as_ref().is_some_and(|condition| condition.at == at);
+        let can_be_twin = |at: &usize| bundled::definition(&twin_name(plugins[*at].0)).is_some() && !has_condition(*at);
+        let twin = Some(random.below(plugins.len())).filter(can_be_twin);
+        Self { seed, protocol, plugins, style, requests, crowd, tariff_seed, condition, twin }
     }
 
     pub fn tariff(&self) -> Tariff {
@@ -136,6 +143,10 @@ impl Chain {
             let plugins = self.plugins.iter().enumerate().filter(|(at, _)| self.has(route, *at));
             let (names, mut plugins): (Vec<_>, Vec<_>) =
                 plugins.map(|(_, (name, instance))| (*name, json!({"name": name, "config": instance.config}))).unzip();
+            if let Some(at) = self.twin.filter(|at| self.has(route, *at)) {
+                let (name, instance) = &self.plugins[at];
+                plugins.push(json!({"name": twin_name(name), "config": instance.config}));
+            }
             // Skipping a transcoder does not change the service.
             let is_grpc =
                 self.protocol.transcoder().is_some_and(|name| names.contains(&name) || route == Route::Decided(false));
@@ -183,8 +194,13 @@ impl fmt::Display for Chain {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.plugins.iter().try_for_each(|(name, instance)| writeln!(out, "  {name}: {}", instance.config))?;
         writeln!(out, "  condition: {:?}", self.condition)?;
+        writeln!(out, "  runs twice: {:?}", self.twin.map(|at| self.plugins[at].0))?;
         write!(out, "  service: {:?}", self.style)
     }
+}
+
+fn twin_name(plugin: &str) -> String {
+    format!("{plugin}.twin")
 }
 
 /// Returns the name of a plugin, with the frequencies of the table.

@@ -11,6 +11,7 @@ mod fullest;
 mod headers;
 mod held;
 mod in_progress;
+mod labels;
 mod last_requests;
 mod lasting;
 mod limits;

@@ -17,7 +17,7 @@ use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::verdict::{LimitPrice, LimitRule};
 use tidegate_entity::Entity;
 use tidegate_entity::kind::plugin_facts::config_view::ConfigView;
-use tokio::time::Instant;
+use tidegate_plugin_kit::limiting::strict;
 use uuid::Uuid;
 
 use crate::ai_rate_limiting_advanced::config::BudgetConfig;
@@ -43,6 +43,12 @@ impl Plugin for BudgetPlugin {
         DeclaredLimits::of(self.0.consistency, limits.map(|limit| (self.0.family(limit), limit.limit)))
     }
 
+    fn set_label(&mut self, label: &str) {
+        if let Some(rules) = Arc::get_mut(&mut self.0) {
+            rules.identifier.namespace = strict::labelled(rules.identifier.namespace, label);
+        }
+    }
+
     fn set_consumer_group(&mut self, id: Uuid) {
         if let Some(rules) = Arc::get_mut(&mut self.0) {
             rules.identifier.set_consumer_group(id);
@@ -59,21 +65,12 @@ impl Plugin for BudgetPlugin {
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         self.0.identifier.forward_only_subject(exchange);
-        self.leave_budgets(exchange);
+        ExchangeBudgets::add(exchange, &self.0);
         Step::Continue
     }
 
     /// The plugin that makes the call reports the wait, because the budgets depend on its model.
     fn report_room(&self, exchange: &mut Exchange<'_>) {
-        if exchange.extensions.find::<ExchangeBudgets>().is_none() {
-            self.leave_budgets(exchange);
-        }
-    }
-}
-
-impl BudgetPlugin {
-    fn leave_budgets(&self, exchange: &mut Exchange<'_>) {
-        let clock = (exchange.now_ms, Instant::now());
-        exchange.extensions.insert(ExchangeBudgets { rules: Arc::clone(&self.0), clock });
+        ExchangeBudgets::add(exchange, &self.0);
     }
 }

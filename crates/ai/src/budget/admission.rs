@@ -14,7 +14,7 @@ use tidegate_core::plugin::limit_headers::room::LimitRoom;
 use tidegate_core::plugin::limit_reports::report;
 use tidegate_core::traffic::models::TokenCounts;
 use tidegate_counters::counter::Consistency;
-use tidegate_counters::counter::budget::{BudgetBalance, BudgetClaim, BudgetShortage, Reservation};
+use tidegate_counters::counter::budget::{Budget, BudgetBalance, BudgetClaim, BudgetShortage, Reservation};
 use tidegate_counters::counter::decision::{BudgetAnswer, SuccessorWait};
 use tidegate_counters::counter::strict::ReservationWait;
 use tokio::time::Instant;
@@ -41,9 +41,10 @@ const NOT_COUNTABLE: &str = "a budget applies, and the usage of this request can
 /// In `Exchange::extensions`: the budgets that apply to the calls of an exchange.
 #[derive(Clone)]
 pub(crate) struct ExchangeBudgets {
-    pub rules: Arc<BudgetRules>,
+    /// Of each instance, in their order. A call reserves the budgets of all of them, or none.
+    instances: SmallVec<[Arc<BudgetRules>; 1]>,
     /// A Unix time in ms, and the same moment on the monotonic clock. Later phases have the time of the request's start.
-    pub clock: (u64, Instant),
+    clock: (u64, Instant),
 }
 
 /// What budgets have to know of a call.
@@ -92,12 +93,29 @@ pub(crate) struct BudgetHold {
 struct Claims<'a> {
     call: &'a PlannedCall<'a>,
     applied: &'a [AppliedLimit<'a>],
+    /// Whether any of the budgets is strict.
     is_strict: bool,
     /// The prices by which the call is reserved.
     prices: Prices,
 }
 
 impl ExchangeBudgets {
+    /// Adds the budgets of an instance to those of an exchange, unless it has them.
+    pub(crate) fn add(exchange: &mut Exchange<'_>, rules: &Arc<BudgetRules>) {
+        let Some(budgets) = exchange.extensions.find_mut::<Self>() else {
+            let instances = SmallVec::from_buf([Arc::clone(rules)]);
+            return exchange.extensions.insert(Self { instances, clock: (exchange.now_ms, Instant::now()) });
+        };
+        if budgets.instances.iter().all(|other| other.id != rules.id) {
+            budgets.instances.push(Arc::clone(rules));
+        }
+    }
+
+    /// Whether a policy lists models.
+    pub(crate) fn lists_models(&self) -> bool {
+        self.instances.iter().any(|rules| rules.lists_models())
+    }
+
     fn now_ms(&self) -> u64 {
         self.clock.0 + self.clock.1.elapsed().as_millis() as u64
     }
@@ -106,8 +124,8 @@ impl ExchangeBudgets {
     pub(crate) fn wait_s(&self, exchange: &Exchange<'_>, names: CallNames<'_>) -> u64 {
         let counters = exchange.counters;
         let now_ms = self.now_ms();
-        let applied = self.rules.applied(exchange, names);
-        let used_up = applied.iter().filter(|it| counters.balance(&it.budget, now_ms).left == 0);
+        let applied = self.instances.iter().flat_map(|rules| rules.applied(exchange, names));
+        let used_up = applied.filter(|it| counters.balance(&it.budget, now_ms).left == 0);
         used_up.map(|it| counters.refill_ms(&it.budget, 1, now_ms).div_ceil(1_000)).max().unwrap_or(0)
     }
 
@@ -119,28 +137,19 @@ impl ExchangeBudgets {
         tries: &mut EarlierTries,
     ) -> Result<BudgetAdmission, Refusal> {
         let waited = tries.began.get_or_insert_with(Instant::now).elapsed();
-        let rules = &*self.rules;
         let counters = exchange.counters;
         let now_ms = self.now_ms();
         if call.request.api == Api::Free {
             return Ok(BudgetAdmission::Unlimited);
         }
-        let mut applied = rules.applied(exchange, call.names);
-        for model in call.further {
-            rules.apply_further(exchange, CallNames { model, aliased: None, ..call.names }, &mut applied);
-        }
-        // A batch, or a body that cannot be read, may be for any model.
-        let may_apply = || rules.policies.iter().any(|policy| policy.depends_on_model(exchange, call.names));
-        if !call.request.is_billed_at_once() && (!applied.is_empty() || may_apply()) {
-            return Err(Refusal::bad_request(NOT_COUNTABLE));
-        }
-        if applied.is_empty() {
-            return Ok(BudgetAdmission::Unlimited);
-        }
-        let claims = Claims::new(call, &applied, rules.consistency == Consistency::Strict);
-        claims.check_countable()?;
+        let applied = self.applied(exchange, call)?;
+        // One instance decides how long the answer may be, and how long the call waits: a strict one, if there is one.
+        let leading = applied.iter().find(|it| is_strict(&it.budget)).or(applied.first());
+        let Some(&AppliedLimit { rules, .. }) = leading else { return Ok(BudgetAdmission::Unlimited) };
+        let claims = Claims::new(call, &applied);
+        claims.check_countable().map_err(|refusal| Refusal { budget: Some(rules.id), ..refusal })?;
         let thinking = claims.is_strict.then(|| billing::thinking_budget(&call.request.body)).flatten().unwrap_or(0);
-        let wanted = self.wanted_output(call.request, claims.is_strict, thinking);
+        let wanted = wanted_output(rules, call.request, claims.is_strict, thinking);
         let least = wanted.min(thinking + MAX_TOKENS_MIN);
         counters.note_needs(&claims.with(least), now_ms);
         let reserve = |output| match counters.decide_budgets(&claims.with(output), rules.strict_wait, now_ms) {
@@ -190,10 +199,10 @@ impl ExchangeBudgets {
                     let never_fits = needed > budget.limit.max_requests();
                     (needed > balance.left || position == short).then_some(Exceeded { applied, wait_s, never_fits })
                 });
-            refusal(rules, &exceeded.collect::<Vec<_>>())
+            refusal(applied[short].rules, &exceeded.collect::<Vec<_>>())
         })?;
         for it in applied.iter().filter(|_| reservation.needs_name) {
-            counters.set_name(it.budget.subject, &[it.budget.limit], || rules.name(it, exchange));
+            counters.set_name(it.budget.subject, &[it.budget.limit], || it.rules.name(it, exchange));
         }
         let (prompt, each) = match claims.is_strict {
             true => (call.prompt.bound, output),
@@ -209,18 +218,45 @@ impl ExchangeBudgets {
         }))
     }
 
-    /// Returns the tokens of one answer that are reserved if the budgets have room. `thinking`: those for reasoning.
-    fn wanted_output(&self, request: &ModelRequest, is_strict: bool, thinking: u64) -> u64 {
-        match (request.max_tokens, self.rules.mean_output.load(Ordering::Relaxed)) {
-            _ if !request.api.has_output() => 0,
-            (max_tokens, _) if is_strict => max_tokens.unwrap_or(self.rules.default_max_tokens + thinking),
-            (max_tokens, mean) => max_tokens.unwrap_or(u64::MAX).min(if mean == 0 { FIRST_OUTPUT } else { mean }),
+    /// Returns the limits of all instances that match a call.
+    fn applied<'r>(
+        &'r self,
+        exchange: &Exchange<'_>,
+        call: &'r PlannedCall<'_>,
+    ) -> Result<SmallVec<[AppliedLimit<'r>; 2]>, Refusal> {
+        let mut of_all = SmallVec::new();
+        for rules in &self.instances {
+            let mut applied = rules.applied(exchange, call.names);
+            for model in call.further {
+                rules.apply_further(exchange, CallNames { model, aliased: None, ..call.names }, &mut applied);
+            }
+            // A batch, or a body that cannot be read, may be for any model.
+            let may_apply = || rules.policies.iter().any(|policy| policy.depends_on_model(exchange, call.names));
+            if !call.request.is_billed_at_once() && (!applied.is_empty() || may_apply()) {
+                return Err(Refusal { budget: Some(rules.id), ..Refusal::bad_request(NOT_COUNTABLE) });
+            }
+            of_all.extend(applied);
         }
+        Ok(of_all)
     }
 }
 
+/// Returns the tokens of one answer that are reserved if the budgets have room. `thinking`: those for reasoning.
+fn wanted_output(rules: &BudgetRules, request: &ModelRequest, is_strict: bool, thinking: u64) -> u64 {
+    match (request.max_tokens, rules.mean_output.load(Ordering::Relaxed)) {
+        _ if !request.api.has_output() => 0,
+        (max_tokens, _) if is_strict => max_tokens.unwrap_or(rules.default_max_tokens + thinking),
+        (max_tokens, mean) => max_tokens.unwrap_or(u64::MAX).min(if mean == 0 { FIRST_OUTPUT } else { mean }),
+    }
+}
+
+fn is_strict(budget: &Budget) -> bool {
+    budget.consistency == Consistency::Strict
+}
+
 impl<'a> Claims<'a> {
-    fn new(call: &'a PlannedCall<'a>, applied: &'a [AppliedLimit<'a>], is_strict: bool) -> Self {
+    fn new(call: &'a PlannedCall<'a>, applied: &'a [AppliedLimit<'a>]) -> Self {
+        let is_strict = applied.iter().any(|it| is_strict(&it.budget));
         let mut claims = Self { call, applied, is_strict, prices: call.prices };
         if is_strict && claims.limits_cost() {
             claims.prices = call.prices.highest(billing::may_cache_for_an_hour(&call.request.body));
@@ -234,13 +270,13 @@ impl<'a> Claims<'a> {
 
     fn with(&self, output: u64) -> SmallVec<[BudgetClaim; 2]> {
         let (PlannedCall { request, prompt, .. }, prices) = (self.call, self.prices);
-        let prompt = if self.is_strict { prompt.bound } else { prompt.estimate };
-        let input = TokenCounts { prompt, ..TokenCounts::default() };
-        let tokens = TokenCounts { completion: output.saturating_mul(request.answers), ..input };
         let claim = |&AppliedLimit { policy, limit, budget, .. }: &AppliedLimit<'_>| {
+            let prompt = if is_strict(&budget) { prompt.bound } else { prompt.estimate };
+            let input = TokenCounts { prompt, ..TokenCounts::default() };
+            let tokens = TokenCounts { completion: output.saturating_mul(request.answers), ..input };
             let amount = limit.measure.of(tokens, prices.millionths(tokens)).max(1);
             // As in Kong, the limit of a provider admits a call while anything is left, and a policy if the prompt fits.
-            let needed = match (self.is_strict, policy.is_of_provider) {
+            let needed = match (is_strict(&budget), policy.is_of_provider) {
                 (true, _) => amount,
                 (false, true) => 1,
                 (false, false) => limit.measure.of(input, prices.millionths(input)).max(1),
@@ -272,9 +308,8 @@ impl<'a> Claims<'a> {
 
     /// Whether the limit of the answer has to be written into the request.
     fn limits_output(&self) -> bool {
-        self.is_strict
-            && self.call.request.api.has_output()
-            && self.applied.iter().any(|it| it.limit.measure != Measure::Prompt)
+        self.call.request.api.has_output()
+            && self.applied.iter().any(|it| is_strict(&it.budget) && it.limit.measure != Measure::Prompt)
     }
 
     /// Refuses a call that a budget could not count.
@@ -316,10 +351,11 @@ fn report_balances(exchange: &mut Exchange<'_>, applied: &[AppliedLimit<'_>], ba
 impl BudgetHold {
     /// Counts the tokens and the cost of the call, and gives the rest back. `is_complete`: whether the model ended the answer.
     pub(crate) fn settle(self, tokens: TokenCounts, millionths: f64, is_complete: bool) {
-        let mean = &self.budgets.rules.mean_output;
         if is_complete && tokens.completion > 0 {
-            let before = Some(mean.load(Ordering::Relaxed)).filter(|mean| *mean > 0).unwrap_or(tokens.completion);
-            mean.store((before * (MEAN_ANSWERS - 1) + tokens.completion).div_ceil(MEAN_ANSWERS), Ordering::Relaxed);
+            for mean in self.budgets.instances.iter().map(|rules| &rules.mean_output) {
+                let before = Some(mean.load(Ordering::Relaxed)).filter(|mean| *mean > 0).unwrap_or(tokens.completion);
+                mean.store((before * (MEAN_ANSWERS - 1) + tokens.completion).div_ceil(MEAN_ANSWERS), Ordering::Relaxed);
+            }
         }
         self.reservation.settle(|position| self.measures[position].of(tokens, millionths), self.budgets.now_ms());
     }

@@ -19,8 +19,10 @@ pub(super) struct Exceeded<'a, 'r> {
     pub never_fits: bool,
 }
 
+/// Returns the refusal by the instance with `rules`. It names only its own limits, but the wait is that of all.
 pub(super) fn refusal(rules: &BudgetRules, exceeded: &[Exceeded<'_, '_>]) -> Refusal {
-    let mut labels: Vec<&str> = exceeded.iter().map(|it| it.applied.policy.label.as_str()).collect();
+    let own = || exceeded.iter().filter(|it| it.applied.rules.id == rules.id);
+    let mut labels: Vec<&str> = own().map(|it| it.applied.policy.label.as_str()).collect();
     labels.dedup();
     let message = match rules.hides_providers {
         true => rules.error_message.trim_end_matches(" for provider(s): ").to_owned(),
@@ -35,14 +37,14 @@ pub(super) fn refusal(rules: &BudgetRules, exceeded: &[Exceeded<'_, '_>]) -> Ref
     limit.invites_retry = true;
 
     let mut headers = Vec::new();
-    let of_limits = exceeded.iter().map(|it| (format!("-{}", it.applied.limit.suffix), it.wait_s));
+    let of_limits = own().map(|it| (format!("-{}", it.applied.limit.suffix), it.wait_s));
     for (suffix, wait_s) in of_limits.chain([(String::new(), reset_s)]).filter(|_| rules.has_client_headers) {
         for (word, seconds) in [("reset", wait_s), ("retry-after", wait_s.saturating_add(jitter_s))] {
             let name = HeaderName::try_from(format!("x-ai-ratelimit-{word}{suffix}"));
             headers.extend(name.ok().map(|name| (name, seconds.into())));
         }
     }
-    Refusal { status: rules.error_code, message, headers, limit: Some(Box::new(limit)), budget: None }
+    Refusal { status: rules.error_code, message, headers, limit: Some(Box::new(limit)), budget: Some(rules.id) }
 }
 
 /// Records Kong's spelling of the headers of a refusal.

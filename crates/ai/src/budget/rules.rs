@@ -39,6 +39,7 @@ pub(crate) struct BudgetRules {
 
 /// One limit of a policy that matches a call to a language model.
 pub(crate) struct AppliedLimit<'r> {
+    pub rules: &'r BudgetRules,
     pub policy: &'r Policy,
     pub limit: &'r PolicyLimit,
     pub budget: Budget,
@@ -110,7 +111,7 @@ impl BudgetRules {
             let subject = exchange.counters.subject(self.identifier.namespace, limit.id, &identifier);
             let budget =
                 Budget { subject, family: self.family(limit), consistency: self.consistency, limit: limit.limit };
-            AppliedLimit { policy, limit, budget, names }
+            AppliedLimit { rules: self, policy, limit, budget, names }
         };
         policy.limits.iter().map(applied).collect()
     }

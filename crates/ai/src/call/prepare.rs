@@ -149,7 +149,7 @@ impl Draft {
             model: alias.or(self.request.model.as_deref()).unwrap_or(&self.name),
             aliased: alias.map(|_| &*self.name),
         };
-        let further = if budgets.rules.lists_models() { self.further_models()? } else { Vec::new() };
+        let further = if budgets.lists_models() { self.further_models()? } else { Vec::new() };
         let call = PlannedCall {
             request: &self.request,
             names,
@@ -158,8 +158,7 @@ impl Draft {
             prices: self.prices(),
             is_translated: self.model.translates(&self.request),
         };
-        let admission = budgets.admit(exchange, &call, &mut self.tries);
-        admission.map_err(|refusal| Refusal { budget: Some(budgets.rules.id), ..refusal })
+        budgets.admit(exchange, &call, &mut self.tries)
     }
 
     /// Returns the models that the body names besides its `model`, and those that the provider's path selects.

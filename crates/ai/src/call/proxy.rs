@@ -168,7 +168,7 @@ impl Plugin for ProxyPlugin {
         let wait_s = |target: &Arc<ModelTarget>| {
             let Ok(model) = target.model(exchange) else { return 0 };
             let own = model.name.as_deref().filter(|_| target.route_type != RouteType::Preserve);
-            if own.is_none() && budgets.rules.lists_models() {
+            if own.is_none() && budgets.lists_models() {
                 return 0;
             }
             let alias = target.alias.as_deref();

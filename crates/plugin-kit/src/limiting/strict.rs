@@ -29,6 +29,12 @@ pub fn namespace_id(name: Option<&str>, plugin: Uuid) -> Uuid {
     hash.and_then(|hash| hash.as_ref().first_chunk().copied()).map_or(plugin, Uuid::from_bytes)
 }
 
+/// Returns the id that takes the place of a namespace for the instances with a label. Stored counts depend on it.
+pub fn labelled(namespace: Uuid, label: &str) -> Uuid {
+    let of_label = namespace_id(Some(&format!("\0label {label}")), Uuid::nil());
+    Uuid::from_u128(namespace.as_u128() ^ of_label.as_u128())
+}
+
 /// Returns the `namespace_id` of an instance of a plugin with the field `namespace`.
 pub fn namespace_of(config: ConfigView<'_>, plugin: Uuid) -> Uuid {
     let name =

@@ -202,7 +202,9 @@ impl StreamRules {
         slot: Option<HeldSlot>,
     ) -> Step {
         let admit = move |exchange: &mut Exchange<'_>| {
-            slot.into_iter().for_each(|slot| exchange.extensions.insert(slot));
+            if let Some(slot) = slot {
+                exchange.extensions.push(slot);
+            }
             Step::Continue
         };
         if self.rates.limits.is_empty() {

@@ -116,7 +116,8 @@ impl Plugin for RequestSizeLimiting {
                 refuse(status_of_excess(headers), BODY_LIMIT_EXCEEDED)
             }
             None => {
-                exchange.request_edits.body_bytes_max = Some(self.bytes_max);
+                let of_earlier = exchange.request_edits.body_bytes_max.unwrap_or(u64::MAX);
+                exchange.request_edits.body_bytes_max = Some(self.bytes_max.min(of_earlier));
                 Step::Continue
             }
         }

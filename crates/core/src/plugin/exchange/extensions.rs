@@ -7,8 +7,8 @@ use crate::http1::spelling::GivenSpelling;
 use crate::plugin::exchange::settlement::Settlement;
 use crate::plugin::limit_headers::state::LimitHeaders;
 
-/// Values of any types, at most one per type, found by their type. Each plugin defines types of its own. An exchange
-/// has few values, so a linear search is sufficient. Nothing is allocated before the first insert.
+/// Values of any types, found by their type. Each plugin defines types of its own. An exchange has few values, so a
+/// linear search is sufficient. Nothing is allocated before the first insert.
 #[derive(Default)]
 pub struct Extensions {
     values: Vec<Box<dyn Any>>,
@@ -28,6 +28,17 @@ impl Extensions {
             self.values.retain(|other| !other.is::<T>());
         }
         self.values.push(Box::new(value));
+    }
+
+    /// Inserts a value beside those of the same type. For the state of one instance of a plugin that can have labels.
+    pub fn push<T: 'static>(&mut self, value: T) {
+        self.values.push(Box::new(value));
+    }
+
+    /// Removes and returns the value that one instance has left with `push`.
+    pub fn remove_where<T: 'static>(&mut self, is_own: impl Fn(&T) -> bool) -> Option<T> {
+        let at = self.values.iter().position(|value| value.downcast_ref().is_some_and(&is_own))?;
+        self.values.swap_remove(at).downcast().ok().map(|value| *value)
     }
 
     /// Removes and returns the value of this type.

@@ -218,7 +218,7 @@ impl Responses {
         report(exchange, slice::from_ref(&self.label), &|_| LimitRoom::open(free.unwrap_or(0).into(), 1));
 
         let Some(slot) = slot else { return refuse(self.error_code, self.error_message.clone()) };
-        exchange.extensions.insert(slot);
+        exchange.extensions.push(slot);
         Step::Continue
     }
 }

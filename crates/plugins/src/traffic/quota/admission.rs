@@ -30,7 +30,7 @@ pub(super) fn decide(
 
     let (payer, limits) = plan.limits_of(exchange);
     let limits = &*limits;
-    let shared = if plan.stack_key.is_empty() { SharedLimits::default() } else { bill.shared(limits) };
+    let shared = if plan.is_additional { bill.shared(limits) } else { SharedLimits::default() };
     let request = QuotaRequest {
         payer,
         limits,

@@ -165,7 +165,7 @@ impl Bill {
         })
     }
 
-    /// Gives back the units of the earlier instances because a stacked one refuses the request.
+    /// Gives back the units of the earlier instances because a later one refuses the request.
     pub(super) fn give_back(&self, now_ms: u64) {
         let state = &mut *self.0.borrow_mut();
         for mut quota in state.quotas.drain(..) {

@@ -22,7 +22,7 @@ pub struct ListedPlans(Vec<InstanceSelection>);
 
 /// One limit that a consumer has on some route.
 struct ListedLimit<'a> {
-    is_stacked: bool,
+    is_additional: bool,
     /// Whether its instance is that of the consumer or of one of its groups.
     is_personal: bool,
     included: u64,
@@ -37,7 +37,7 @@ impl ListedPlans {
     }
 
     /// Passes on the limits of a day and longer at a Unix time in seconds. Routes may have different limits on one
-    /// counter: those of the consumer and its groups come first, and among these the greatest. Stacked ones come last.
+    /// counter: those of the consumer and its groups come first, and among these the greatest. Additional ones come last.
     pub fn list(
         &self,
         directory: &Directory,
@@ -62,7 +62,7 @@ impl ListedPlans {
             for selection in &self.0 {
                 add_limits(&mut limits, selection, directory, counters, consumer, unix_s);
             }
-            limits.order_by_key(|limit| Reverse((!limit.is_stacked, limit.is_personal, limit.included, limit.plan)));
+            limits.order_by_key(|limit| Reverse((!limit.is_additional, limit.is_personal, limit.included, limit.plan)));
 
             // As `Principal::custom_id`, by which requests are recorded.
             let custom_id = consumer.text_member("custom_id").filter(|text| utf8_value(&**text).is_ok());
@@ -99,7 +99,7 @@ fn add_limits<'a>(
     for limit in quota.limits.iter().filter(|limit| LimitPeriod::has_statements(limit.template.period)) {
         let period = quota.period_of(limit, counters, Some(consumer), unix_s);
         limits.push(ListedLimit {
-            is_stacked: !quota.stack_key.is_empty(),
+            is_additional: quota.is_additional,
             is_personal,
             included: limit.template.limit,
             plan,

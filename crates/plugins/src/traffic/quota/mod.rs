@@ -2,6 +2,7 @@
 //!
 //! `tidegate_counters::counter::quota` decides. A counter belongs to the consumer and the name of its limit, not to an
 //! instance, so it outlasts a change of plan. A request without a consumer counts by its credential or its address.
+//! The label of an instance is part of the names of its limits: the limit `month` of `quota.export` is `export.month`.
 
 mod admission;
 pub(super) mod bill;
@@ -82,6 +83,12 @@ impl Plugin for Quota {
 
     fn own_path(&self) -> Option<&[u8]> {
         self.0.usage_path.as_deref()
+    }
+
+    fn set_label(&mut self, label: &str) {
+        if let Some(plan) = Arc::get_mut(&mut self.0) {
+            plan.set_label(label);
+        }
     }
 
     fn set_consumer_group(&mut self, id: Uuid) {

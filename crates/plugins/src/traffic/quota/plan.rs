@@ -74,6 +74,8 @@ pub(super) struct QuotaPlan {
     pub group: Option<Uuid>,
     /// The sorted names of the limits if the instance is stacked, and else empty.
     pub stack_key: String,
+    /// Whether it is stacked or labelled, so that it runs after the plan of the customer.
+    pub is_additional: bool,
     /// Whether it acts, and has a limit of a day or longer.
     pub has_statements: bool,
     /// A hash of the config of the limits.
@@ -110,6 +112,7 @@ impl QuotaPlan {
             calendar: BillingCalendar::new(&config.time_zone, config.anchor == "consumer")?,
             units: UnitRules::new(doc)?.map(Arc::new),
             group: None,
+            is_additional: !stack_key.is_empty(),
             stack_key,
             has_statements: false,
             fingerprint: FixedState::default().hash_one(&config.limits),
@@ -136,16 +139,24 @@ impl QuotaPlan {
             "strict" if !self.is_shadow => QuotaMode::Strict,
             _ => QuotaMode::Hard,
         };
-        let of_name = namespace_id(Some(name), Uuid::nil());
         let limit = config.limit;
-        let subject = of_name.as_u64_pair().0;
-        let family = CounterFamily::of(self.namespace, of_name);
+        let (subject, family) = counters_of(self.namespace, name);
         Ok(PlanLimit {
             name: name.into(),
             template: QuotaLimit { subject, family, period, limit, mode },
             is_shifted: self.calendar.shifts(period),
             thresholds: percents.iter().map(|percent| (*percent, Threshold::units(limit, *percent))).collect(),
         })
+    }
+
+    pub(super) fn set_label(&mut self, label: &str) {
+        for limit in &mut self.limits {
+            limit.name = format!("{label}.{}", limit.name).into();
+            (limit.template.subject, limit.template.family) = counters_of(self.namespace, &limit.name);
+        }
+        self.labels = self.limits.iter().map(|limit| limit.label(self.has_client_headers)).collect();
+        self.fingerprint = FixedState::default().hash_one((self.fingerprint, label));
+        self.is_additional = true;
     }
 
     pub(super) fn declared(&self) -> DeclaredLimits {
@@ -223,6 +234,12 @@ pub(super) fn layer(config: ConfigView<'_>) -> PluginLayer {
     let mut names = Vec::from_iter(stacked.iter().map(LimitConfig::name));
     names.sort_unstable();
     PluginLayer { stack_key: names.join(" "), ..PluginLayer::unstacked(config) }
+}
+
+/// Returns the subject for `PlanLimit::template`, and the family, of the limits with a name.
+fn counters_of(namespace: Uuid, name: &str) -> (u64, CounterFamily) {
+    let of_name = namespace_id(Some(name), Uuid::nil());
+    (of_name.as_u64_pair().0, CounterFamily::of(namespace, of_name))
 }
 
 fn calendar_period(name: &str) -> Option<Period> {

@@ -76,8 +76,9 @@ struct PeriodRules {
     limit_by: LimitBy,
     ipv6_prefix: Ipv6Prefix,
     consistency: Consistency,
-    /// The route that the instance is scoped to; nil if none. Instances with the same route and service share their
-    /// counters.
+    /// Stands for the route and the label. Instances with the same namespace and service share their counters.
+    namespace: Uuid,
+    /// The route that the instance is scoped to; nil if none.
     route: Uuid,
     /// The service that the instance is scoped to; nil if none.
     service: Uuid,
@@ -106,6 +107,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         limit_by: LimitBy::named(limit_by, config.header_name.as_deref(), config.path.as_deref())?,
         ipv6_prefix: config.ipv6_prefix,
         consistency: CountSharing::ByPolicy.consistency(ConfigView(build.config)),
+        namespace: route,
         route,
         service,
         hide_client_headers: config.hide_client_headers,
@@ -131,6 +133,13 @@ impl Plugin for RateLimiting {
 
     fn may_refuse(&self) -> bool {
         true
+    }
+
+    fn set_label(&mut self, label: &str) {
+        if let Some(rules) = Arc::get_mut(&mut self.0) {
+            rules.namespace = strict::labelled(rules.namespace, label);
+            rules.windows.strict.0 = CounterFamily::of(rules.namespace, rules.service);
+        }
     }
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
@@ -165,7 +174,11 @@ impl Plugin for RateLimiting {
 impl PeriodRules {
     #[inline]
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
-        exchange.counters.subject(self.route, self.service, &self.limit_by.identifier_with(exchange, self.ipv6_prefix))
+        exchange.counters.subject(
+            self.namespace,
+            self.service,
+            &self.limit_by.identifier_with(exchange, self.ipv6_prefix),
+        )
     }
 
     #[inline]

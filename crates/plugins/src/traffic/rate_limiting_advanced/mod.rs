@@ -179,6 +179,13 @@ impl Plugin for AdvancedLimit {
         self.0.charge.is_shadow
     }
 
+    fn set_label(&mut self, label: &str) {
+        if let Some(rules) = Arc::get_mut(&mut self.0) {
+            rules.identifier.namespace = strict::labelled(rules.identifier.namespace, label);
+            rules.windows.strict.0 = CounterFamily::of(rules.identifier.namespace, Uuid::nil());
+        }
+    }
+
     fn set_consumer_group(&mut self, id: Uuid) {
         if let Some(rules) = Arc::get_mut(&mut self.0) {
             rules.identifier.set_consumer_group(id);

@@ -38,6 +38,7 @@ use tidegate_plugin_kit::decode::header_config::{header_name, spelled_header};
 use tidegate_plugin_kit::fields::redis::{self};
 use tidegate_plugin_kit::fields::{TEXT, flag};
 use tidegate_plugin_kit::limiting::header_names::spelled_limit_and_remaining;
+use tidegate_plugin_kit::limiting::strict;
 use tidegate_plugin_kit::limiting::subject::{IPV6_PREFIX_FIELD, Ipv6Prefix, LimitBy};
 use tidegate_plugin_kit::steps::{refuse, wait_then};
 use tokio::time::Instant;
@@ -130,6 +131,8 @@ struct UnitRules {
     limit_by: LimitBy,
     ipv6_prefix: Ipv6Prefix,
     consistency: Consistency,
+    /// Stands for the route and the label in the subjects.
+    namespace: Uuid,
     /// The route that the instance is scoped to; nil if none.
     route: Uuid,
     /// The service that the instance is scoped to; nil if none.
@@ -150,8 +153,13 @@ struct UnitLimits {
     labels: Box<[LimitLabel]>,
 }
 
-/// The state of the limits before a request.
+/// The instances that have admitted a request, in their order. They judge its response together, because they may read
+/// one header, and because a response that one of them refuses counts in none.
+struct AdmittingInstances(SmallVec<[LimitsBefore; 1]>);
+
+/// The state of the limits of one instance before a request.
 struct LimitsBefore {
+    rules: Arc<UnitRules>,
     /// The remaining units of all limits, in the order of the config.
     remaining: Vec<f64>,
     /// The time of the reading, as Unix ms and on the monotonic clock.
@@ -169,6 +177,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         limit_by: LimitBy::named(config.limit_by.as_deref().unwrap_or("consumer"), None, None)?,
         ipv6_prefix: config.ipv6_prefix,
         consistency: CountSharing::ByPolicy.consistency(ConfigView(build.config)),
+        namespace: build.scope.route.unwrap_or_default(),
         route: build.scope.route.unwrap_or_default(),
         service: build.scope.service.unwrap_or_default(),
         block_on_first_violation: config.block_on_first_violation,
@@ -201,6 +210,30 @@ impl LimitsBefore {
         self.read_at.0 + self.read_at.1.elapsed().as_millis() as u64
     }
 
+    /// Returns the first needed unit with a reached limit, and a refusal until all such limits have a new window. `None`
+    /// if there is no such unit. `is_needed` gets the position of a unit.
+    fn refusal(&self, counters: &Counters, is_needed: impl Fn(usize) -> bool) -> Option<(&str, LimitRefusal)> {
+        let mut remaining = self.remaining.iter();
+        let mut first = None;
+        let mut refusal = LimitRefusal::new(!self.rules.hide_client_headers);
+        for (position, unit) in self.rules.limits.iter().enumerate() {
+            for (limit, available) in unit.limits.iter().zip(&mut remaining) {
+                if *available <= 0.0 && is_needed(position) {
+                    first = first.or(Some(&*unit.unit));
+                    refusal.wait_s = refusal.wait_s.max(self.left_s(counters, limit));
+                }
+            }
+        }
+        Some((first?, refusal))
+    }
+
+    /// Returns the least that remains under the limits of a unit; infinite if the instance has none.
+    fn least_of(&self, name: &str) -> f64 {
+        let units = self.rules.limits.iter().flat_map(|unit| unit.limits.iter().map(move |_| &*unit.unit));
+        let own = units.zip(&self.remaining).filter(|(unit, _)| *unit == name);
+        own.map(|(_, remaining)| *remaining).fold(f64::INFINITY, f64::min)
+    }
+
     /// Returns the seconds until the end of the window in which a limit was read, at least 1.
     fn left_s(&self, counters: &Counters, limit: &Limit) -> u64 {
         let end_s = Window::at(limit.period, counters.cluster_ms(self.read_at.0) / 1_000).end_s();
@@ -220,6 +253,12 @@ impl Plugin for ResponseRateLimiting {
 
     fn phases(&self) -> Phases {
         Phases { header_filter: true, body_filter: true, ..Phases::default() }
+    }
+
+    fn set_label(&mut self, label: &str) {
+        if let Some(rules) = Arc::get_mut(&mut self.0) {
+            rules.namespace = strict::labelled(rules.namespace, label);
+        }
     }
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
@@ -259,27 +298,35 @@ impl Plugin for ResponseRateLimiting {
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-        let Some(before) = exchange.extensions.remove::<LimitsBefore>() else { return };
+        let Some(AdmittingInstances(instances)) = exchange.extensions.remove() else { return };
         // The units of a stored response were counted when the service sent it.
-        if exchange.extensions.find::<ReplayedResponse>().is_some() {
-            head.headers.remove(&self.0.header);
+        let is_stored = exchange.extensions.find::<ReplayedResponse>().is_some();
+        let used_under = |LimitsBefore { rules, .. }: &LimitsBefore| -> SmallVec<[u64; 4]> {
+            rules.limits.iter().map(|unit| if is_stored { 0 } else { used(head, &rules.header, &unit.unit) }).collect()
+        };
+        let uses: SmallVec<[_; 1]> = instances.iter().map(|before| (before, used_under(before))).collect();
+        for before in &instances {
+            head.headers.remove(&before.rules.header);
         }
-        let used: SmallVec<[u64; 4]> =
-            self.0.limits.iter().map(|unit| used(head, &self.0.header, &unit.unit)).collect();
-        head.headers.remove(&self.0.header);
 
-        if self.0.refuse(exchange, &before, |position| used[position] > 0).is_some() {
+        let refusals = uses.iter().filter_map(|(before, used)| before.refusal(exchange.counters, |at| used[at] > 0));
+        if let Some((_, refusal)) = refusals.max_by_key(|(_, refusal)| refusal.wait_s) {
+            report_refusal(exchange, refusal);
             // The other limits report their waits from this time.
-            exchange.now_ms = before.now_ms();
+            exchange.now_ms = instances[0].now_ms();
             head.status = StatusCode::TOO_MANY_REQUESTS;
             head.reason.clear();
             [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING].iter().for_each(|name| _ = head.headers.remove(name));
             exchange.extensions.insert(LimitExceeded);
             Bill::refuse(exchange, false);
         } else {
-            self.0.count(exchange, &used);
+            for (before, used) in &uses {
+                before.rules.count(exchange, used);
+            }
         }
-        self.0.report(exchange, &before, &used);
+        for (before, used) in &uses {
+            before.rules.report(exchange, before, used);
+        }
     }
 
     fn body_filter(&self, exchange: &mut Exchange<'_>, _: &ResponseHead) -> Option<Box<dyn BodyFilter>> {
@@ -328,27 +375,29 @@ impl UnitRules {
         self.decide(exchange, usages)
     }
 
-    fn decide(&self, exchange: &mut Exchange<'_>, usages: Vec<SmallVec<[u64; 6]>>) -> Step {
-        let mut remaining = Vec::new();
-        for (unit, usage) in self.limits.iter().zip(usages) {
-            let available = unit.limits.iter().zip(usage).map(|(limit, usage)| limit.limit - usage as f64);
-            let available: SmallVec<[f64; 2]> = available.collect();
-            let least = available.iter().copied().fold(f64::INFINITY, f64::min).max(0.0);
-            exchange.request_edits.headers.set_spelled(&unit.upstream_header, amount_value(least));
-            remaining.extend(available);
+    fn decide(self: &Arc<Self>, exchange: &mut Exchange<'_>, usages: Vec<SmallVec<[u64; 6]>>) -> Step {
+        let limits = self.limits.iter().zip(usages).flat_map(|(unit, usage)| unit.limits.iter().zip(usage));
+        let remaining = Vec::from_iter(limits.map(|(limit, usage)| limit.limit - usage as f64));
+        let before = LimitsBefore { rules: Arc::clone(self), remaining, read_at: (exchange.now_ms, Instant::now()) };
+        let earlier = exchange.extensions.find::<AdmittingInstances>().map_or(&[][..], |instances| &instances.0);
+        for unit in &self.limits {
+            let least = earlier.iter().chain([&before]).map(|it| it.least_of(&unit.unit)).fold(f64::INFINITY, f64::min);
+            exchange.request_edits.headers.set_spelled(&unit.upstream_header, amount_value(least.max(0.0)));
         }
 
-        let is_reached = remaining.iter().any(|available| *available <= 0.0);
-        let before = LimitsBefore { remaining, read_at: (exchange.now_ms, Instant::now()) };
         if self.block_on_first_violation
-            && let Some(unit) = self.refuse(exchange, &before, |_| true)
+            && let Some((unit, refusal)) = before.refusal(exchange.counters, |_| true)
         {
+            report_refusal(exchange, refusal);
             return refuse(StatusCode::TOO_MANY_REQUESTS, format!("API rate limit exceeded for '{unit}'"));
         }
-        if is_reached {
+        if before.remaining.iter().any(|available| *available <= 0.0) {
             Bill::await_verdict(exchange);
         }
-        exchange.extensions.insert(before);
+        match exchange.extensions.find_mut() {
+            Some(AdmittingInstances(instances)) => instances.push(before),
+            None => exchange.extensions.insert(AdmittingInstances(SmallVec::from_buf([before]))),
+        }
         Step::Continue
     }
 
@@ -356,32 +405,7 @@ impl UnitRules {
     /// plugins do not share counters.
     fn subject(&self, exchange: &Exchange<'_>, unit: &str) -> u64 {
         let identifier = unit_identifier(unit, &self.limit_by.identifier_with(exchange, self.ipv6_prefix));
-        exchange.counters.subject(self.route, self.service, &identifier)
-    }
-
-    /// Returns the first needed unit with a reached limit, and reports a refusal until all such limits have a new window.
-    /// `None` if there is no such unit. `is_needed` gets the position of a unit.
-    fn refuse(
-        &self,
-        exchange: &mut Exchange<'_>,
-        before: &LimitsBefore,
-        is_needed: impl Fn(usize) -> bool,
-    ) -> Option<&str> {
-        let mut remaining = before.remaining.iter();
-        let mut first = None;
-        let mut refusal = LimitRefusal::new(!self.hide_client_headers);
-        for (position, unit) in self.limits.iter().enumerate() {
-            for (limit, available) in unit.limits.iter().zip(&mut remaining) {
-                if *available <= 0.0 && is_needed(position) {
-                    first = first.or(Some(&*unit.unit));
-                    refusal.wait_s = refusal.wait_s.max(before.left_s(exchange.counters, limit));
-                }
-            }
-        }
-
-        let unit = first?;
-        report_refusal(exchange, refusal);
-        Some(unit)
+        exchange.counters.subject(self.namespace, self.service, &identifier)
     }
 
     /// Reports the remaining units of each limit. `used`: the units of the request, in the order of `limits`.

@@ -33,6 +33,7 @@ use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Pha
 use tidegate_entity::kind::plugin_facts::reach::{CODE, Reach};
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_plugin_kit::decode::content_coding::remove_coding;
+use uuid::Uuid;
 
 use crate::transform::response_transformer::conditions::{OperationSet, ResponseOperation, StatusConditions};
 use crate::transform::response_transformer::config::Config;
@@ -77,6 +78,7 @@ pub(crate) static ADVANCED_FACTS: PluginFacts = PluginFacts {
 
 /// An instance of one of the plugins.
 struct ResponseTransformer<const IS_ADVANCED: bool> {
+    id: Uuid,
     conditions: StatusConditions,
     headers: Arc<HeaderOperations>,
     /// `None`: the config has no JSON operations.
@@ -85,8 +87,12 @@ struct ResponseTransformer<const IS_ADVANCED: bool> {
     body: Option<Bytes>,
 }
 
-/// What `header_filter` passes to `body_filter`. Each plugin has a type of its own, because both can run for a response.
-struct HeadOutcome<const IS_ADVANCED: bool>(OperationSet, Option<BodyTreatment>);
+/// What `header_filter` passes to `body_filter` of the same instance.
+struct HeadOutcome {
+    instance: Uuid,
+    set: OperationSet,
+    treatment: Option<BodyTreatment>,
+}
 
 /// The body that `header_filter` has put in place of that of the response.
 struct NewBody(Bytes);
@@ -95,6 +101,7 @@ fn build<const IS_ADVANCED: bool>(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let json = JsonOperations::new(&config)?;
     Ok(Box::new(ResponseTransformer::<IS_ADVANCED> {
+        id: build.id,
         conditions: StatusConditions::new(&config)?,
         headers: Arc::new(HeaderOperations::new(&config, IS_ADVANCED)?),
         json: json.edit(OperationSet::ALL).then(|| Arc::new(json)),
@@ -130,7 +137,7 @@ impl<const IS_ADVANCED: bool> Plugin for ResponseTransformer<IS_ADVANCED> {
         self.headers.apply(set, head);
         let treatment = if is_bodiless(head.status) { None } else { self.prepare_body(set, exchange, head) };
         if treatment.is_some() || !self.conditions.is_empty() {
-            exchange.extensions.insert(HeadOutcome::<IS_ADVANCED>(set, treatment));
+            exchange.extensions.push(HeadOutcome { instance: self.id, set, treatment });
         }
     }
 
@@ -141,8 +148,8 @@ impl<const IS_ADVANCED: bool> Plugin for ResponseTransformer<IS_ADVANCED> {
         }
         // It may also have changed the status. The operations for both statuses apply then.
         let set = self.conditions.operations(head.status);
-        let (set, treatment) = match exchange.extensions.remove::<HeadOutcome<IS_ADVANCED>>() {
-            Some(HeadOutcome(earlier, treatment)) => (set.union(earlier), treatment),
+        let (set, treatment) = match exchange.extensions.remove_where(|it: &HeadOutcome| it.instance == self.id) {
+            Some(earlier) => (set.union(earlier.set), earlier.treatment),
             None => (set, None),
         };
         let treatment = treatment.map(|treatment| match exchange.extensions.find() {
