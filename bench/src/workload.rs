@@ -21,6 +21,10 @@ pub enum Workload {
     ByRoute,
     /// As limited, with a condition on the path and the client IP
     ByRequest,
+    /// As limited, with a second rate-limiting under a label
+    TwoLabels,
+    /// As limited, with the same limit of rate-limiting-advanced too
+    TwoPlugins,
     /// As limited, with cors, correlation-id, prometheus and the access log
     Typical,
     /// key-auth, and quota with two limits
@@ -44,7 +48,7 @@ pub enum Workload {
 impl Workload {
     /// Whether the gateways check an API key and a limit. Tidegate then opens its cluster listener, without peers.
     pub fn is_limited(self) -> bool {
-        matches!(self, Self::Limited | Self::ByRoute | Self::ByRequest | Self::Typical | Self::Quota)
+        self.route() == "limited" || self == Self::Quota
     }
 
     /// Returns the plugins of tidegate's service.
@@ -59,6 +63,13 @@ impl Workload {
             Self::ByRoute => limited_if("route.name != 'health' && (route.tags == null || !('open' in route.tags))"),
             Self::ByRequest => {
                 limited_if("!http.path.startsWith('/health/') && !cidr('10.0.0.0/8').containsIP(net.src.ip)")
+            }
+            Self::TwoLabels => json!([key_auth, limit, {"name": "rate-limiting.second", "config": limit["config"]}]),
+            Self::TwoPlugins => {
+                let config = json!({
+                    "limit": [1_000_000_000], "window_size": [60], "window_type": "fixed", "strategy": "cluster",
+                });
+                json!([key_auth, limit, {"name": "rate-limiting-advanced", "config": config}])
             }
             Self::Typical => {
                 let cors = json!({"name": "cors", "config": {"origins": [ORIGIN]}});
@@ -76,10 +87,11 @@ impl Workload {
 
     /// Returns the name of tidegate's route, which is also the first segment of the path.
     pub fn route(self) -> &'static str {
-        if matches!(self, Self::Limited | Self::ByRoute | Self::ByRequest | Self::Typical) {
-            "limited"
-        } else {
-            "plain"
+        match self {
+            Self::Limited | Self::ByRoute | Self::ByRequest | Self::TwoLabels | Self::TwoPlugins | Self::Typical => {
+                "limited"
+            }
+            _ => "plain",
         }
     }
 
@@ -97,6 +109,7 @@ impl Workload {
         let own: &[(&str, &str)] = match self {
             Self::Plain | Self::H2 | Self::Big => &[],
             Self::Limited | Self::ByRoute | Self::ByRequest | Self::Quota | Self::Metering => &[("apikey", KEY)],
+            Self::TwoLabels | Self::TwoPlugins => &[("apikey", KEY)],
             Self::Typical => &[("apikey", KEY), ("Origin", ORIGIN)],
             Self::Upload => &[("Content-Type", "text/plain"), ("Content-Length", &body_len)],
             Self::Json | Self::Validated => &[("Content-Type", "application/json"), ("Content-Length", &body_len)],
