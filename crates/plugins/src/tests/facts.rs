@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 use tidegate_core::plugin::tools::Tools;
+use tidegate_core::plugin::{BuildContext, Scope};
 use tidegate_entity::kind::plugin_facts::PluginCategory;
+use tidegate_entity::kind::plugin_facts::labels::Labels;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use tidegate_entity::rollout::openings::{AUTHENTICATION, may_restrict_access, restricts_access};
 use tidegate_entity::{Entity, Kind};
@@ -12,6 +14,7 @@ use super::prepare;
 use super::properties::{build, random_config};
 use crate::bundled::{PLUGINS, declarations, facts};
 use crate::descriptions::has_effect_in_plugin;
+use crate::testing::ExchangeFixture;
 
 /// Maximum number of fields that a form shows before its folds.
 const SHOWN_FIELDS_MAX: usize = 10;
@@ -68,6 +71,45 @@ async fn facts_agree_with_the_instances_of_random_configs() {
             assert_eq!(facts.weakening(&config, &config), None, "{name} {config}");
             assert_eq!(facts.summary(&config).is_some(), facts.protection.is_some(), "{name} {config}");
         }
+    }
+}
+
+#[tokio::test]
+async fn instances_with_different_labels_share_no_counter() {
+    let tools = Tools::none();
+    let mut fixture = ExchangeFixture::get("/");
+    let limits = PLUGINS.iter().filter(|plugin| facts(plugin.declaration.name).counting.is_some());
+    for plugin in limits.filter(|plugin| declarations().labels(plugin.declaration.name) == Labels::Allowed) {
+        let name = plugin.declaration.name;
+        let mut compared = 0;
+        for mut config in (0..10_000).filter_map(|seed| random_config(name, seed)) {
+            if let Some(namespace) = config.get_mut("namespace") {
+                *namespace = "same".into();
+            }
+            let mut subjects = Vec::new();
+            for label in [None, Some("a"), Some("b")] {
+                let config = config.as_object().unwrap();
+                let context = BuildContext {
+                    id: Uuid::new_v4(),
+                    config,
+                    scope: Scope::default(),
+                    tools: &tools,
+                    previous_state: None,
+                };
+                let Ok(mut instance) = plugin.build.unwrap()(context) else { continue };
+                if let Some(label) = label {
+                    instance.set_label(label);
+                }
+                let own = Vec::from_iter(instance.meters(&fixture.exchange()).iter().map(|meter| meter.subject));
+                assert!(own.iter().all(|subject| !subjects.contains(subject)), "{name} {label:?} {config:?}");
+                subjects.extend(own);
+            }
+            compared += subjects.len();
+            if compared >= 10 {
+                break;
+            }
+        }
+        assert!(compared > 0, "{name} has no counters");
     }
 }
 

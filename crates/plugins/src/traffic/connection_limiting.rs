@@ -156,6 +156,10 @@ impl Plugin for ConnectionLimiting {
         rates.with_places(open.is_some_and(|open| open.is_shared))
     }
 
+    fn may_refuse(&self) -> bool {
+        true
+    }
+
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let rules = &*self.0;
         let slots = rules.open.map(|open| open.places.into());
