@@ -4,7 +4,8 @@ use tidegate_core::plugin::tools::response_cache::{BODY_BYTES_MAX, CACHE_BYTES_M
 use tidegate_entity::declare::{RecordSchema, Replacement};
 use tidegate_entity::descriptions::nested_fields;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_plugins::bundled::PLUGINS;
+use tidegate_entity::kind::plugin_facts::labels::Labels;
+use tidegate_plugins::bundled::{PLUGINS, declarations};
 use tidegate_plugins::descriptions::{has_effect_in_plugin, of_plugin};
 
 use crate::plugins::reference::examples::PluginExample;
@@ -46,6 +47,13 @@ request.
 
 ";
 
+const WITHOUT_LABELS: &str = "
+## Plugins that cannot have labels
+
+All other plugins can run several times for a request, under names with [labels](../concepts/plugins.md#labels).
+
+";
+
 const ABOUT_EXAMPLES: &str = "\
 Each plugin has an example that starts from an empty gateway. Either send its `curl` commands to the Admin API, or load its
 YAML as a [declarative file](../../start/declarative.md). Replace the hosts that end in `.internal` or `example.com` with your
@@ -80,7 +88,28 @@ fn the_reference_of_plugins_is_current() {
     for PluginDeclaration { name, priority, .. } in PLUGINS.iter().map(|plugin| plugin.declaration) {
         index += &row(&[&link(name), &priority.to_string(), of_plugin(name, "").unwrap()]);
     }
+    index += WITHOUT_LABELS;
+    index += &refused_labels(link);
     assert_current("docs/reference/plugins.md", &index);
+}
+
+/// Returns a table with a row for each reason why plugins cannot have labels.
+fn refused_labels(link: impl Fn(&str) -> String) -> String {
+    let declarations = declarations();
+    let bundled = PLUGINS.iter().map(|it| (declarations.labels(it.declaration.name), link(it.declaration.name)));
+
+    let mut by_reason: Vec<(&str, Vec<String>)> = Vec::new();
+    for (labels, plugin) in bundled.chain([(Labels::CUSTOM, "[Custom plugins](lua.md)".to_owned())]) {
+        let Labels::Refused(reason) = labels else { continue };
+        match by_reason.iter_mut().find(|(other, _)| *other == reason) {
+            Some((_, plugins)) => plugins.push(plugin),
+            None => by_reason.push((reason, vec![plugin])),
+        }
+    }
+
+    let mut table = table_head(&["plugins", "a plugin cannot have a label, because"]);
+    table.extend(by_reason.iter().map(|(reason, plugins)| row(&[&plugins.join(", "), reason])));
+    table
 }
 
 /// Returns the page whose folders have an example.
