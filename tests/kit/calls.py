@@ -54,15 +54,15 @@ class Endpoint(NamedTuple):
     def stream(
         self, method: str, path: str, headers: Mapping[str, str] | None = None, body: object = None
     ) -> Iterator[http.client.HTTPResponse]:
-        """Sends `body` as JSON, and yields the response when its head has arrived."""
+        """Sends `body` as JSON unless it is bytes, and yields the response when its head has arrived."""
         with contextlib.closing(http.client.HTTPConnection(self.address, self.port)) as connection:
             connection.sock = socket.socket(family_of(self.address))
             self.connect(connection.sock)
             if self.has_tls:
                 connection.sock = tls_context("http/1.1").wrap_socket(connection.sock)
 
-            if body is None:
-                connection.request(method, path, None, headers or {})
+            if body is None or isinstance(body, bytes):
+                connection.request(method, path, body, headers or {})
             else:
                 connection.request(
                     method, path, json.dumps(body), {"Content-Type": "application/json", **(headers or {})}

@@ -112,11 +112,15 @@ def compare(page: Path, steps: list[Step], whole_output: str, log: str) -> list[
     return found
 
 
-def check(program: Path, page: Path) -> bool:
+def in_namespaces(script: str, *arguments: Path) -> list[str]:
+    """Returns the command that runs a script with a network and processes of its own."""
     as_user = ["--map-root-user"] if os.geteuid() != 0 else []
     namespaces = ["unshare", *as_user, "--net", "--pid", "--kill-child", "--mount-proc"]
-    command = [*namespaces, sys.executable, "-B", __file__, INSIDE, str(program), str(page)]
-    run = subprocess.run(command, capture_output=True, text=True, check=False)
+    return [*namespaces, sys.executable, "-B", script, INSIDE, *map(str, arguments)]
+
+
+def check(program: Path, page: Path) -> bool:
+    run = subprocess.run(in_namespaces(__file__, program, page), capture_output=True, text=True, check=False)
     print(f"FAILED {page}\n{run.stderr}" if run.returncode != 0 else f"ok     {page}", flush=True)
     return run.returncode == 0
 

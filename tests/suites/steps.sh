@@ -116,6 +116,7 @@ run_browser() { check node_tests "${tests_of[browser]}"; }
 
 run_recipes() {
     check "$tmp/python-manual/bin/python" -B tests/manual/examples.py "$debug"
+    check "$tmp/python-manual/bin/python" -B tests/manual/pairs.py "$debug"
     check mdbook build docs --dest-dir "$target/site"
     check python3 -B tests/manual/site_links.py "$target/site"
 }
