@@ -18,9 +18,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, Directory};
 use tidegate_core::plugin::entry::credential_names::CredentialNames;
-use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::values::parameter::arguments;
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_core::plugin::{
+    BuildContext, BuildResult, Exchange, LoginPlugin, Plugin, PluginDefinition, PluginResponse, Step,
+};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_facts::protection::{Protection, ProtectionKind};

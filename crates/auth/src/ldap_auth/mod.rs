@@ -17,10 +17,11 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
-use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::tools::outbound::{Outbound, RemoteServer, StartTls, TcpCall};
 use tidegate_core::plugin::values::utf8_value::utf8_value;
-use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Resume, Step};
+use tidegate_core::plugin::{
+    BuildContext, BuildResult, Exchange, LoginPlugin, Plugin, PluginDefinition, PluginState, Resume, Step,
+};
 use tidegate_entity::declare::{DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_facts::config_view::shown;

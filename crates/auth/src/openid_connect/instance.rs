@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::credential_names::CredentialNames;
-use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::tools::Tools;
-use tidegate_core::plugin::{BuildResult, Exchange, Phases, Plugin, Step};
+use tidegate_core::plugin::{BuildResult, Exchange, LoginPlugin, Phases, Plugin, Step};
 use tidegate_entity::Doc;
 
 use crate::openid_connect::access;

@@ -8,6 +8,7 @@
 //! With `storage: kong`, a session also needs an entity of the kind `sessions`, so that a logout reaches nodes without a
 //! mesh. No response waits for that entity: until it is written, a record in the cluster's sessions stands in for it.
 
+mod config;
 pub(super) mod cookie;
 mod declaration;
 mod facts;
@@ -29,13 +30,12 @@ use serde_json::Value;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::directory::{CredentialRef, Principal, uuid_header};
-use tidegate_core::plugin::login::LoginPlugin;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
 use tidegate_core::plugin::tools::sessions::replica::{PeerUnreachable, SessionReplica};
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, form_value};
 use tidegate_core::plugin::{
-    BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
+    BuildContext, BuildResult, Exchange, LoginPlugin, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
 };
 use tidegate_entity::kinds::credentials::session::StoredSession;
 use tidegate_entity::{Doc, Entity, Kind};
@@ -45,6 +45,7 @@ use uuid::Uuid;
 
 use crate::authentication::set_identity;
 use crate::digest::digest_id;
+use crate::session::config::SessionConfig;
 use crate::session::cookie::{CookieOptions, CookieTemplate};
 use crate::session::declaration::DECLARATION;
 pub use crate::session::facts::FACTS;
@@ -75,33 +76,6 @@ const STAND_IN_OVERLAP: Duration = Duration::from_secs(1);
 /// A logout waits this many times this long for the write of its session.
 const WRITE_WAIT_STEPS: usize = 250;
 const WRITE_WAIT_STEP: Duration = Duration::from_millis(20);
-
-#[derive(Deserialize)]
-struct Config {
-    secret: Option<Box<str>>,
-    storage: Option<Box<str>>,
-    audience: Option<Box<str>>,
-    idling_timeout: Option<f64>,
-    rolling_timeout: Option<f64>,
-    absolute_timeout: Option<f64>,
-    stale_ttl: Option<f64>,
-    cookie_name: Option<Box<str>>,
-    cookie_path: Option<Box<str>>,
-    cookie_domain: Option<Box<str>>,
-    cookie_same_site: Option<Box<str>>,
-    cookie_http_only: Option<bool>,
-    cookie_secure: Option<bool>,
-    remember: Option<bool>,
-    remember_cookie_name: Option<Box<str>>,
-    remember_rolling_timeout: Option<f64>,
-    remember_absolute_timeout: Option<f64>,
-    response_headers: Option<Vec<SessionProperty>>,
-    request_headers: Option<Vec<SessionProperty>>,
-    read_body_for_logout: Option<bool>,
-    logout_methods: Option<Vec<Box<str>>>,
-    logout_query_arg: Option<Box<str>>,
-    logout_post_arg: Option<Box<str>>,
-}
 
 /// Purpose for which the text in the session cookie is encrypted.
 const SESSION: &str = "session";
@@ -156,7 +130,7 @@ fn read_session(entity: &Entity) -> Result<TicketData, Box<str>> {
 }
 
 fn build(build: BuildContext<'_>) -> BuildResult {
-    let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let config = SessionConfig::deserialize(build.config).map_err(|error| error.to_string())?;
     let secret = secret::or_random(config.secret.as_deref())?;
     let limit = |seconds: Option<f64>| seconds.filter(|seconds| *seconds > 0.0);
     let options = CookieOptions {

@@ -10,6 +10,7 @@
 //! include one of streams run `rewrite` and `access` before it is forwarded, and `measure_session` and `log` at its end.
 //! A plugin that responds closes the stream.
 
+mod accessors;
 pub mod body_filter;
 pub mod cache_fill;
 pub mod chain;
@@ -21,7 +22,6 @@ pub mod exchange;
 pub mod limit_headers;
 pub mod limit_reports;
 pub mod limits;
-pub mod login;
 mod phases;
 mod response;
 pub mod stand_in;
@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::HeaderValue;
 use tidegate_counters::counter::Counters;
 use tidegate_counters::counter::consumption::Meter;
 use tidegate_counters::counter::verdict::{LimitEffect, LimitRule};
@@ -58,20 +58,19 @@ use crate::http1::response::ResponseHead;
 pub use crate::plugin::body_filter::BodyFilter;
 use crate::plugin::directory::{CredentialKind, CredentialRef, Directory, Principal};
 use crate::plugin::entry::LogEntry;
+use crate::plugin::entry::credential_names::CredentialNames;
 use crate::plugin::exchange::body_members::MemberUse;
 use crate::plugin::exchange::details::ExchangeDetails;
 use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::limits::DeclaredLimits;
-use crate::plugin::login::LoginPlugin;
 pub use crate::plugin::phases::Phases;
 pub use crate::plugin::response::{PluginResponse, ResponseStream};
 use crate::plugin::stand_in::StandIn;
 use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
-use crate::plugin::values::parameter::{ParameterValue, text_value};
 use crate::traffic::models::ModelCall;
 
 /// An instance of a plugin, built from one plugin entity. Its phases are methods, which do nothing by default.
@@ -316,6 +315,30 @@ pub trait Plugin: Send + Sync {
     }
 }
 
+/// What a login, a plugin that reads credentials, does for each request of its routes, even if its condition is false.
+pub trait LoginPlugin {
+    /// Adds the names under which the instance looks for credentials, so that logs redact their values.
+    fn add_credential_names(&self, names: &mut CredentialNames) {
+        let _ = names;
+    }
+
+    /// Whether the instance needs `access_skipped`. It then has its `Plugin::phases` on routes that skip it, too.
+    fn acts_if_skipped(&self) -> bool {
+        false
+    }
+
+    /// Runs instead of `access` if the condition is false. Answers the requests that are meant for the login itself, such
+    /// as a logout; only these get the later phases. From other requests, it removes the credentials that its config hides.
+    ///
+    /// A value that another reader may need is removed only if it is a valid credential. That is any value if
+    /// `has_later_login`, and otherwise `Authorization`. A login that cannot verify without a server judges that header
+    /// by its scheme.
+    fn access_skipped(&self, exchange: &mut Exchange<'_>, has_later_login: bool) -> Step {
+        let _ = (exchange, has_later_login);
+        Step::Continue
+    }
+}
+
 /// State of an instance that survives a configuration reload.
 pub type PluginState = Arc<dyn Any + Send + Sync>;
 
@@ -399,68 +422,6 @@ pub struct Exchange<'a> {
     pub counters: &'a Arc<Counters>,
     /// Properties that few plugins read, such as the entity of the matched route.
     pub details: &'a dyn ExchangeDetails,
-}
-
-impl Exchange<'_> {
-    /// Makes a consumer that the directory has returned the consumer of the exchange. `None`: it has no consumer.
-    pub fn set_consumer(&mut self, consumer: Option<&Arc<Principal>>) {
-        self.consumer = consumer.and_then(|consumer| {
-            let held = self.details.external_consumers().and_then(|all| all.hold(consumer));
-            // The exchange cannot keep the consumer alive if it runs outside the proxy, or already holds the maximum
-            // number. The reference then points into the directory, which unpacks all consumers.
-            held.or_else(|| self.directory.consumers.get(&consumer.id).map(Arc::as_ref))
-        });
-    }
-
-    /// Returns the query string for the upstream, with the edits of earlier plugins; empty if there is none.
-    pub fn query(&self) -> &[u8] {
-        match &self.request_edits.query {
-            Some(query) => query.as_bytes(),
-            None => self.request.target.query().unwrap_or_default(),
-        }
-    }
-
-    /// Returns the method of the request, with the edits of earlier plugins.
-    pub fn method(&self) -> &Method {
-        self.request_edits.method.as_ref().unwrap_or(&self.request.method)
-    }
-
-    /// Returns all request headers, with the edits of earlier plugins. A request by HTTP/2 has its `:authority` as
-    /// `Host`.
-    pub fn headers(&self) -> HeaderMap {
-        self.request_edits.headers_of(self.request)
-    }
-
-    /// Returns the values of a request header, with the edits of earlier plugins.
-    pub fn header_values<'e>(&'e self, name: &'e HeaderName) -> impl Iterator<Item = &'e HeaderValue> {
-        self.request_edits.headers.values(self.request.header_map(), name)
-    }
-
-    /// As `header_values`, without a map of the headers.
-    #[inline]
-    pub fn header_bytes<'e>(&'e self, name: &'e HeaderName) -> impl Iterator<Item = &'e [u8]> {
-        self.request_edits.headers.field_values(self.request.fields(), name)
-    }
-
-    /// As `header_bytes`, but returns a single value, or that the header is missing or repeated.
-    pub fn header_parameter<'e>(&'e self, name: &'e HeaderName) -> ParameterValue<'e> {
-        text_value(self.header_bytes(name))
-    }
-
-    /// Whether a response has a header, or gets it from `response_headers`.
-    #[inline]
-    pub fn has_response_header(&self, head: &ResponseHead, name: &StaticHeaderName) -> bool {
-        let is_same = |other: &StaticHeaderName| other.bloom_bit == name.bloom_bit && other.lower == name.lower;
-        head.fields().has(&name.header) || self.response_headers.iter().any(|(other, _)| is_same(other))
-    }
-
-    /// Returns the headers of a response as a map, into which it moves `response_headers`.
-    pub fn response_map<'h>(&mut self, head: &'h mut ResponseHead) -> &'h mut HeaderMap {
-        for (name, value) in self.response_headers.drain(..) {
-            head.set_header(&name.into(), value);
-        }
-        head.header_map()
-    }
 }
 
 /// A plugin that is compiled into this program: its declaration and the function that builds instances.

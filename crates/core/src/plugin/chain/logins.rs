@@ -7,9 +7,8 @@ use crate::plugin::chain::candidates::Candidates;
 use crate::plugin::chain::conditions::OnRoute;
 use crate::plugin::chain::{ChainRun, Instance, PluginChain};
 use crate::plugin::entry::credential_names::CredentialNames;
-use crate::plugin::login::LoginPlugin;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
-use crate::plugin::{Exchange, Step};
+use crate::plugin::{Exchange, LoginPlugin, Step};
 
 impl PluginChain {
     /// Returns the names under which the logins of the chain look for credentials, including the skipped logins.
@@ -55,15 +54,15 @@ impl Candidates {
     pub(super) fn acting(&self) -> impl Iterator<Item = &Arc<Instance>> {
         self.instances().filter(|instance| !self.on_route(instance).is_skipped() || acting_login(instance).is_some())
     }
-}
 
-/// Collects the names of all logins. A login runs before the consumer is known, so no consumer has an instance of its own.
-pub(super) fn credential_names(plugins: &[Candidates]) -> CredentialNames {
-    let mut names = CredentialNames::default();
-    for login in plugins.iter().filter_map(|plugin| plugin.any_consumer.as_ref()?.plugin.as_login()) {
-        login.add_credential_names(&mut names);
+    /// Collects the names of all logins. A login runs before the consumer is known, so no consumer has an instance of its own.
+    pub(super) fn credential_names(plugins: &[Self]) -> CredentialNames {
+        let mut names = CredentialNames::default();
+        for login in plugins.iter().filter_map(|plugin| plugin.any_consumer.as_ref()?.plugin.as_login()) {
+            login.add_credential_names(&mut names);
+        }
+        names
     }
-    names
 }
 
 fn acting_login(instance: &Instance) -> Option<&dyn LoginPlugin> {

@@ -130,7 +130,7 @@ impl PluginChain {
         });
         let plugins = plugins.into_boxed_slice();
         let chain = Self {
-            credential_names: logins::credential_names(&plugins),
+            credential_names: Candidates::credential_names(&plugins),
             plugins,
             left_out,
             phases,
