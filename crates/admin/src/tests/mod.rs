@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod calls;
+mod clones;
 mod cluster;
 mod cluster_check;
 mod console;

@@ -1,12 +1,14 @@
 //! Kong's declarative format: a whole configuration in one YAML or JSON document.
 //!
-//! `load` runs these steps: `text` parses the document into an `outline`, `split` makes a flat list of its entities, `ids` derives
-//! missing ids, `entity::write` validates each entity, and `entity::catalog` checks unique keys and references. The
+//! `load` runs these steps: `text` parses the document into an `outline`, `split` makes a flat list of its entities, `clones` gives
+//! labels to the instances of cloned plugins, `ids` derives missing ids,
+//! `entity::write` validates each entity, and `entity::catalog` checks unique keys and references. The
 //! result is a list of validated entities or a `ConfigErrors`, which assigns each error to its position in the
 //! document.
 //!
 //! Files have no schema of their own as in Kong, because two schemas would diverge.
 
+mod clones;
 mod config_entity;
 mod errors;
 mod export;
@@ -38,6 +40,7 @@ use uuid::Uuid;
 
 use crate::catalog::draft::Draft;
 use crate::catalog::{Catalog, billing_dates};
+use crate::declarative::clones::ClonesRefused;
 use crate::declarative::config_entity::ConfigEntity;
 use crate::declarative::errors::EntityError;
 use crate::declarative::split::SplitDocument;
@@ -129,9 +132,13 @@ impl Outline {
     }
 
     fn check_entities(self, plugins: &Plugins, now_s: i64) -> Result<(LoadedConfig, Vec<String>), ConfigErrors> {
-        let SplitDocument { mut entities, hashes_secrets, mut errors, warnings, .. } = split::split(self);
+        let SplitDocument { mut entities, hashes_secrets, mut errors, mut warnings, clones, .. } = split::split(self);
         if errors.is_full() {
             return Err(errors);
+        }
+        match clones::apply(&clones, &mut entities, plugins, &mut errors) {
+            Ok(of_clones) => warnings.extend(of_clones),
+            Err(ClonesRefused) => return Err(errors),
         }
         ids::assign(&mut entities);
         let checked = check_each(&entities, &Intent::Document { hashes_secrets }, plugins, now_s, &mut errors);

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use tidegate_base::pace;
 
+use crate::declarative::clones::CLONES;
 use crate::declarative::config_entity::{ConfigEntity, PathStep, nested_kinds};
 use crate::declarative::errors::ConfigErrors;
 use crate::declarative::group_members::GroupMembers;
@@ -15,9 +16,8 @@ use crate::kind::Kind;
 use crate::write::placeholders::{DECK_ADVICE, contains_deck_template};
 
 /// Lists of entities of Kong's Enterprise edition. They are accepted while they are empty.
-const ENTERPRISE_KINDS: [&str; 17] = [
+const ENTERPRISE_KINDS: [&str; 16] = [
     "admins",
-    "cloned_plugins",
     "consumer_group_overrides",
     "credentials",
     "custom_plugins",
@@ -48,6 +48,8 @@ pub(super) struct SplitDocument {
     pub errors: ConfigErrors,
     /// Warnings about the document as a whole.
     pub warnings: Vec<String>,
+    /// The list `cloned_plugins`, or null.
+    pub clones: Value,
     /// Whether the format is older than 3.0.
     is_old_format: bool,
     group_members: GroupMembers,
@@ -62,6 +64,7 @@ pub(super) fn split(Outline { members: mut document, mut lists, warnings, .. }: 
         hashes_secrets: true,
         errors,
         warnings,
+        clones: document.remove(CLONES).unwrap_or_default(),
         is_old_format: false,
         group_members: GroupMembers::default(),
     };

@@ -85,7 +85,7 @@ pub(crate) fn is_lacking(name: &str) -> bool {
 }
 
 /// Returns the error text for the name of a plugin that the node does not have.
-pub(super) fn unknown_plugin(name: &str) -> String {
+pub(crate) fn unknown_plugin(name: &str) -> String {
     let lacking = "tidegate lacks this plugin of Kong's Enterprise edition";
     let advice = match LACKING_PLUGINS.iter().find(|(_, names)| names.split(' ').any(|lacking| lacking == name)) {
         Some((Some(nearest), _)) => format!("{lacking}: the nearest is '{nearest}'"),
