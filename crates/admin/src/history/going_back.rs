@@ -8,7 +8,6 @@ use tidegate_access::token::Role;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::typed;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
-use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::history::format::StoredHistory;
 use tidegate_entity::history::going_back::GoingBack;
 use tidegate_entity::history::going_back::terms::{
@@ -16,6 +15,7 @@ use tidegate_entity::history::going_back::terms::{
 };
 use tidegate_entity::history::lines::{self, ChangeLine};
 use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::kinds::plugin::name::PluginName;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{may_have_warnings, warnings};
 use tidegate_entity::{Entity, Kind};
@@ -136,10 +136,9 @@ fn ban_warning(outcome: &ReturnReport, edits: &[EntityEdit]) -> Option<String> {
     let may_ban = |reason| [StayReason::Ban, StayReason::Customer].contains(reason);
     outcome.left_out.iter().find(|(change, reason)| is_group(change.kind) && may_ban(reason))?;
 
-    let plugins = edits.iter().filter(|edit| edit.kind == Kind::PLUGINS).filter_map(|edit| edit.before.as_deref());
-    plugins
-        .map(Entity::doc)
-        .find(|doc| value_at(doc, "name") == "acl" || !value_at(doc, "consumer_group").is_null())?;
+    let mut plugins = edits.iter().filter(|edit| edit.kind == Kind::PLUGINS).filter_map(|edit| edit.before.as_deref());
+    let is_acl = |plugin: &Entity| plugin.text_member("name").is_some_and(|it| PluginName::split(&it).plugin == "acl");
+    plugins.find(|plugin| is_acl(plugin) || plugin.reference("consumer_group").is_some())?;
     Some(
         "consumers keep their groups, but acl or a plugin of a group goes back: check that their bans still apply"
             .into(),

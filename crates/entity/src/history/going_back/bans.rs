@@ -18,6 +18,7 @@ use crate::history::going_back::plan::{
 use crate::history::going_back::terms::{HistoryRefusal, StayReason};
 use crate::history::states::is_same;
 use crate::kind::Kind;
+use crate::kinds::plugin::name::PluginName;
 use crate::stored::Entity;
 use crate::stored::known_fields::KnownFields;
 use crate::syntax::condition::PluginCondition;
@@ -129,7 +130,7 @@ impl AccessRules {
         let doc = plugin.doc();
         let name = value_at(&doc, "name").as_str().unwrap_or_default();
         let list = |path| value_at(&doc, path).as_array().into_iter().flatten().filter_map(|it| it.as_str());
-        if name == "acl" {
+        if PluginName::split(name).plugin == "acl" {
             self.allowed.extend(list("config.allow").map(str::to_owned));
             self.denied.extend(list("config.deny").map(str::to_owned));
         }
