@@ -226,8 +226,9 @@ def defaults(schema: dict) -> dict:
 
 
 def check_plugins(api: Api) -> None:
+    mapping = api.schemas["PluginInput"]["anyOf"][0]["discriminator"]["mapping"]
     for name in api.call("list_enabled_plugins")["enabled_plugins"]:
-        variant = api.resolve({"$ref": api.schemas["PluginInput"]["discriminator"]["mapping"][name]})["allOf"][1]
+        variant = api.resolve({"$ref": mapping[name]})["allOf"][1]
         # Disabled and never stored, so that no plugin contacts anything.
         example = example_config(name)
         least = {"name": name, "enabled": False} | ({"config": example} if example else {})
@@ -236,6 +237,11 @@ def check_plugins(api: Api) -> None:
         api.call("validate_plugin", body=defaults(variant) | least | {"config": config})
         # A client may send back what it has read.
         api.call("validate_plugin", body=shown)
+        labelled = least | {"name": f"{name}.a-1"}
+        if re.search(api.schemas["LabelledPluginInput"]["properties"]["name"]["pattern"], labelled["name"]):
+            api.call("validate_plugin", body=api.call("create_plugin", body=labelled, params={"dry_run": "true"}))
+        else:
+            api.call("validate_plugin", body=labelled, status=400)
     old_name = {"name": "rate-limiting", "config": {"minute": 1, "redis_port": 6380}}
     api.call("validate_plugin", body=old_name)
     api.call("get_plugin_schema", "rate-limiting")

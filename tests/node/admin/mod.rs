@@ -4,6 +4,7 @@ mod conditions;
 mod console;
 mod explain;
 mod forms;
+mod labels;
 mod memory;
 mod observe;
 mod other_sites;

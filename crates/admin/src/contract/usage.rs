@@ -104,7 +104,11 @@ const ARGUMENTS: &[JsonMember] = &[
     optional("path", Text, "The path that the client requests."),
     optional("service", Text, "Selects the limits of the service with this id or name."),
     optional("route", Text, "Selects the limits of the route with this id or name."),
-    optional("plugin", Text, "Selects the plugin entity with this id or `instance_name`, or all of this plugin."),
+    optional(
+        "plugin",
+        Text,
+        "Selects the plugin entity with this id or `instance_name`, or all with this name. A name without a label includes all labels.",
+    ),
     optional("period", Text, "Selects the counters with this `period`, such as `month`."),
     optional("unit", Text, "Selects one of the `limits` of `quota` or `response-ratelimiting` by its name."),
     member("amount", Integer, "The number of further requests or units."),

@@ -35,8 +35,8 @@ pub(crate) fn of_plugin(name: &str, plugins: &Plugins) -> Reply {
         return reply::ok(&custom.schema);
     }
     described(schema::of_plugin(Kind::PLUGINS, plugin), |path| match path.strip_prefix("config.") {
-        Some(path) => plugin_description(name, path),
-        None if path == "config" => plugin_description(name, ""),
+        Some(path) => plugin_description(plugin.name, path),
+        None if path == "config" => plugin_description(plugin.name, ""),
         // The schema lists only those scopes that the plugin does not allow.
         None if PluginDeclaration::ANY_SCOPE.contains(&path) => Some("Must be null for this plugin."),
         None => descriptions::of_kind(Kind::PLUGINS.name, path),
@@ -46,7 +46,7 @@ pub(crate) fn of_plugin(name: &str, plugins: &Plugins) -> Reply {
 /// Returns the schema of a plugin's `config` in Kong's older format, which Kong Manager still requests.
 pub(crate) fn of_config(name: &str, plugins: &Plugins) -> Reply {
     let Some(plugin) = plugins.named(name) else { return no_plugin(name) };
-    described(schema::of_config(&plugin.config), |path| plugin_description(name, path))
+    described(schema::of_config(&plugin.config), |path| plugin_description(plugin.name, path))
 }
 
 /// Returns the schema of a vault's entity, with the fields of its `config`.

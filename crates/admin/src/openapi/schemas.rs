@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 use tidegate_entity::declare::{Field, FieldType, PluginFields, Variants};
 use tidegate_entity::descriptions::of_kind;
 use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use tidegate_entity::kind::plugin_facts::labels::Labels;
 use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, KEY_HINT, LAST_USED_AT, NAME};
+use tidegate_entity::kinds::plugin::name::label_pattern;
 use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
@@ -99,17 +101,49 @@ impl<'a> NamedSchemas<'a> {
         let Some(names) = kind.plugin_fields() else { return entity(kind, kind.fields, form) };
         // A PATCH need not name the plugin, so nothing selects the schema of its config.
         if form == EntityForm::Patch || self.plugins.iter().next().is_none() {
-            let mut schema = entity(kind, kind.fields, form);
-            let text = "Fields of the config of the plugin that the entity names.";
-            schema["properties"][names.config] = described(self.of(JsonShape::Map(&JsonShape::Any)), text);
-            return schema;
+            return self.any_plugin(kind, names, form);
         }
         let plugins = self.plugins;
         let variants: Vec<_> =
             plugins.iter().map(|plugin| (plugin.name, self.plugin(kind, names, plugin, form))).collect();
         let mapping: Doc = variants.iter().map(|(name, schema)| ((*name).to_owned(), schema["$ref"].clone())).collect();
         let variants: Value = variants.into_iter().map(|(_, schema)| schema).collect();
-        json!({ "oneOf": variants, "discriminator": { "propertyName": names.name, "mapping": mapping } })
+        let plain = json!({ "oneOf": variants, "discriminator": { "propertyName": names.name, "mapping": mapping } });
+        // A discriminator maps whole names, so it cannot select a name with a label.
+        match self.labelled_plugin(kind, names, form) {
+            Some(labelled) => json!({ "anyOf": [plain, labelled] }),
+            None => plain,
+        }
+    }
+
+    /// Returns a reference to the schema of the entities with a label; `None` if no enabled plugin can have one.
+    fn labelled_plugin(&mut self, kind: Kind, names: &PluginFields, form: EntityForm) -> Option<Value> {
+        let all = self.plugins.iter().map(|plugin| plugin.name);
+        let plugins = Vec::from_iter(all.filter(|name| self.plugins.labels(name) == Labels::Allowed));
+        if plugins.is_empty() {
+            return None;
+        }
+
+        Some(self.named(&type_name("labelled_plugin", form), |schemas| {
+            let mut schema = schemas.any_plugin(kind, names, form);
+            schema["description"] = "An entity whose name has a label, such as `rate-limiting.login`.".into();
+            let pattern = format!(r"^({})\.{}$", plugins.join("|"), label_pattern());
+            schema["properties"][names.name]["pattern"] = pattern.into();
+            if form == EntityForm::Input {
+                schema["required"] = json!([names.name]);
+                // The default depends on the plugin.
+                remove(&mut schema["properties"][names.protocols], "default");
+            }
+            schema
+        }))
+    }
+
+    /// Returns the schema of a plugin entity whose config is any object.
+    fn any_plugin(&mut self, kind: Kind, names: &PluginFields, form: EntityForm) -> Value {
+        let mut schema = entity(kind, kind.fields, form);
+        let text = "Fields of the config of the plugin that the entity names.";
+        schema["properties"][names.config] = described(self.of(JsonShape::Map(&JsonShape::Any)), text);
+        schema
     }
 
     /// Returns a reference to the schema of the entities of one plugin.

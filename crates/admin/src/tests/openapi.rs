@@ -54,9 +54,26 @@ async fn the_forms_of_an_entity_differ_in_defaults_and_required_members() {
 async fn only_enabled_plugins_are_described() {
     let node_with = |names: &[String]| AdminTestNode::with_plugins(false, bundled::declarations().only(names), |_| {});
     let with_acl = description(&node_with(&["acl".to_owned()])).await;
-    let mapping = &with_acl["components"]["schemas"]["PluginInput"]["discriminator"]["mapping"];
+    let mapping = &with_acl["components"]["schemas"]["PluginInput"]["anyOf"][0]["discriminator"]["mapping"];
     assert_eq!(*mapping, json!({ "acl": "#/components/schemas/AclPluginInput" }));
     assert!(with_acl["paths"].get("/acls").is_some() && with_acl["paths"].get("/key-auths").is_none());
     // An empty `oneOf` is not valid.
     assert_eq!(description(&node_with(&[])).await["components"]["schemas"]["Plugin"]["type"], "object");
+}
+
+#[tokio::test]
+async fn a_labelled_name_has_the_schemas_of_its_plugin() {
+    let node = AdminTestNode::new();
+    let description = description(&node).await;
+    let pattern = description["components"]["schemas"]["LabelledPluginInput"]["properties"]["name"]["pattern"].as_str();
+    let (described, _) = pattern.unwrap().trim_start_matches("^(").split_once(')').unwrap();
+    for name in bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name) {
+        let has_labels = node.handles.plugins.named(&format!("{name}.a")).is_some();
+        assert_eq!(described.split('|').any(|other| other == name), has_labels, "{name}");
+        for path in ["/schemas/plugins", "/plugins/schema"] {
+            let plain = node.call(&format!("GET {path}/{name}"), Value::Null).await;
+            let labelled = node.call(&format!("GET {path}/{name}.a"), Value::Null).await;
+            assert!(if has_labels { labelled.body == plain.body } else { labelled.status == 404 }, "{path}/{name}");
+        }
+    }
 }

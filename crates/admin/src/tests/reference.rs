@@ -36,8 +36,9 @@ required, so a service with only a name and a URL does not compile.
 
 Each kind of entity has three schemas: `Service` for responses, `ServiceInput` with defaults for POST and PUT, and
 `ServicePatch` without defaults for PATCH. `Plugin` and `PluginInput` have one variant for each plugin, which `name`
-selects; in `PluginPatch`, `config` is any object. The schemas do not express rules over several fields or formats such
-as host names, so the node may reject a body that they accept.
+selects, and the variant `LabelledPlugin` for all names with a label. In that variant and in `PluginPatch`, `config` is
+any object. The schemas do not express rules over several fields or formats such as host names, so the node may reject a
+body that they accept.
 
 ## Writes of entities
 

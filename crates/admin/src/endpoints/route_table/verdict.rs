@@ -9,6 +9,7 @@ use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_facts::PluginCategory;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
+use tidegate_entity::kinds::plugin::name::PluginName;
 use tidegate_entity::syntax::condition::wording::RequestSet;
 use tidegate_plugins::installed;
 use tidegate_snapshot::plan::RoutePlan;
@@ -236,7 +237,7 @@ fn refusal(name: &str, plugin: &StoredPlugin, stranger: StrangerKey) -> AccessVe
     AccessVerdict { access: RouteAccess::Protected, reason, admitted: RequestSet::NONE }
 }
 
-/// A chain is in descending order of priority and name.
-fn runs_before(one: &Instance, other: &Instance) -> bool {
-    (one.priority, &one.name) > (other.priority, &other.name)
+/// A chain is in descending order of priority and plugin. Labels decide nothing here, because a login has none.
+fn runs_before(login: &Instance, other: &Instance) -> bool {
+    (login.priority, &*login.name) > (other.priority, PluginName::split(&other.name).plugin)
 }

@@ -19,6 +19,7 @@ use tidegate_core::plugin::chain::conditions::OnRoute;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::exchange::details::WithoutConnection;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::kinds::plugin::name::PluginName;
 use tidegate_entity::stored::known_fields::KnownFields;
 use tidegate_entity::syntax::condition::field::ConditionField;
 use tidegate_entity::syntax::condition::source::ConditionBudget;
@@ -26,6 +27,7 @@ use tidegate_entity::syntax::condition::value::ConditionValue;
 use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::verdict::{LimitEffect, LimitPrice, LimitRule};
 use tidegate_limits::counter::{AnyPeriod, Counters};
+use tidegate_plugins::bundled;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
@@ -190,7 +192,9 @@ impl MeterSearch {
             let claimable = self.meters_of(|plan| vec![Passage::named(&self.selection, self.users.claimable(plan))])?;
             self.add_claimed(&mut found, claimable);
         }
-        found.order_by(|a, b| (&a.plugin_name, a.plugin_id).cmp(&(&b.plugin_name, b.plugin_id)));
+        found.order_by(|a, b| {
+            (PluginName::split(&a.plugin_name), a.plugin_id).cmp(&(PluginName::split(&b.plugin_name), b.plugin_id))
+        });
         Ok(found)
     }
 
@@ -259,7 +263,7 @@ impl MeterSearch {
                 for (position, instance) in passage.instances.iter().enumerate() {
                     let key = (instance.id, passage.sender, passage.consumer, passage.credentials.first().copied());
                     if finished.get(&key).is_some_and(|meters| meters.is_empty())
-                        || plugin.as_ref().is_some_and(|key| **key != *instance.name && *key != instance.id.to_string())
+                        || plugin.as_ref().is_some_and(|key| !is_meant(instance, key))
                         || self.is_exempt(instance, plan, &passage)
                     {
                         continue;
@@ -412,4 +416,9 @@ impl MeterSearch {
 
 fn service_of(plan: &RoutePlan) -> Option<Uuid> {
     plan.service.as_ref().map(|service| service.id)
+}
+
+/// Whether the argument `plugin` selects an instance. The name of a plugin also selects its instances with labels.
+fn is_meant(instance: &Instance, key: &str) -> bool {
+    *key == *instance.name || key == bundled::without_label(&instance.name) || key == instance.id.to_string()
 }

@@ -185,7 +185,7 @@ impl ConsumptionArguments {
         }
         let (consumer, credentials) = self.identity(consumer, draft)?;
         let plugin = match self.first("plugin") {
-            Some(name) if bundled::definition(name).is_some() => Some(name.to_owned()),
+            Some(name) if is_plugin_name(name, draft) => Some(name.to_owned()),
             _ => entity(Kind::PLUGINS, "plugin")?.map(|id| id.to_string()),
         };
         Ok(ConsumptionSelection {
@@ -299,4 +299,11 @@ fn header(line: &str) -> Result<(HeaderName, HeaderValue), ConsumptionError> {
 pub(super) fn find_named(kind: Kind, key: &str, draft: &Draft<'_>) -> Option<Uuid> {
     let by_id = key.parse().ok().and_then(|id| draft.get(kind, id));
     by_id.or_else(|| draft.by_key(kind, kind.endpoint_key?, key)).map(|entity| entity.id())
+}
+
+/// Whether a key is the name of a plugin, with or without a label. An `instance_name` can look like a labelled name, and
+/// then selects its instance.
+fn is_plugin_name(key: &str, draft: &Draft<'_>) -> bool {
+    bundled::definition(key)
+        .is_some_and(|plugin| plugin.declaration.name == key || find_named(Kind::PLUGINS, key, draft).is_none())
 }

@@ -35,6 +35,11 @@ fn is_label(text: &str) -> bool {
     (1..=LABEL_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
+/// Returns the rule of `is_label` as a regular expression, for a description of the Admin API.
+pub fn label_pattern() -> String {
+    format!("[a-z0-9_-]{{1,{LABEL_BYTES_MAX}}}")
+}
+
 /// Returns the rule of `is_label`, for an error.
 pub(crate) fn label_rule() -> String {
     format!("a label has 1 to {LABEL_BYTES_MAX} lower-case letters, digits, '-' and '_'")

@@ -8,6 +8,7 @@ use tidegate_access::scope::owners;
 use tidegate_entity::Kind;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_facts::counting::SharedCounters;
+use tidegate_entity::kinds::plugin::name::PluginName;
 use tidegate_limits::usage::statements::Statement;
 use tidegate_plugins::installed;
 use uuid::Uuid;
@@ -37,13 +38,18 @@ impl TeamStatements {
 
         for plugin in handles.ledger.read(|catalog| Vec::from_iter(catalog.all(Kind::PLUGINS).cloned())) {
             let members = plugin.indexed_members();
-            let facts = installed::facts(value_at(&members, "name").as_str().unwrap_or_default());
+            let plugin_name = value_at(&members, "name").as_str().unwrap_or_default();
+            let facts = installed::facts(plugin_name);
             let is_own = |(_, kind, id): (&str, Kind, Uuid)| team.has(kind, id);
             if facts.counting.is_none() || !owners(Kind::PLUGINS, &members).into_iter().all(is_own) {
                 continue;
             }
             for counters in facts.shared_counters(value_at(&plugin.members(&["config"]), "config")) {
                 let SharedCounters::Quota { name, is_shadow: false } = counters else { continue };
+                let name = match PluginName::split(plugin_name).label {
+                    Some(label) => format!("{label}.{name}"),
+                    None => name,
+                };
                 if plugin.reference("consumer_group").is_none() {
                     found.limits_without_plan.insert(name.clone());
                 }
