@@ -64,7 +64,7 @@ def check_exceptions_are_added_to_a_condition_and_shown(console: Console) -> Non
     for name, text in {"config.minute": "5", "service": "spared", "except_consumer": CONSUMER}.items():
         control(page, name).fill(text)
     press(page, "Review")
-    press(page, "Save")
+    press(page, "Save instead")
     console.open(f"/console/explain?url=/spared&consumer={consumer}")
     expect(page.get_by_role("group", name="Skipped plugins")).to_contain_text("rate-limiting")
     console.open("/console/limits?consumer=ann")

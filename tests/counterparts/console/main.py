@@ -14,6 +14,7 @@ import failure
 import forms
 import history
 import inspection
+import labels
 import monitoring
 import on_call
 import rollouts
@@ -30,6 +31,7 @@ MODULES = [
     configuration,
     forms,
     conditions,
+    labels,
     rollouts,
     on_call,
     history,

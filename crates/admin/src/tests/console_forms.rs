@@ -171,3 +171,64 @@ async fn ordinary_mistakes_get_a_way_out() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_new_plugin_that_meets_its_name_is_added_or_replaces() {
+    const QUESTION: &str = "In addition, or instead?";
+    let node = AdminTestNode::new();
+    for name in ["shop", "blog"] {
+        node.create("/services", json!({ "name": name, "host": "a.test" })).await;
+        node.create(&format!("/services/{name}/routes"), json!({ "name": name, "paths": [format!("/{name}")] })).await;
+    }
+    let limit = |name: &str| json!({ "name": name, "config": { "minute": 100 } });
+    let first = node.create("/services/shop/plugins", limit("rate-limiting")).await;
+    node.create("/services/blog/plugins", limit("rate-limiting.extra")).await;
+    let new = "plugins/new?plugin=rate-limiting";
+    let opened = attribute(&page(&node, &format!("plugins/{first}/edit"), None).await.1, r#"name="_opened" value"#);
+    let usual = opened.replace("service=shop", "").replace("config.minute=100", "config.minute=5");
+    let send = async |form: &str| page(&node, new, Some(&format!("{form}&{usual}"))).await;
+
+    for (form, is_asked) in [
+        ("service=shop", true),
+        ("route=shop", true),
+        ("", true),
+        ("route=blog", false),
+        ("route=blog&label=extra", true),
+        ("route=shop&label=login", false),
+    ] {
+        let (status, markup) = send(&format!("{form}&_step=review")).await;
+        assert_eq!((status, markup.contains(QUESTION)), (200, is_asked), "{form}: {}", without_tags(&markup));
+    }
+    let (status, markup) = send("label=%3Cb%3E&_step=review").await;
+    assert!(status == 400 && markup.contains(r#"id="field-label-error""#) && !markup.contains("<b>"), "{markup}");
+    assert!(!page(&node, "plugins/new?plugin=key-auth", None).await.1.contains(r#"name="label""#));
+
+    // "In addition" leads to a review with a free label.
+    let (_, markup) = send("service=shop&_step=add").await;
+    assert!(!markup.contains(QUESTION) && attribute(&markup, r#"name="label" value"#) == "extra-2", "{markup}");
+    assert_eq!(send("service=shop&label=extra-2&_step=save").await.0, 303);
+    let all = node.call("GET /services/shop/plugins", Value::Null).await.json()["data"].take();
+    let added = all.as_array().unwrap().iter().find(|it| it["name"] == "rate-limiting.extra-2").unwrap();
+
+    // "Instead" leads to the form of the existing instance.
+    let (_, markup) = send("service=shop&_step=review").await;
+    let edit = format!("plugins/{first}/edit");
+    assert_eq!(attribute(&markup, "formaction"), format!("/console/config/{edit}"));
+    let form = page(&node, &edit, None).await.1;
+    for hidden in [r#"name="_opened" value"#, r#"name="_tag" value"#] {
+        assert_eq!(attribute(&markup, hidden), attribute(&form, hidden));
+    }
+
+    let id = added["id"].as_str().unwrap();
+    let edit = format!("plugins/{id}/edit");
+    for (old, new, expected) in [
+        ("config.minute=5", "config.minute=6", "rate-limiting.extra-2"),
+        ("label=extra-2", "label=login", "rate-limiting.login"),
+    ] {
+        let opened = attribute(&page(&node, &edit, None).await.1, r#"name="_opened" value"#);
+        assert_eq!(page(&node, &edit, Some(&format!("{}&_step=save", opened.replace(old, new)))).await.0, 303);
+        let stored = node.call(&format!("GET /plugins/{id}"), Value::Null).await;
+        stored.check(200, json!({ "name": expected, "config": { "minute": 6 } }));
+        assert!(page(&node, &format!("plugins/{id}"), None).await.1.contains(expected));
+    }
+}

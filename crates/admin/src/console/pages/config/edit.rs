@@ -29,6 +29,7 @@ use crate::console::pages::config::form::model::{FormControl, FormField};
 use crate::console::pages::config::form::problems::FormProblems;
 use crate::console::pages::config::form::service_url;
 use crate::console::pages::config::kinds::KindView;
+use crate::console::pages::config::labels::{self, LABEL, Namesakes};
 use crate::console::pages::config::listing::EntityListing;
 use crate::console::pages::config::progress::{after_write, require_writable};
 use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, if_match, new_key, page_below};
@@ -36,7 +37,7 @@ use crate::console::pages::config::{effects, exceptions, plugin_choice};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 
-/// Name of the buttons that lead to a step: `edit`, `review` or `save`.
+/// Name of the buttons that lead to a step: `edit`, `review` or `save`; `add` is `review` with a free label.
 const STEP: &str = "_step";
 /// Name of the hidden field with the entries that the form began with, URL-encoded.
 const OPENED: &str = "_opened";
@@ -76,10 +77,12 @@ pub(super) async fn create(visit: &Visit, view: &'static KindView) -> Outcome {
     if view.kind.plugin_fields().is_some() && plugin.is_none() {
         return Ok(plugin_choice::page(visit, view));
     }
-    let form = FormField::of_entity(plugins.declared(view.kind), plugin);
+    let mut form = FormField::of_entity(plugins.declared(view.kind), plugin);
+    labels::add_field(&mut form, plugin, plugins);
     let base = form.initial();
     let mut begun = base.clone();
     begun["tags"] = stored.needed_tags();
+    labels::fill_in(&mut begun, &form, visit.argument("plugin"));
     for (field, parent) in view.references() {
         begun[field] = visit.argument(field).and_then(|id| id.parse().ok()).map(|id| stored.key(parent, id)).into();
     }
@@ -98,9 +101,8 @@ pub(super) async fn change(visit: &Visit, view: &'static KindView, key: &str) ->
         return Err(ApiAnswer::not_found());
     }
     let stored = StoredEntities(visit);
-    let entity = stored.open(view, key)?;
+    let (entity, base) = open(stored, view, key)?;
     let form = &entity.form;
-    let base = stored.with_names(view, &entity.doc);
     let mut entries = FormEntries::of_document(form, &base);
     let is_outdated = visit.is_post() && visit.field(TAG) != Some(entity.tag.as_str());
     let mut focus = None;
@@ -128,11 +130,16 @@ impl Editor<'_> {
     /// `focus`: the control that gets the focus if the form is shown.
     async fn respond(mut self, focus: Option<String>) -> Outcome {
         let visit = self.visit;
-        let Some(step @ ("review" | "save")) = visit.field(STEP) else {
+        let Some(step @ ("review" | "add" | "save")) = visit.field(STEP) else {
             return self.form_page(&FormProblems::default(), focus.as_deref()).await;
         };
+        if step == "add"
+            && let Some(plugin) = self.plugin
+        {
+            self.entries.reset(LABEL, &FormEntries::of_pairs([(LABEL, labels::free(StoredEntities(visit), plugin))]));
+        }
         // Only before the review, so that no exception is saved unseen.
-        if step == "review"
+        if step != "save"
             && let Err(problems) = exceptions::expand(StoredEntities(visit), &mut self.entries)
         {
             return Ok(self.form_page(&problems, None).await?.status(StatusCode::BAD_REQUEST));
@@ -144,13 +151,26 @@ impl Editor<'_> {
         };
         let is_saved = step == "save" && !self.is_outdated;
         let before = visit.handles().ledger.vector();
-        let answer = self.send(&body, is_saved).await;
+        let mut answer = self.send(&body, is_saved).await;
         if answer.status == StatusCode::PRECONDITION_FAILED {
             // The entity has changed during this request. The page has the old tag, so the next step notices it.
             self.is_outdated = true;
             return Ok(self.form_page(&FormProblems::default(), None).await?.status(StatusCode::CONFLICT));
         }
+        if answer.status == StatusCode::CONFLICT
+            && let Some(namesakes) = self.namesakes(&body)
+            && let Some(twin) = namesakes.twin
+        {
+            return self.twin_page(&namesakes, twin);
+        }
         if !answer.status.is_success() {
+            if let Some(Value::Object(fields)) = answer.body.get_mut("fields")
+                && answer.status == StatusCode::BAD_REQUEST
+                && labels::field(self.form).is_some()
+                && let Some(error) = fields.remove("name")
+            {
+                fields.insert(LABEL.to_owned(), error);
+            }
             let problems = FormProblems::of_rejection(self.form, &self.entries, &answer.body);
             return Ok(self.form_page(&problems, None).await?.status(answer.status));
         }
@@ -214,10 +234,14 @@ impl Editor<'_> {
                 None => {}
             }
         }
-        if let Some((fields, plugin)) =
-            self.view.kind.plugin_fields().zip(self.plugin).filter(|_| self.entity.is_none())
-        {
-            body.insert(fields.name.to_owned(), plugin.name.into());
+        if let Some((fields, plugin)) = self.view.kind.plugin_fields().zip(self.plugin) {
+            let label = body.remove(LABEL);
+            if self.entity.is_none() || label.is_some() {
+                body.insert(
+                    fields.name.to_owned(),
+                    labels::name(plugin, label.as_ref().and_then(Value::as_str)).into(),
+                );
+            }
         }
         if problems.is_empty() { Ok(body.into()) } else { Err(problems) }
     }
@@ -240,6 +264,8 @@ impl Editor<'_> {
     fn review_page(&self, edited: &Value, tried: &ApiAnswer) -> Page {
         let stored = StoredEntities(self.visit);
         let mut after = stored.with_names(self.view, &tried.body);
+        labels::fill_in(&mut after, self.form, tried.body["name"].as_str());
+        let namesakes = self.namesakes(&tried.body);
         for field in self.form.members() {
             if field.is_generated && edited[field.name].is_null() {
                 after[field.name] = "(generated)".into();
@@ -270,14 +296,51 @@ impl Editor<'_> {
             } @else {
                 (parts::card("Review what differs from the defaults", comparison(&differences, "Default")))
             }
+            @if let Some(namesakes) = &namesakes {
+                (namesakes.question(stored, html! {
+                    button.primary name=(STEP) value="add" { "In addition" }
+                    button name=(STEP) value="save" data-saves { "Save instead" }
+                }))
+            }
+            (self.review_end(!is_unchanged && namesakes.is_none()))
+        };
+        self.page(content, "reviewed")
+    }
+
+    /// Returns the entries of a review as hidden fields, and its last buttons.
+    fn review_end(&self, has_save: bool) -> Html {
+        html! {
             @for (name, text) in self.entries.pairs() { input type="hidden" name=(name) value=(text); }
             div.row {
-                @if !is_unchanged { button.primary name=(STEP) value="save" data-saves { "Save" } }
+                @if has_save { button.primary name=(STEP) value="save" data-saves { "Save" } }
                 button name=(STEP) value="edit" { "Back to the form" }
                 (self.cancel())
             }
+        }
+    }
+
+    /// Returns the instances beside which a label would let a new plugin entity run; `None` if there are none.
+    fn namesakes(&self, new: &Value) -> Option<Namesakes> {
+        if self.entity.is_some() || labels::field(self.form).is_none() {
+            return None;
+        }
+        Some(Namesakes::of(StoredEntities(self.visit), new)).filter(|namesakes| !namesakes.is_empty())
+    }
+
+    /// Asks about a new plugin entity that has the name and the scope of `twin`. "Instead" sends the entries to the form
+    /// of `twin`, whose review shows what they change.
+    fn twin_page(&self, namesakes: &Namesakes, twin: Uuid) -> Outcome {
+        let stored = StoredEntities(self.visit);
+        let (twin, base) = open(stored, self.view, &twin.to_string())?;
+        let content = html! {
+            (version_fields(&twin, &base))
+            (namesakes.question(stored, html! {
+                button.primary name=(STEP) value="add" { "In addition" }
+                button name=(STEP) value="review" formaction={ (twin.path()) "/edit" } { "Instead" }
+            }))
+            (self.review_end(false))
         };
-        self.page(content, "reviewed")
+        Ok(self.page(content, "reviewed"))
     }
 
     async fn form_page(&self, problems: &FormProblems, focus: Option<&str>) -> Outcome {
@@ -288,10 +351,12 @@ impl Editor<'_> {
         let leading = self.view.leading;
         let config = self.plugin.and_then(|_| members.iter().find(|field| field.name == "config"));
         let condition = members.iter().find(|field| field.name == CONDITION);
+        let label = labels::field(self.form);
         let url = service_url::field();
         let first = leading.iter().filter_map(|name| members.iter().chain([&url]).find(|field| field.name == *name));
         let is_other = |field: &&FormField| {
-            !leading.contains(&field.name) && config.iter().chain(&condition).all(|it| it.name != field.name)
+            !leading.contains(&field.name)
+                && config.iter().chain(&condition).chain(&label).all(|it| it.name != field.name)
         };
         let others: Vec<&FormField> = members.iter().filter(is_other).collect();
         let content = html! {
@@ -312,7 +377,7 @@ impl Editor<'_> {
                         h2 { "Scope" }
                         p.hint { "Without a scope, the plugin applies to all requests." }
                     }
-                    (shown.members("", first))
+                    (shown.members("", first.chain(label)))
                 }
                 @if let Some(condition) = condition {
                     (parts::card("Condition", html! {
@@ -366,12 +431,7 @@ impl Editor<'_> {
             @if self.is_outdated { (parts::notice(Tone::Warn, CHANGED_MEANWHILE)) }
             form.stack.editor method="post" action=(action) data-draft=(draft) {
                 (self.visit.csrf_field())
-                @if let Some(entity) = self.entity {
-                    @let opened = FormEntries::of_document(self.form, &self.base);
-                    @let opened = form_urlencoded::Serializer::new(String::new()).extend_pairs(opened.pairs()).finish();
-                    input type="hidden" name=(OPENED) value=(opened);
-                    input type="hidden" name=(TAG) value=(entity.tag);
-                }
+                @if let Some(entity) = self.entity { (version_fields(entity, &self.base)) }
                 (content)
             }
         };
@@ -387,6 +447,25 @@ impl Editor<'_> {
     fn cancel(&self) -> Html {
         let path = self.entity.map_or_else(|| self.view.list_path(), OpenedEntity::path);
         html! { a.button.quiet href=(path) { "Cancel" } }
+    }
+}
+
+/// Returns an entity, and the values with which its form begins.
+fn open(stored: StoredEntities<'_>, view: &'static KindView, key: &str) -> Result<(OpenedEntity, Value), ApiAnswer> {
+    let mut entity = stored.open(view, key)?;
+    labels::add_field(&mut entity.form, entity.plugin, &stored.0.handles().plugins);
+    let mut base = stored.with_names(view, &entity.doc);
+    labels::fill_in(&mut base, &entity.form, entity.doc["name"].as_str());
+    Ok((entity, base))
+}
+
+/// Returns the hidden fields that say which version of an entity is edited.
+fn version_fields(entity: &OpenedEntity, base: &Value) -> Html {
+    let opened = FormEntries::of_document(&entity.form, base);
+    let opened = form_urlencoded::Serializer::new(String::new()).extend_pairs(opened.pairs()).finish();
+    html! {
+        input type="hidden" name=(OPENED) value=(opened);
+        input type="hidden" name=(TAG) value=(entity.tag);
     }
 }
 

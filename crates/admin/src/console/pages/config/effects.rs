@@ -72,15 +72,7 @@ fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, aft
         let parents = view.references().filter_map(|(field, parent)| Some((parent.kind, foreign_id(&doc[field])?)));
         is_active(doc).then(|| parents.collect::<Vec<_>>())
     };
-    let spoken = |scope: &[(Kind, Uuid)]| {
-        html! {
-            @if scope.is_empty() { strong { "all requests" } }
-            @for (at, (kind, id)) in scope.iter().enumerate() {
-                @if at > 0 { " with " }
-                "the " (KindView::of(*kind).map_or(kind.name, |view| view.singular)) " " (stored.link(*kind, *id))
-            }
-        }
-    };
+    let spoken = |scope: &[(Kind, Uuid)]| spoken_scope(stored, scope);
     match (scope(before), scope(after)) {
         (Some(old), Some(new)) if old != new => {
             Some(html! { "The plugin then applies to " (spoken(&new)) ", instead of " (spoken(&old)) "." })
@@ -88,6 +80,17 @@ fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, aft
         (Some(old), None) => Some(html! { "The plugin then stops applying to " (spoken(&old)) "." }),
         (None, Some(new)) if new.is_empty() => Some(html! { "The plugin then applies to " (spoken(&new)) "." }),
         _ => None,
+    }
+}
+
+/// Names the requests of a plugin that is limited to these entities.
+pub(super) fn spoken_scope(stored: StoredEntities<'_>, scope: &[(Kind, Uuid)]) -> Html {
+    html! {
+        @if scope.is_empty() { strong { "all requests" } }
+        @for (at, (kind, id)) in scope.iter().enumerate() {
+            @if at > 0 { " with " }
+            "the " (KindView::of(*kind).map_or(kind.name, |view| view.singular)) " " (stored.link(*kind, *id))
+        }
     }
 }
 

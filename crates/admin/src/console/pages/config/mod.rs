@@ -12,6 +12,7 @@ mod effects;
 mod exceptions;
 pub(super) mod form;
 pub(super) mod kinds;
+mod labels;
 mod leaked_key;
 mod list;
 mod listing;
