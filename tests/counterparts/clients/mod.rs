@@ -94,6 +94,22 @@ fn a_sync_sets_changes_and_removes_a_condition_and_a_dump_keeps_it() {
 }
 
 #[test]
+fn a_dump_and_a_sync_keep_labels() {
+    let deck = Deck::built();
+    let node = Node::started(store_all("embedded"));
+    let deck = deck.of(&node);
+    let case = std::fs::read_to_string(program::module().join("cases/plugins-keep-their-labels.yaml")).unwrap();
+    let file = deck.write("labels.yaml", &format!("_format_version: \"3.0\"\n{case}"));
+    let created = deck.changes("sync", &[&file]);
+
+    let dump = deck.write("dump.yaml", &deck.dump(&[]));
+    assert_eq!(deck.changes("sync", &[&dump]), UNCHANGED);
+    deck.changes("reset", &[]);
+    assert_eq!(deck.changes("sync", &[&dump]), created);
+    assert_eq!(deck.changes("diff", &[&file]), UNCHANGED);
+}
+
+#[test]
 fn a_dump_and_a_sync_keep_hashed_keys() {
     let deck = Deck::built();
     let node = Node::started(store_all("embedded"));
