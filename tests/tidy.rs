@@ -525,7 +525,8 @@ fn the_gateway_never_unpacks_all_customers() {
         " consumer_with_key(",
     ];
     // These implement the released methods, or build directories for tests.
-    let allowed = ["core/src/plugin/directory/", "core/src/plugin/mod.rs", "auth/src/key_auth/mod.rs", "/testing/"];
+    let allowed =
+        ["core/src/plugin/directory/", "core/src/plugin/accessors.rs", "auth/src/key_auth/mod.rs", "/testing/"];
     let mut violations = Vec::new();
     for source in rust_files().iter().filter(|source| source.path_in_product().is_some()) {
         if !allowed.iter().any(|path| source.path.contains(path)) {
