@@ -132,6 +132,8 @@ fn security_is_translated_or_closes_the_operation() {
         ("x-kong-plugin-key-auth: {enabled: false}", KEY, "key-auth is disabled"),
         ("x-kong-plugin-key-auth: {config: {anonymous: a}}", CLOSED, "the anonymous consumer"),
         ("x-kong-plugin-key-auth: {config: {key_in_query: true}}", "key-auth header query X-Key", ""),
+        ("x-kong-plugin-acl.a: {config: {deny: [a]}}", "key-auth header X-Key, acl.a", ""),
+        ("security: [{bearer: []}], x-kong-plugin-request-termination.a: {}", CLOSED, "closed"),
         ("Security: []", KEY, "OpenAPI has no field 'Security' here"),
     ] {
         let outcome = Outcome::of(&format!("security: [{{key: []}}]\npaths: {{/a: {{get: {{{operation}}}}}}}"));
