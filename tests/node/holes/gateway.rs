@@ -107,6 +107,11 @@ impl Gateway {
         Survey { hole: holes.min_by_key(|hole| hole.open.path.len() + hole.protected.path.len()), refusing_routes }
     }
 
+    pub fn status_for_ann(&mut self, method: &str, path: &str) -> u16 {
+        let headers = [(CREDENTIALS[0].0.to_owned(), CREDENTIALS[0].1.to_owned())];
+        self.proxy.request(method, path, &headers, b"", START_LIMIT).unwrap().status
+    }
+
     pub fn outcome(&mut self, request: &Request) -> Outcome {
         self.outcome_and_route(request).0
     }

@@ -16,6 +16,7 @@ mod claims;
 mod configuration;
 mod gateway;
 mod probes;
+mod replacements;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use serde_json::Value;
 use tidegate_entity::catalog::search::PluginPlace::{self, Attached, Consumer, Global, Group};
 use tidegate_entity::declare::rules::value_at;
-use tidegate_entity::kind::plugin_facts::counting::PluginLayer;
+use tidegate_entity::kind::plugin_facts::counting::{PluginLayer, SharedCounters};
 use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts};
 use tidegate_entity::kinds::plugin::is_for_streams_only;
+use tidegate_entity::kinds::plugin::name::PluginName;
+use tidegate_entity::kinds::setting_tags::PLUGIN_INTENT;
 use tidegate_entity::kinds::streams::has_stream_protocol;
 use tidegate_entity::syntax::condition::PluginCondition;
 use tidegate_entity::syntax::condition::field::ConditionField;
@@ -94,6 +96,19 @@ impl AttachedPlugin {
     /// Whether at most one of the two runs for a request. Shadows and stacked quotas run beside the ordinary instance.
     pub(super) fn competes_with(&self, other: &Self) -> bool {
         self.name == other.name && self.layer() == other.layer()
+    }
+
+    /// Whether both are instances of one plugin, whatever their labels.
+    pub(super) fn is_same_plugin(&self, other: &Self) -> bool {
+        parts_of(&self.name).plugin == parts_of(&other.name).plugin
+    }
+
+    pub(super) fn is_meant_to_replace(&self) -> bool {
+        PLUGIN_INTENT.is_set_to(&self.entity.members(&["tags"]), "replace")
+    }
+
+    pub(super) fn is_quota(&self) -> bool {
+        self.facts.shared_counters(self.config()).iter().any(|it| matches!(it, SharedCounters::Quota { .. }))
     }
 
     /// Returns how this instance admits more than `other`, with which it competes.
@@ -242,6 +257,12 @@ impl<'a> PluginIndex<'a> {
         Rc::clone(self.by_name.borrow_mut().entry((side, place, name.to_owned())).or_insert_with(read))
     }
 
+    /// As `named`, with any label.
+    pub(super) fn of_plugin(&self, side: WriteSide, place: PluginPlace, plugin: &str) -> Vec<Rc<AttachedPlugin>> {
+        let names = self.write.state(side).plugin_names(place).into_iter();
+        names.filter(|it| parts_of(it).plugin == plugin).flat_map(|it| self.named(side, place, it).to_vec()).collect()
+    }
+
     /// Returns the plugins for all consumers that apply to an attachment, also those that others replace there.
     pub(super) fn for_everybody(&self, side: WriteSide, attachment: Attachment) -> Vec<Rc<AttachedPlugin>> {
         let state = self.write.state(side);
@@ -316,8 +337,21 @@ impl<'a> PluginIndex<'a> {
         Ok(plugins)
     }
 
-    /// Returns those of the `applicable` plugins that no other replaces for the requests or streams of a route.
+    /// Returns those of the `eligible` plugins that no other replaces.
     pub(super) fn selected(
+        &self,
+        side: WriteSide,
+        attachment: Attachment,
+        audience: PluginAudience,
+    ) -> Result<Vec<Rc<AttachedPlugin>>, Harm> {
+        let all = self.eligible(side, attachment, audience)?;
+        let is_replaced =
+            |plugin: &AttachedPlugin| all.iter().any(|it| it.rank() > plugin.rank() && it.competes_with(plugin));
+        Ok(all.iter().filter(|plugin| !is_replaced(plugin)).cloned().collect())
+    }
+
+    /// Returns those of the `applicable` plugins that can run for the requests or streams of a route.
+    pub(super) fn eligible(
         &self,
         side: WriteSide,
         attachment: Attachment,
@@ -334,10 +368,7 @@ impl<'a> PluginIndex<'a> {
                 Rc::make_mut(plugin).condition = None;
             }
         }
-
-        let is_replaced =
-            |plugin: &AttachedPlugin| all.iter().any(|it| it.rank() > plugin.rank() && it.competes_with(plugin));
-        Ok(all.iter().filter(|plugin| !is_replaced(plugin)).cloned().collect())
+        Ok(all)
     }
 
     /// Returns the plugins for all consumers that compete with `plugin` on some route or service after the write.
@@ -365,4 +396,10 @@ impl<'a> PluginIndex<'a> {
     pub(super) fn read(&self, entity: &Arc<Entity>) -> Option<Rc<AttachedPlugin>> {
         AttachedPlugin::read(entity, self.write.is_foreign(Kind::PLUGINS, entity.id())).map(Rc::new)
     }
+}
+
+/// Returns the plugin and the label in a name. A dot in the name of a custom plugin begins no label.
+pub(super) fn parts_of(name: &str) -> PluginName<'_> {
+    let is_labelled = name.contains('.') && installed::bundled_definition(name).is_some();
+    if is_labelled { PluginName::split(name) } else { PluginName { plugin: name, label: None } }
 }

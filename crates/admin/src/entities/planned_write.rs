@@ -12,8 +12,8 @@ use tidegate_entity::declare::Nesting;
 use tidegate_entity::revocation;
 use tidegate_entity::rollout::{StoredRollout, changes, live_write};
 use tidegate_entity::validate::rejection::Rejection;
-use tidegate_entity::write::{idle_blocks, limit_overlaps, link_warning, may_have_warnings, warnings};
-use tidegate_entity::{Doc, Entity, Kind};
+use tidegate_entity::write::{idle_blocks, link_warning, may_have_warnings, warnings, ways_out};
+use tidegate_entity::{Doc, Kind};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::RolloutState;
 use tidegate_store::ledger::WriteError;
@@ -228,7 +228,7 @@ impl<'a> EntityApi<'a> {
             let outcome = match decide(draft).and_then(|outcome| self.complete_tags(outcome, draft)) {
                 Ok(outcome) => outcome,
                 Err(RejectedWrite { rejection, advice: mut suggestions }) => {
-                    suggestions.extend(limit_overlaps::of_rejection(kind, &rejection, self.plugins));
+                    suggestions.extend(ways_out::of_second_instance(kind, &rejection, draft, self.plugins));
                     if suggestions.is_empty() {
                         return Err(rejection);
                     }
@@ -272,8 +272,6 @@ impl<'a> EntityApi<'a> {
         if may_have_warnings(kind) {
             notices.extend(warnings(kind, &entity.doc(), self.plugins).into_iter().chain(link_warning(entity, draft)));
             notices.extend(tidegate_entity::write::plan_overlaps::of_write(entity, draft));
-            let is_visible = |other: &Entity| self.caller.sees(other, draft);
-            notices.extend(limit_overlaps::of_write(entity, draft, self.plugins, &is_visible));
             notices.extend(tidegate_entity::write::advice(entity, self.plugins));
             notices.dedup();
         }

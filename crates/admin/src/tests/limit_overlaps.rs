@@ -21,6 +21,7 @@ async fn app() -> AdminTestNode {
     node.create("/services", json!({"name": "app", "host": "app.test"})).await;
     node.create("/services", json!({"name": "other", "host": "other.test"})).await;
     node.create("/services/app/routes", json!({"name": "all", "paths": ["/"]})).await;
+    node.create("/services/app/plugins", json!({"name": "key-auth"})).await;
     node.create("/consumer_groups", json!({"name": "gold"})).await;
     node
 }
@@ -60,17 +61,17 @@ fn check(response: &AdminTestResponse, expected: &str) {
 #[tokio::test]
 async fn the_end_of_a_trial_names_the_limit_that_no_longer_applies() {
     let any_plugin = [
-        ((GLOBAL, 2, MINUTE), (SERVICE, 1_000, DAY), "this X replaces the global X"),
-        ((GLOBAL, 2, DAY), (SERVICE, 1_000, DAY), "this X replaces the global X"),
-        ((SERVICE, 1_000, MINUTE), (GLOBAL, 1, DAY), "the X of /services/app replaces this X"),
-        ((SERVICE, 1_000, DAY), (GLOBAL, 1, DAY), "the X of /services/app replaces this X"),
+        ((GLOBAL, 2, MINUTE), (SERVICE, 1_000, DAY), "the service 'app' replaces the global instance"),
+        ((GLOBAL, 2, DAY), (SERVICE, 1_000, DAY), "the service 'app' replaces the global instance"),
+        ((SERVICE, 1_000, MINUTE), (GLOBAL, 1, DAY), "the service 'app' replaces the global instance"),
+        ((SERVICE, 1_000, DAY), (GLOBAL, 1, DAY), "the service 'app' replaces the global instance"),
         ((GLOBAL, 1_000, DAY), (SERVICE, 2, DAY), ""),
         (("/services/other", 2, MINUTE), (SERVICE, 1_000, DAY), ""),
     ];
     let with_all_scopes = [
-        ((SERVICE, 2, MINUTE), (ROUTE, 1_000, DAY), "this X replaces the X of /services/app"),
-        ((ROUTE, 1_000, DAY), (SERVICE, 2, MINUTE), "the X of /routes/all replaces this X"),
-        ((SERVICE, 2, MINUTE), (GOLD, 1_000, DAY), "this X replaces the X of /services/app"),
+        ((SERVICE, 2, MINUTE), (ROUTE, 1_000, DAY), "set name=X.all on"),
+        ((ROUTE, 1_000, DAY), (SERVICE, 2, MINUTE), "set name=X.all on"),
+        ((SERVICE, 2, MINUTE), (GOLD, 1_000, DAY), "'gold' replaces the instance of the service 'app'"),
         ((SERVICE, 2, DAY), (GOLD, 1_000, DAY), ""),
         ((GOLD, 1_000, DAY), (SERVICE, 2, DAY), ""),
     ];
@@ -88,9 +89,9 @@ async fn the_end_of_a_trial_names_the_limit_that_no_longer_applies() {
 }
 
 #[tokio::test]
-async fn the_beginning_of_a_trial_names_the_limit_that_returns_and_the_trial_that_ends() {
+async fn the_beginning_of_a_trial_names_the_limit_that_returns() {
     for plugin in [ADVANCED, "quota"] {
-        for (is_shadow, expected) in [(false, "no longer replaces the"), (true, "whose trial then misses")] {
+        for (is_shadow, expected) in [(false, "no longer replaces the"), (true, "")] {
             let node = app().await;
             add(&node, plugin, (SERVICE, 2, DAY), is_shadow).await;
             let own = add(&node, plugin, (ROUTE, 1_000, DAY), false).await;
@@ -103,8 +104,8 @@ async fn the_beginning_of_a_trial_names_the_limit_that_returns_and_the_trial_tha
 #[tokio::test]
 async fn a_new_limit_gets_a_warning_only_if_a_window_is_lost_outside_a_tier() {
     for (wide, narrow, expected) in [
-        ((SERVICE, 2, MINUTE), (ROUTE, 1_000, DAY), "whose limit per 60 s then does not apply"),
-        ((GLOBAL, 1, DAY), (SERVICE, 1_000, MINUTE), "whose limit per 86400 s then does not apply"),
+        ((SERVICE, 2, MINUTE), (ROUTE, 1_000, DAY), "the limit per 60 s is gone"),
+        ((GLOBAL, 1, DAY), (SERVICE, 1_000, MINUTE), "the limit per 86400 s is gone"),
         ((SERVICE, 2, MINUTE), (ROUTE, 1_000, MINUTE), ""),
         ((SERVICE, 1_000, MINUTE), (ROUTE, 5, DAY), ""),
         ((SERVICE, 2, MINUTE), (GOLD, 1_000, DAY), ""),
@@ -121,7 +122,7 @@ async fn a_new_limit_gets_a_warning_only_if_a_window_is_lost_outside_a_tier() {
 async fn a_file_and_a_batch_get_the_warning_too() {
     let wide = instance(ADVANCED, 2, MINUTE, false);
     let narrow = instance(ADVANCED, 1_000, DAY, false);
-    let expected = "replaces the rate-limiting-advanced of /services/app";
+    let expected = "replaces the instance of the service 'app'";
 
     let routes = json!([{"paths": ["/"], "plugins": [narrow]}]);
     let service = json!({"name": "app", "host": "app.test", "plugins": [wide], "routes": routes});
@@ -130,13 +131,4 @@ async fn a_file_and_a_batch_get_the_warning_too() {
 
     let write = |owner: &str, body: &Value| json!({"method": "POST", "path": format!("{owner}/plugins"), "body": body});
     check(&app().await.call("POST /batch", json!([write(SERVICE, &wide), write(ROUTE, &narrow)])).await, expected);
-}
-
-#[tokio::test]
-async fn a_trial_on_the_scope_of_the_live_limit_is_refused_with_a_way_out() {
-    let node = app().await;
-    add(&node, ADVANCED, (SERVICE, 2, MINUTE), false).await;
-    let refused = add(&node, ADVANCED, (SERVICE, 1, MINUTE), true).await;
-    refused.check(409, json!({"code": 5}));
-    assert!(reply::notices(&refused.headers).any(|text| text.contains("put the shadow on a wider or narrower scope")));
 }

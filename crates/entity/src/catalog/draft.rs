@@ -176,7 +176,7 @@ impl<'a> Draft<'a> {
     }
 
     /// As `peek_all`, but of the unchanged entities only those that `search` finds in the state before the transaction.
-    pub(crate) fn peek_found(&self, kind: Kind, search: impl FnOnce(&Draft<'_>) -> Vec<Uuid>) -> Vec<&Arc<Entity>> {
+    pub fn peek_found(&self, kind: Kind, search: impl FnOnce(&Draft<'_>) -> Vec<Uuid>) -> Vec<&Arc<Entity>> {
         let mut ids = search(&Draft::new(self.catalog, self.now_s));
         ids.retain(|id| !self.hidden.contains(&(kind, *id)));
         ids.into_iter().filter_map(|id| self.catalog.get(kind, id)).chain(self.written.all(kind)).collect()

@@ -52,6 +52,12 @@ impl Draft<'_> {
         names
     }
 
+    /// As `plugin_names`, for all places.
+    pub fn all_plugin_names(&self) -> BTreeSet<&str> {
+        let places = [PluginPlace::Global, PluginPlace::Attached, PluginPlace::Consumer, PluginPlace::Group];
+        places.into_iter().flat_map(|place| self.plugin_names(place)).collect()
+    }
+
     /// Returns the plugins whose `config.anonymous` is this id or username. This is no lookup, so a sign-up does not
     /// conflict with writes of plugins.
     pub fn plugins_with_anonymous(&self, consumer: &str) -> Vec<Uuid> {

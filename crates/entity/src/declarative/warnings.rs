@@ -19,7 +19,6 @@ use crate::syntax::excerpt::shorten;
 use crate::validate::foreign_id;
 use crate::write;
 use crate::write::idle_blocks;
-use crate::write::limit_overlaps::LimitsByScope;
 use crate::write::plan_overlaps::PlanOverlaps;
 
 /// Maximum number of different warnings.
@@ -59,7 +58,6 @@ fn collect<'e, I: Iterator<Item = (&'e Arc<Entity>, &'e [String])>>(
     let entities = || all().map(|(entity, _)| entity).inspect(|_| pace::yield_point());
     let overlaps = PlanOverlaps::new(entities(), &find);
     let known = LazyCell::new(|| idle_blocks::most_known(entities(), plugins));
-    let limits = LimitsByScope::new(entities(), plugins);
 
     let mut found: Vec<SharedWarning> = Vec::new();
     for (entity, input_warnings) in all().filter(|(entity, _)| write::may_have_warnings(entity.kind())) {
@@ -71,7 +69,6 @@ fn collect<'e, I: Iterator<Item = (&'e Arc<Entity>, &'e [String])>>(
         texts.dedup();
         texts.extend(write::parent_warning(entity, find));
         texts.extend(overlaps.warnings(entity, &find));
-        texts.extend(limits.warning(entity, plugins, &find));
         texts.extend(idle_blocks::warning(entity, || *known).map(str::to_owned));
         for text in texts {
             let at = found.iter().position(|other| other.kind == kind && other.text == text).unwrap_or(found.len());

@@ -289,7 +289,7 @@ impl Plugins {
     }
 
     /// Returns what an instance of a bundled authentication plugin finds out about a client.
-    pub(crate) fn identification(&self, name: &str, config: &Value) -> Identification {
+    pub fn identification(&self, name: &str, config: &Value) -> Identification {
         self.identification.map_or(Identification::UserAndIssuer, |of_plugin| of_plugin(name, config))
     }
 

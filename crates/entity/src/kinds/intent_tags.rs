@@ -1,12 +1,17 @@
-//! Warns of mistakes in the tags with which users state that a route is open on purpose.
+//! Warns of mistakes in the tags with which users state that a route is open, or a plugin replaced, on purpose.
 
 use crate::doc::Doc;
-use crate::kinds::setting_tags::{INTENT, MIRRORS, tags};
+use crate::kinds::setting_tags::{INTENT, MIRRORS, PLUGIN_INTENT, tags};
 use crate::syntax::misspelling;
 
 /// Returns the warning about a tag `intent` of a route that has no effect.
 pub(super) fn notice(route: &Doc) -> Option<&'static str> {
     INTENT.has_unlisted_value(route).then_some(INTENT.warning)
+}
+
+/// As `notice`, for a plugin.
+pub(super) fn plugin_notice(plugin: &Doc) -> Option<&'static str> {
+    PLUGIN_INTENT.has_unlisted_value(plugin).then_some(PLUGIN_INTENT.warning)
 }
 
 /// Returns a warning for each tag of a route such as `intent=public` or `mirror:orders`. The usual distance between words

@@ -44,6 +44,7 @@ pub const ALL: &[SettingTag] = &[
     COST,
     BILLING_DAY,
     INTENT,
+    PLUGIN_INTENT,
     MIRRORS,
     KEY_NAME,
 ];
@@ -216,6 +217,14 @@ pub const INTENT: SettingTag = SettingTag {
     warning: "the tag intent must have the value public",
 };
 
+pub const PLUGIN_INTENT: SettingTag = SettingTag {
+    prefix: INTENT.prefix,
+    kinds: &["plugins"],
+    effects: &[("replace", "The instance replaces the wider ones with its name on purpose, so that causes no warning")],
+    guide: "docs/reference/review.md#instances-that-replace-each-other",
+    warning: "the tag intent of a plugin must have the value replace",
+};
+
 pub const MIRRORS: SettingTag = SettingTag {
     prefix: "mirrors:",
     kinds: &["routes"],
@@ -267,7 +276,9 @@ impl SettingTag {
 pub(crate) fn misspelt(entity: &Doc, kind: &str) -> Vec<String> {
     let warning = |tag: &str| {
         let (name, value) = tag.split_once([':', '='])?;
-        let known = ALL.iter().filter(|known| known.kinds.contains(&kind)).map(SettingTag::name);
+        // Ordinary words such as `content` are too near to `intent`.
+        let known = ALL.iter().filter(|known| known.kinds.contains(&kind) && known.prefix != INTENT.prefix);
+        let known = known.map(SettingTag::name);
         let meant = format!("{}:{value}", misspelling::nearest(name, known)?);
         (meant != tag).then(|| format!("the tag '{tag}' has no effect: did you mean '{meant}'?"))
     };

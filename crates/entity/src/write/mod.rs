@@ -13,7 +13,6 @@ mod generated;
 pub mod idle_blocks;
 pub(crate) mod key_hashing;
 mod key_name;
-pub mod limit_overlaps;
 pub mod misspellings;
 mod omitted_policy;
 pub mod placeholders;

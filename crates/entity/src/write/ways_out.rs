@@ -4,10 +4,13 @@
 
 use serde_json::Value;
 
+use crate::catalog::draft::Draft;
 use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use crate::kind::plugin_facts::labels::Labels;
 use crate::kinds::enterprise::is_lacking;
+use crate::kinds::plugin::free_name::free_name;
 use crate::syntax::excerpt::shorten;
 use crate::validate::rejection::Rejection;
 use crate::write::misspellings;
@@ -29,6 +32,20 @@ pub fn of_rejection(kind: Kind, plugin: Option<&str>, rejection: &Rejection, plu
         None => of_unknown(name, plugins),
     });
     Vec::from_iter(of_plugin.or_else(|| of_list(&violations.fields)))
+}
+
+/// Returns the advice for a plugin that was rejected because its scope has an instance with the same name.
+pub fn of_second_instance(kind: Kind, rejection: &Rejection, draft: &Draft<'_>, plugins: &Plugins) -> Option<String> {
+    let Rejection::UniqueTaken { key } = rejection else { return None };
+    let name = key.get(kind.plugin_fields()?.name)?.as_str()?;
+    let edit = "edit the existing one with PATCH";
+    if let Labels::Refused(reason) = plugins.labels(name) {
+        return Some(format!("a scope has only one {name}, which cannot have a label because {reason}: {edit}"));
+    }
+
+    let in_use = draft.all_plugin_names();
+    let free = free_name(name, "extra", &|name| in_use.contains(name))?;
+    Some(format!("a scope has only one {name}: to apply both, set name={free} on this one, or {edit}"))
 }
 
 fn of_scope(plugin: &PluginDeclaration, errors: &Doc) -> Option<String> {

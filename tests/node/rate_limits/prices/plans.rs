@@ -55,10 +55,10 @@ fn a_write_that_displaces_a_limit_or_a_price_gets_a_warning() {
 
     let exports = monthly("exports", 2, json!({}));
     let warning = shop.plugin("/routes/dear", "quota", exports.clone());
-    assert!(warning.contains("/consumer_groups/pro replaces this quota, whose limit 'exports'"), "{warning}");
+    assert!(warning.contains("the limit 'exports' is gone: to apply both, set name=quota.dear on"), "{warning}");
     let on_both = json!({"name": "quota", "route": {"name": "one"}, "config": exports});
     let response = shop.node.admin("POST", "/consumer_groups/pro/plugins", &on_both).unwrap();
-    assert!(response.header("warning").unwrap().contains("/consumer_groups/pro, whose limit 'calls'"));
+    assert!(response.header("warning").unwrap().contains("the consumer group 'pro', and the limit 'calls' is gone"));
 
     let file = json!({
         "_format_version": "3.0",
@@ -66,7 +66,7 @@ fn a_write_that_displaces_a_limit_or_a_price_gets_a_warning() {
         "routes": [{"name": "export", "paths": ["/"], "plugins": [{"name": "quota", "config": exports}]}],
     });
     let node = Node::started([("database", "off"), ("declarative_config_string", &file.to_string())]);
-    node.wait_for_log("replaces the global quota, whose limit 'calls'");
+    node.wait_for_log("replaces the global instance, and the limit 'calls' is gone");
     node.wait_for_log("lacks its count_statuses");
 }
 

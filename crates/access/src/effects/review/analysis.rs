@@ -20,7 +20,7 @@ use crate::effects::attached::{AttachedPlugin, PluginAudience, PluginIndex};
 use crate::effects::harm::Harm;
 use crate::effects::labels::{self, Labels};
 use crate::effects::review::example::{ExampleRequest, Examples};
-use crate::effects::review::finding::{Finding, Loss};
+use crate::effects::review::finding::{Finding, Loss, LossClass};
 use crate::effects::review::intent::RouteIntent;
 use crate::effects::review::passage::{guest_named, is_blocked, refusals, singles_out};
 use crate::effects::review::variants::Variants;
@@ -32,6 +32,8 @@ use crate::effects::transition::{Attachment, STEP_COST, ScopedWrite};
 pub(super) const ROUTES_MAX: usize = 4;
 /// Maximum number of warnings of one review.
 pub(super) const WARNINGS_MAX: usize = 50;
+/// Maximum number of routes that are searched for the example of one warning about plugins.
+pub(super) const ROUTES_TRIED_MAX: usize = 500;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -50,8 +52,8 @@ pub(super) struct Analysis<'a> {
     pub findings: RefCell<Vec<Finding>>,
     /// The warnings about conditions that concern no lost protection.
     pub remarks: RefCell<Vec<String>>,
-    /// The position in `findings` for each plugin name and culprit, and whether the finding is a hole.
-    positions: RefCell<BTreeMap<(String, Uuid, bool), usize>>,
+    /// The position in `findings` for each plugin name, culprit and class.
+    positions: RefCell<BTreeMap<(String, Uuid, LossClass), usize>>,
 }
 
 /// A protection that requests meet at one place, and not or only in a weaker form at another.
@@ -137,11 +139,21 @@ impl<'a> Analysis<'a> {
         let new = self.plugins.selected(After, to, clients)?;
         let old_labels = LazyCell::new(|| labels::at(self.write, side, from));
         let new_labels = LazyCell::new(|| labels::at(self.write, After, to));
-        let is_added = |login: &AttachedPlugin| !old.iter().any(|it| it.name == login.name);
+        let is_added = |plugin: &AttachedPlugin| !old.iter().any(|it| it.name == plugin.name);
 
         let mut gaps = Vec::new();
         for lost in &old {
             let Some(kind) = lost.facts.protection_kind() else { continue };
+            let is_renamed = |it: &Rc<AttachedPlugin>| {
+                it.is_same_plugin(lost)
+                    && is_added(it)
+                    && it.weakening_of(lost).is_none()
+                    && it.covers(lost, [&new_labels, &old_labels])
+            };
+            if new.iter().any(is_renamed) {
+                continue;
+            }
+
             let next = new.iter().find(|it| it.competes_with(lost));
             let skipped = next.filter(|it| it.condition.is_some() && !it.covers(lost, [&new_labels, &old_labels]));
             let successor = next.and_then(|next| Some((Rc::clone(next), next.weakening_of(lost)?)));
@@ -187,7 +199,7 @@ impl<'a> Analysis<'a> {
     }
 
     /// Leaves a gap certain only if a request meets the lost plugin at `from`, and none of the `evaded` ones at `to`.
-    fn confirmed(
+    pub(super) fn confirmed(
         &self,
         gap: Gap,
         (side, from): (WriteSide, Attachment),
@@ -325,10 +337,13 @@ impl<'a> Analysis<'a> {
     /// Adds a finding, or its route to an earlier one. Returns whether the finding takes further routes.
     pub(super) fn add(&self, mut finding: Finding) -> Result<bool, Harm> {
         let culprit = if self.purpose == Purpose::Rollout { finding.cause.1 } else { finding.culprit() };
-        let is_hole = matches!(finding.loss, Loss::Exposed { .. });
-        let key = (finding.lost.name.clone(), culprit, is_hole);
+        if self.purpose == Purpose::Warning && finding.winner().is_some_and(AttachedPlugin::is_meant_to_replace) {
+            return Ok(true);
+        }
+        let is_hole = finding.class() == LossClass::Hole;
+        let key = (finding.lost.name.clone(), culprit, finding.class());
         let mut findings = self.findings.borrow_mut();
-        let move_at = self.positions.borrow().get(&(key.0.clone(), culprit, false)).copied();
+        let move_at = self.positions.borrow().get(&(key.0.clone(), culprit, LossClass::Other)).copied();
         if is_hole && let Some(at) = move_at {
             let earlier = &mut findings[at];
             match earlier.loss {
@@ -366,7 +381,25 @@ impl<'a> Analysis<'a> {
     }
 
     pub(super) fn has_finding(&self, plugin: &str, culprit: Uuid) -> bool {
-        self.positions.borrow().contains_key(&(plugin.to_owned(), culprit, false))
+        self.positions.borrow().contains_key(&(plugin.to_owned(), culprit, LossClass::Other))
+    }
+
+    /// Adds a warning that concerns no lost protection.
+    pub(super) fn remark(&self, remark: String) -> Result<(), Harm> {
+        let mut remarks = self.remarks.borrow_mut();
+        if remarks.len() == WARNINGS_MAX {
+            return Err(Harm::TooLarge);
+        }
+        if !remarks.contains(&remark) {
+            remarks.push(remark);
+        }
+        Ok(())
+    }
+
+    /// Returns the served routes that the write has created, or given other requests, labels or another service.
+    pub(super) fn written_routes(&self) -> BTreeSet<Attachment> {
+        let relabelled = labels::relabelled_places(self.write).into_iter().filter_map(|(_, place)| place.route);
+        self.routes.changed.iter().copied().chain(relabelled).filter_map(|id| self.write.served(After, id)).collect()
     }
 
     /// Returns the findings, and begins again without any.

@@ -1,8 +1,8 @@
 //! Warns of the exemptions that do not work as their author probably expects, in one state of the configuration:
 //!
 //! - A client can switch a protection off with a header or a query argument.
-//! - A condition fails for all requests of a route.
-//! - An instance is disabled, and a wider one runs in its place.
+//! - A condition fails for all requests of a route, or for some of its paths.
+//! - An instance is disabled or becomes a shadow, and a wider one runs in its place.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use tidegate_entity::{Entity, Kind};
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::exemptions::{names, parameter};
 use crate::effects::harm::Harm;
-use crate::effects::labels;
-use crate::effects::review::analysis::{Analysis, ROUTES_MAX, WARNINGS_MAX, can_occur};
+use crate::effects::labels::{self, Labels};
+use crate::effects::review::analysis::{Analysis, ROUTES_MAX, ROUTES_TRIED_MAX, can_occur};
 use crate::effects::review::example::ExampleRequest;
 use crate::effects::review::instances::PLACE;
 use crate::effects::review::variants::Variants;
@@ -37,6 +37,12 @@ pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
             && (changes(edit, &PLACE) || changes(edit, &["enabled", "condition"]))
         {
             examine(analysis, plugin)?;
+        }
+        if let [Some(old), Some(new)] = [&edit.before, &edit.after].map(|it| analysis.plugins.read(it.as_ref()?))
+            && new.layer().is_shadow
+            && !old.layer().is_shadow
+        {
+            find_returning(analysis, &old)?;
         }
     }
 
@@ -71,15 +77,12 @@ fn examine(analysis: &Analysis<'_>, entity: &Arc<Entity>) -> Result<(), Harm> {
     }
     for route in places {
         if let Some(fields) = switches(analysis, &plugin, route)? {
-            return add(
-                analysis,
-                format!(
-                    "a client can switch off the protection of {} ({}), because its condition reads {fields}, which \
+            return analysis.remark(format!(
+                "a client can switch off the protection of {} ({}), because its condition reads {fields}, which \
                  clients choose: test the route, the consumer or the client IP instead",
-                    shown(&plugin.name),
-                    place(analysis.write, &plugin)
-                ),
-            );
+                shown(&plugin.name),
+                place(analysis.write, &plugin)
+            ));
         }
     }
     Ok(())
@@ -132,6 +135,9 @@ fn find_failure(
     places: &[Attachment],
     warned_fields: &[String],
 ) -> Result<(), Harm> {
+    if plugin.tested_fields() == [ConditionField::Path] {
+        return find_failing_path(analysis, plugin, places);
+    }
     if !plugin.tests(|field| field.is_of_route() || field.is_of_login()) && !plugin.tested_fields().is_empty() {
         return Ok(());
     }
@@ -141,6 +147,7 @@ fn find_failure(
         if let Err(Undecided::Failed(reason)) = plugin.runs(&analysis.labels_of(After, *route, plugin.audience)?)
             && !warned_fields.iter().any(|field| reason.contains(field))
             && is_evaluated(plugin, &analysis.plugins.running(After, *route, plugin.audience)?)
+            && !(plugin.tests(ConditionField::is_of_login) && is_exempt(analysis, *route)?)
         {
             routes.extend(route.route.filter(|id| !routes.contains(id)));
             first_reason.get_or_insert(reason);
@@ -156,68 +163,107 @@ fn find_failure(
     } else {
         format!("{reason}: test the field with != null before you use it")
     };
-    add(
-        analysis,
-        format!(
-            "the condition of {} ({}) fails with status 500 for all its requests to {}: {fix}",
-            shown(&plugin.name),
-            place(analysis.write, plugin),
-            route_list(analysis.write, &routes)
-        ),
-    )
+    analysis.remark(format!(
+        "the condition of {} ({}) fails with status 500 for all its requests to {}: {fix}",
+        shown(&plugin.name),
+        place(analysis.write, plugin),
+        route_list(analysis.write, &routes)
+    ))
 }
 
-/// Warns if a wider instance runs for the route or the service of a disabled one.
-fn find_wider(analysis: &Analysis<'_>, disabled: &AttachedPlugin) -> Result<(), Harm> {
-    let write = analysis.write;
-    let (kind, id, field): (_, _, fn(EntityMember) -> ConditionField) = match disabled.attachment {
-        _ if disabled.audience != PluginAudience::All => return Ok(()),
-        Attachment { route: Some(id), .. } => (Kind::ROUTES, id, ConditionField::Route),
-        Attachment { service: Some(id), .. } => (Kind::SERVICES, id, ConditionField::Service),
-        Attachment { .. } => return Ok(()),
-    };
-    let Some(owner) = write.after.draft.get(kind, id) else { return Ok(()) };
-    let Some(at) = write.intersection(disabled.attachment, disabled.attachment) else { return Ok(()) };
-    let running = analysis.plugins.running(After, at, PluginAudience::All)?;
-    let Some(wider) = running.iter().find(|it| it.competes_with(disabled) && it.rank() < disabled.rank()) else {
+/// Whether conditions skip all logins of a route. `exempt_requests` then names the conditions that need a consumer.
+fn is_exempt(analysis: &Analysis<'_>, route: Attachment) -> Result<bool, Harm> {
+    let has_login = |plugins: Vec<Rc<AttachedPlugin>>| plugins.iter().any(|it| it.is_login());
+    Ok(has_login(analysis.plugins.selected(After, route, PluginAudience::All)?)
+        && !has_login(analysis.plugins.running(After, route, PluginAudience::All)?))
+}
+
+/// Warns if a condition that reads only the path fails for a request, as `http.path_segments[0]` does for `/`.
+fn find_failing_path(analysis: &Analysis<'_>, plugin: &AttachedPlugin, places: &[Attachment]) -> Result<(), Harm> {
+    let labels = Labels::default();
+    let fails = |request: &ExampleRequest| matches!(request.meets(plugin, &labels), Err(Undecided::Failed(_)));
+    if plugin.is_foreign || !Variants::new(None, &[plugin]).requests(&|_| true).iter().any(fails) {
+        return Ok(());
+    }
+
+    let own = places.iter().filter(|it| it.route.is_some_and(|id| !analysis.write.is_foreign(Kind::ROUTES, id)));
+    for route in own.filter(|it| plugin.attachment.includes(**it)).take(ROUTES_TRIED_MAX) {
+        if is_evaluated(plugin, &analysis.plugins.running(After, *route, plugin.audience)?)
+            && let Some(request) = analysis.find_request((After, *route), *route, &[plugin], &fails)?
+        {
+            return analysis.remark(format!(
+                "the condition of {} ({}) fails with status 500 for some paths (example: {request}): test http.path, or \
+                 write default(CONDITION, true)",
+                shown(&plugin.name),
+                place(analysis.write, plugin)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Warns if a stricter instance runs in place of one that has become a shadow. `enforcing` is its earlier state.
+fn find_returning(analysis: &Analysis<'_>, enforcing: &AttachedPlugin) -> Result<(), Harm> {
+    let Some(wider) = next_wider(analysis, enforcing)?.filter(|it| enforcing.weakening_of(it).is_some()) else {
         return Ok(());
     };
+    analysis.remark(format!(
+        "as a shadow, this {} no longer replaces {}, which is stricter and now applies in its place: keep this instance \
+         as it was, and add the shadow with a label",
+        shown(&enforcing.name),
+        place(analysis.write, &wider)
+    ))
+}
 
+/// Returns an instance that runs in place of an absent one.
+fn next_wider(analysis: &Analysis<'_>, absent: &AttachedPlugin) -> Result<Option<Rc<AttachedPlugin>>, Harm> {
+    let Some(at) = analysis.write.intersection(absent.attachment, absent.attachment) else { return Ok(None) };
+    let mut others = analysis.plugins.running(After, at, absent.audience)?;
+    let is_wider = |it: &Rc<AttachedPlugin>| it.competes_with(absent) && it.rank() < absent.rank();
+    if absent.audience != PluginAudience::All && !others.iter().any(is_wider) {
+        others = analysis.plugins.rivals(absent)?;
+    }
+    Ok(others.into_iter().find(is_wider))
+}
+
+/// Warns if a wider instance runs in place of a disabled one.
+fn find_wider(analysis: &Analysis<'_>, disabled: &AttachedPlugin) -> Result<(), Harm> {
+    let write = analysis.write;
+    let (kind, id) = match (disabled.audience, disabled.attachment) {
+        (PluginAudience::Consumer(id), _) => (Kind::CONSUMERS, id),
+        (PluginAudience::Group(id), _) => (Kind::CONSUMER_GROUPS, id),
+        (PluginAudience::All, Attachment { route: Some(id), .. }) => (Kind::ROUTES, id),
+        (PluginAudience::All, Attachment { service: Some(id), .. }) => (Kind::SERVICES, id),
+        (PluginAudience::All, Attachment { .. }) => return Ok(()),
+    };
+    let Some(owner) = write.after.draft.get(kind, id) else { return Ok(()) };
+    let Some(wider) = &next_wider(analysis, disabled)? else { return Ok(()) };
+
+    let field = if kind == Kind::ROUTES { ConditionField::Route } else { ConditionField::Service };
     let member =
         if EntityMember::Name.of(Some(&owner)) == ConditionValue::Null { EntityMember::Id } else { EntityMember::Name };
     let test = format!("{} != {}", field(member), member.of(Some(&owner)));
     let fix = if wider.is_foreign {
         "ask an operator".to_owned()
+    } else if disabled.audience != PluginAudience::All {
+        // A client can meet another wider instance on each route, and this one replaces them all.
+        format!("enable the plugin {} and set its condition to the text: false", disabled.entity.id())
     } else if has_stream_protocol(&owner.members(&["protocols"])) {
         "move that instance to the other routes".to_owned()
     } else {
         let condition = wider.condition.as_ref().map_or_else(|| test.clone(), |it| it.text_with(&test));
         format!("set the condition of the plugin {} to: {condition}", wider.entity.id())
     };
-    add(
-        analysis,
-        format!(
-            "the disabled {} does not exempt {}, because {} runs in its place: for an exemption, {fix}",
-            shown(&disabled.name),
-            label(write, kind, id),
-            place(write, wider)
-        ),
-    )
+    analysis.remark(format!(
+        "the disabled {} does not exempt {}, because {} runs in its place: for an exemption, {fix}",
+        shown(&disabled.name),
+        label(write, kind, id),
+        place(write, wider)
+    ))
 }
 
 /// Whether requests that meet the `running` plugins evaluate the condition of `plugin`.
 fn is_evaluated(plugin: &AttachedPlugin, running: &[Rc<AttachedPlugin>]) -> bool {
     can_occur(plugin.audience, running)
         && running.iter().any(|it| it.entity.id() == plugin.entity.id() && it.condition.is_some())
-}
-
-fn add(analysis: &Analysis<'_>, remark: String) -> Result<(), Harm> {
-    let mut remarks = analysis.remarks.borrow_mut();
-    if remarks.len() == WARNINGS_MAX {
-        return Err(Harm::TooLarge);
-    }
-    if !remarks.contains(&remark) {
-        remarks.push(remark);
-    }
-    Ok(())
 }

@@ -99,7 +99,7 @@ fn find_acls(
     is_denied: bool,
 ) -> Result<(), Harm> {
     for place in [PluginPlace::Global, PluginPlace::Attached] {
-        let instances = analysis.plugins.named(After, place, "acl");
+        let instances = analysis.plugins.of_plugin(After, place, "acl");
         analysis.write.spend(instances.len())?;
         // A finding about a foreign instance would show a value of its config.
         for acl in instances.iter().filter(|it| !it.is_foreign) {

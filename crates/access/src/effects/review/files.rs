@@ -13,12 +13,15 @@ use uuid::Uuid;
 
 use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::review::analysis::{Analysis, Purpose};
-use crate::effects::review::{condition_traps, find_losses, holes, traps, upgrade, wording};
+use crate::effects::review::label_advice::ConfigSource;
+use crate::effects::review::{
+    condition_traps, exempt_requests, find_losses, holes, replacements, traps, upgrade, wording,
+};
 use crate::effects::transition::ScopedWrite;
 
 /// The part of a configuration that a review reads. Of the consumers, it has only those that plugins name, so lifting
-/// the last ban of a consumer looks like the deletion of that consumer, and causes no warning. Of groups and blocks, it has
-/// those of anonymous consumers.
+/// the last ban of a consumer looks like the deletion of that consumer, and causes no warning. It has the memberships
+/// of these consumers, and the ACLs and blocks of anonymous consumers.
 pub struct ReviewedConfig(Catalog);
 
 /// The kinds whose entities belong to one consumer, and decide whether that consumer passes.
@@ -58,12 +61,11 @@ impl ReviewedConfig {
         let is_guest = |it: &Entity| it.text_member("username").is_some_and(|name| guests.contains(&*name));
         guest_ids.extend(consumers.iter().filter(|it| is_guest(it)).map(|it| it.id()));
         kept.extend(consumers.into_iter().filter(|it| ids.contains(&it.id()) || guest_ids.contains(&it.id())).cloned());
-        kept.extend(
-            standing
-                .into_iter()
-                .filter(|it| it.reference("consumer").is_some_and(|id| guest_ids.contains(&id)))
-                .cloned(),
-        );
+        let is_read = |it: &&Arc<Entity>| {
+            let is_membership = it.kind() == Kind::CONSUMER_GROUP_CONSUMERS;
+            it.reference("consumer").is_some_and(|id| guest_ids.contains(&id) || (is_membership && ids.contains(&id)))
+        };
+        kept.extend(standing.into_iter().filter(is_read).cloned());
         Self(Catalog::of(kept, Revision::default()))
     }
 
@@ -97,8 +99,10 @@ impl ReviewedConfig {
         let outcome = find_losses(&analysis)
             .and_then(|()| traps::find_all(&analysis))
             .and_then(|()| holes::find_all(&analysis))
-            .and_then(|()| condition_traps::find_all(&analysis));
-        wording::warnings(&analysis, outcome.is_ok())
+            .and_then(|()| condition_traps::find_all(&analysis))
+            .and_then(|()| exempt_requests::find_all(&analysis))
+            .and_then(|()| replacements::find_all(&analysis));
+        wording::warnings(&analysis, ConfigSource::File, outcome.is_ok())
     }
 }
 

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::review::example::ExampleRequest;
+use crate::effects::review::replacements::is_tier;
 
 pub(super) struct Finding {
     /// The entity whose write causes the loss.
@@ -63,6 +64,14 @@ pub(super) enum Loss {
     },
 }
 
+/// Findings about one plugin name and one culprit are reported together if they have the same class.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LossClass {
+    Hole,
+    Replacement,
+    Other,
+}
+
 /// Why an open route gets requests that seem to belong to a protected one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RouteTrap {
@@ -114,13 +123,35 @@ pub(super) enum HoleFix {
 }
 
 impl Finding {
-    /// Returns the entity with which the requests end up, or else the cause. Findings about one plugin name with the
-    /// same culprit are reported together.
+    /// Returns the route with which the requests end up, the instance that needs a label, or else the cause.
     pub(super) fn culprit(&self) -> Uuid {
         match &self.loss {
             Loss::Rerouted { to: route, .. } | Loss::Exposed { by: route, .. } => *route,
-            Loss::Replaced { by, .. } => by.entity.id(),
-            _ => self.cause.1,
+            _ => self.to_rename().map_or(self.cause.1, |it| it.entity.id()),
         }
+    }
+
+    pub(super) fn class(&self) -> LossClass {
+        match self.loss {
+            Loss::Exposed { .. } => LossClass::Hole,
+            _ if self.winner().is_some() => LossClass::Replacement,
+            _ => LossClass::Other,
+        }
+    }
+
+    /// Returns the instance that runs in place of the lost one.
+    pub(super) fn winner(&self) -> Option<&AttachedPlugin> {
+        match &self.loss {
+            Loss::Replaced { by, .. } => Some(by),
+            Loss::Skipped(by) if by.entity.id() != self.lost.entity.id() && by.rank() > self.lost.rank() => Some(by),
+            _ => None,
+        }
+    }
+
+    /// Returns the one of the two instances of a replacement that should get a label.
+    pub(super) fn to_rename(&self) -> Option<&AttachedPlugin> {
+        let winner = self.winner()?;
+        let is_tier = matches!(self.loss, Loss::Replaced { .. }) && is_tier(winner, &self.lost);
+        Some(if is_tier || winner.is_foreign { &*self.lost } else { winner })
     }
 }

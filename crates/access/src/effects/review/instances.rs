@@ -18,6 +18,11 @@ use crate::effects::transition::{Attachment, changes};
 /// The fields of a plugin that determine for which requests it runs, besides `enabled`.
 pub(super) const PLACE: [&str; 6] = ["name", "route", "service", "consumer", "consumer_group", "protocols"];
 
+/// Whether an edit may make a plugin apply where it did not.
+pub(super) fn begins(edit: &EntityEdit) -> bool {
+    changes(edit, &PLACE) || changes(edit, &["enabled"])
+}
+
 pub(super) fn find(analysis: &Analysis<'_>) -> Result<(), Harm> {
     for edit in analysis.write.edits(Kind::PLUGINS) {
         let controls_access = |plugin: &Rc<AttachedPlugin>| {

@@ -1,15 +1,16 @@
 //! The review of a change: which requests lose a protection, and how.
 //!
-//! One `analysis` compares the plugins that requests meet before and after the change. Six searches feed it:
+//! One `analysis` compares the plugins that requests meet before and after the change. Seven searches feed it:
 //!
 //! - `moves`: requests go to another route or service.
 //! - `instances`: a plugin is deleted, disabled, moved, weakened or replaced.
 //! - `consumers`: an anonymous consumer appears, or the groups of a consumer change.
 //! - `skips`: a name, a tag or a group makes the condition of a plugin false.
-//! - `traps`: a protection never applies where its author expects it. This and the next need no earlier state.
+//! - `traps`: a protection never applies where its author expects it. This and the next two need no earlier state.
+//! - `replacements`: an instance takes the place of another for requests that it does not handle itself.
 //! - `holes`: a request arrives at a server like one that a protection would have checked.
 //!
-//! `condition_traps` adds warnings about conditions that do not work as their author expects.
+//! `condition_traps` and `exempt_requests` add warnings about conditions that do not work as their author expects.
 //!
 //! A warning must be true, so it reports only a certain loss. A `rollout` waits for every possible one.
 
@@ -17,13 +18,16 @@ mod analysis;
 mod condition_traps;
 mod consumers;
 mod example;
+mod exempt_requests;
 pub mod files;
 mod finding;
 mod holes;
 mod instances;
 mod intent;
+mod label_advice;
 mod moves;
 mod passage;
+mod replacements;
 pub mod rollout;
 mod route_traps;
 pub mod routes;
@@ -42,6 +46,7 @@ use uuid::Uuid;
 use crate::effects::attached::{PluginAudience, PluginIndex};
 use crate::effects::harm::Harm;
 use crate::effects::review::analysis::{Analysis, Purpose};
+use crate::effects::review::label_advice::ConfigSource;
 use crate::effects::transition::ScopedWrite;
 use crate::effects::transition::WriteSide::After;
 use crate::token::TokenScope;
@@ -59,8 +64,10 @@ pub fn warnings(order: RouteOrder, draft: &Draft<'_>, edits: &[EntityEdit], scop
     let outcome = find_losses(&analysis)
         .and_then(|()| traps::find_new(&analysis))
         .and_then(|()| holes::find_new(&analysis))
-        .and_then(|()| condition_traps::find_new(&analysis));
-    wording::warnings(&analysis, outcome.is_ok())
+        .and_then(|()| condition_traps::find_new(&analysis))
+        .and_then(|()| exempt_requests::find_new(&analysis))
+        .and_then(|()| replacements::find_new(&analysis));
+    wording::warnings(&analysis, ConfigSource::AdminApi, outcome.is_ok())
 }
 
 /// Returns the ids of the instances that `plugin` replaces for the requests of a consumer on a route.
@@ -93,6 +100,7 @@ fn may_matter(edit: &EntityEdit, draft: &Draft<'_>) -> bool {
     match edit.kind {
         kind if [Kind::ROUTES, Kind::PLUGINS, Kind::UPSTREAMS, Kind::TARGETS].contains(&kind) => true,
         _ if skips::changes_known_client(edit, draft) => true,
+        _ if replacements::joins_with_plugins(edit, draft) => true,
         kind if kind == Kind::BLOCKS => !consumers::logins_with_unblocked_guest(edit, draft).is_empty(),
         kind if kind == Kind::CONSUMERS => !consumers::logins_with_new_guest(edit, draft).is_empty(),
         kind => edit.before.is_some() && (kind == Kind::SERVICES || consumers::GROUPING.contains(&kind)),

@@ -2,7 +2,6 @@
 
 use tidegate_entity::Kind;
 use tidegate_entity::kind::plugin_facts::config_view::shown;
-use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
 use uuid::Uuid;
 
@@ -11,15 +10,17 @@ use crate::effects::labels;
 use crate::effects::review::analysis::{Analysis, ROUTES_MAX};
 use crate::effects::review::example::shown_path;
 use crate::effects::review::finding::{Finding, Hole, HoleFix, Loss, RouteTrap};
+use crate::effects::review::label_advice::{ConfigSource, LabelAdvice};
 use crate::effects::transition::ScopedWrite;
 use crate::effects::transition::WriteSide::After;
 
 const INCOMPLETE: &str = "the review stopped early, because it concerns too many routes and plugins, so further \
                           requests may lose a protection: check the result with 'tidegate routes'";
 
-pub(super) fn warnings(analysis: &Analysis<'_>, is_complete: bool) -> Vec<String> {
+pub(super) fn warnings(analysis: &Analysis<'_>, source: ConfigSource, is_complete: bool) -> Vec<String> {
     let findings = analysis.findings.borrow();
-    let texts = findings.iter().map(|finding| warning(analysis, finding));
+    let mut advice = LabelAdvice::new(analysis.write, source);
+    let texts = findings.iter().map(|finding| warning(analysis, finding, &mut advice));
     (!is_complete).then(|| INCOMPLETE.to_owned()).into_iter().chain(texts).chain(analysis.remarks.take()).collect()
 }
 
@@ -49,7 +50,7 @@ pub(super) fn opening(finding: &Finding) -> String {
     }
 }
 
-fn warning(analysis: &Analysis<'_>, finding: &Finding) -> String {
+fn warning(analysis: &Analysis<'_>, finding: &Finding, advice: &mut LabelAdvice<'_>) -> String {
     let write = analysis.write;
     let clients = match finding.clients {
         PluginAudience::All => String::new(),
@@ -61,12 +62,12 @@ fn warning(analysis: &Analysis<'_>, finding: &Finding) -> String {
     let lose = if finding.lost.is_custom() { "may lose" } else { "lose" };
     let some = if is_for_some_requests(write, finding) { "some " } else { "" };
     let plugin = shown(&finding.lost.name);
-    let (reason, fix) = reason_and_fix(write, finding);
+    let (reason, fix) = reason_and_fix(write, finding, advice);
 
     let taker = if let Loss::Rerouted { to, .. } = finding.loss { Some(to) } else { None };
     let is_visible = match (&finding.loss, finding.routes.first()) {
         (Loss::Exposed { by, .. }, Some(route)) => shows_paths(write, [*by, *route]),
-        _ if tests_request_unseen(&finding.lost) => false,
+        _ if tests_request_unseen(&finding.lost) || finding.winner().is_some_and(tests_request_unseen) => false,
         _ => !finding.routes.iter().chain(&taker).any(|id| write.is_foreign(Kind::ROUTES, *id)),
     };
     let example = if is_visible { finding.example.as_ref().map(|it| format!(" (example: {it})")) } else { None };
@@ -99,7 +100,7 @@ fn is_partial(analysis: &Analysis<'_>, finding: &Finding) -> bool {
     }
 }
 
-fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String) {
+fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding, advice: &mut LabelAdvice<'_>) -> (String, String) {
     let lost = &finding.lost;
     let (reason, undoing) = match &finding.loss {
         Loss::Rerouted { to, trap: Some(trap), .. } => {
@@ -109,7 +110,7 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String
         Loss::Replaced { by, weakening } => {
             let [winner, loser] = [by, lost].map(|plugin| place(write, plugin));
             let how = how(weakening, by.is_foreign || lost.is_foreign);
-            return (format!("{winner} replaces {loser}, and {how}"), replacement_fix(lost, &winner, weakening));
+            return (format!("{winner} replaces {loser}, and {how}"), advice.fix(finding, by));
         }
         Loss::Exposed { by, is_wide_open, hole } => {
             let routes = [*by, finding.routes.first().copied().unwrap_or_default()];
@@ -142,9 +143,9 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding) -> (String, String
         Loss::OtherService => {
             ("the route gets another service".to_owned(), "add the plugin to that service".to_owned())
         }
-        Loss::Skipped(by) if by.entity.id() != lost.entity.id() => {
+        Loss::Skipped(by) if finding.winner().is_some() => {
             let [winner, loser] = [by, lost].map(|plugin| place(write, plugin));
-            (format!("{winner} replaces {loser} even where its condition is false"), "remove that condition".to_owned())
+            return (format!("{winner} replaces {loser} even where its condition is false"), advice.fix(finding, by));
         }
         Loss::Skipped(_) if finding.cause.0 == Kind::PLUGINS => {
             ("the plugin's new condition is false for them".to_owned(), "keep the condition as it was".to_owned())
@@ -272,15 +273,6 @@ pub(super) fn trap_and_fix(trap: RouteTrap) -> (&'static str, &'static str) {
             ("has a shorter path, and a method that the protected route lacks", "give both routes the same methods")
         }
     }
-}
-
-fn replacement_fix(loser: &AttachedPlugin, winner: &str, weakening: &Weakening) -> String {
-    if loser.facts.protection_kind() == Some(ProtectionKind::Limit) {
-        return format!(
-            "to keep both limits, use another plugin for one of them, or restrict {winner} to another route"
-        );
-    }
-    format!("instances do not add up, so give {winner} the same config.{}", weakening.field)
 }
 
 fn how(weakening: &Weakening, is_foreign: bool) -> String {

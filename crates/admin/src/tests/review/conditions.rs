@@ -15,7 +15,7 @@ use crate::tests::scopes::{call_with, shop_token};
 
 const UNLESS_OPEN: &str = "route.tags == null || !('open' in route.tags)";
 
-fn only_if(condition: &str, (line, mut body): Write) -> Write {
+pub(super) fn only_if(condition: &str, (line, mut body): Write) -> Write {
     body["condition"] = condition.into();
     (line, body)
 }
@@ -29,7 +29,7 @@ fn refusal(condition: &str) -> Write {
     only_if(condition, plugin("", "request-termination", json!({"status_code": 403})))
 }
 
-async fn notices(node: &AdminTestNode, (line, body): Write) -> Vec<String> {
+pub(super) async fn notices(node: &AdminTestNode, (line, body): Write) -> Vec<String> {
     let response = node.call(&line, body).await;
     assert!(response.status < 300, "{response:?}");
     reply::notices(&response.headers).map(str::to_owned).collect()

@@ -2,6 +2,7 @@
 //! (`PluginDeclaration`) describes the fields of `config`.
 
 pub(crate) mod condition_scope;
+pub mod free_name;
 pub mod name;
 pub(crate) mod plan_overlaps;
 
@@ -17,7 +18,7 @@ use crate::declare::{
 use crate::doc::{Doc, Reference};
 use crate::kinds::enterprise::unknown_plugin;
 use crate::kinds::streams::{STREAM_PROTOCOLS, strings};
-use crate::kinds::{cache_tags, setting_tags};
+use crate::kinds::{cache_tags, intent_tags, setting_tags};
 
 /// The field with the text of a `PluginCondition`.
 pub const CONDITION: &str = "condition";
@@ -69,7 +70,7 @@ pub static DECLARATION: Declaration = Declaration {
         },
     ],
     file_aliases: &["consumer_group_plugins"],
-    notices: Some(|plugin| Vec::from_iter(cache_tags::warnings(plugin))),
+    notices: Some(|plugin| cache_tags::warnings(plugin).chain(intent_tags::plugin_notice(plugin)).collect()),
     tag_warnings: Some(|plugin| setting_tags::misspelt(plugin, "plugins")),
     ..Declaration::EMPTY
 };

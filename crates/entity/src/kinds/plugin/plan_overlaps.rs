@@ -1,4 +1,5 @@
-//! Warnings about instances of `quota` and `metering` that can apply to the same request, and disagree.
+//! Warnings about instances of `quota` and `metering` that can apply to the same request, and disagree about
+//! its price.
 //!
 //! Any consumer may join any group later, so memberships are not read. Two groups are taken for alternatives.
 
@@ -10,6 +11,7 @@ use uuid::Uuid;
 use crate::declare::check;
 use crate::declare::rules::value_at;
 use crate::doc::Doc;
+use crate::kinds::plugin::name::PluginName;
 
 /// The plugins whose instances are compared.
 pub(crate) const PLUGINS: [&str; 2] = [QUOTA, METERING];
@@ -29,6 +31,8 @@ pub(crate) struct ChargingInstances(pub Vec<ChargingInstance>);
 pub(crate) struct ChargingInstance {
     id: Uuid,
     plugin: &'static str,
+    /// With the label.
+    name: String,
     route: Option<Uuid>,
     /// Its own, or that of its route.
     service: Option<Uuid>,
@@ -51,7 +55,7 @@ impl ChargingInstances {
         let overlapping = self.0.iter().filter(|other| other.id != own.id && other.overlaps(own));
         let warnings = overlapping.flat_map(|other| {
             let name = |it: &ChargingInstance| match it.id == own.id {
-                true => format!("this {}", it.plugin),
+                true => format!("this {}", it.name),
                 false => it.describe(find),
             };
             match own.order() > other.order() {
@@ -72,14 +76,6 @@ impl ChargingInstances {
     ) -> Vec<String> {
         let mut found = Vec::new();
         let replaces = first.replaces(second);
-        if replaces && let Some(limit) = second.limit_names.difference(&first.limit_names).next() {
-            found.push(format!(
-                "{} replaces {}, whose limit '{limit}' then does not apply: set config.stack=true to apply both",
-                name(first),
-                name(second)
-            ));
-        }
-
         for (at, option) in PRICE_OPTIONS.iter().enumerate() {
             let winning = &first.options[at];
             let losing = &second.options[at];
@@ -108,7 +104,8 @@ impl ChargingInstances {
 
 impl ChargingInstance {
     pub(crate) fn read(id: Uuid, doc: &Doc, find: Find<'_>) -> Option<Self> {
-        let plugin = PLUGINS.into_iter().find(|name| value_at(doc, "name") == name)?;
+        let name = value_at(doc, "name").as_str()?;
+        let plugin = PLUGINS.into_iter().find(|plugin| PluginName::split(name).plugin == *plugin)?;
         let config = value_at(doc, "config");
         if value_at(doc, "enabled") == false || config["shadow"] == true {
             return None;
@@ -123,6 +120,7 @@ impl ChargingInstance {
         Some(Self {
             id,
             plugin,
+            name: name.to_owned(),
             route,
             service: service.or_else(of_route),
             consumer,
@@ -138,7 +136,7 @@ impl ChargingInstance {
     /// Returns the warning about a write that moves the periods of an instance.
     pub(crate) fn moved_periods(&self, before: &Self) -> Option<String> {
         let changed = self.calendar.iter().zip(&before.calendar).position(|(own, earlier)| own != earlier)?;
-        (self.plugin == before.plugin).then(|| format!(
+        (self.name == before.name).then(|| format!(
             "another {} starts new counts and second statements, without the credits: to continue the running periods, \
              write the earlier value again", PERIOD_OPTIONS[changed]))
     }
@@ -157,12 +155,12 @@ impl ChargingInstance {
     }
 
     fn order(&self) -> impl Ord + use<> {
-        (self.plugin == QUOTA, !self.is_stacked, self.precedence)
+        (self.plugin == QUOTA, self.name == self.plugin, !self.is_stacked, self.precedence)
     }
 
     /// Whether only one of both runs.
     fn replaces(&self, other: &Self) -> bool {
-        self.plugin == other.plugin
+        self.name == other.name
             && self.is_stacked == other.is_stacked
             && (!self.is_stacked || self.limit_names == other.limit_names)
     }
@@ -170,11 +168,11 @@ impl ChargingInstance {
     fn describe(&self, find: Find<'_>) -> String {
         let kinds = ["consumers", "consumer_groups", "routes", "services"];
         let Some((kind, id)) = kinds.into_iter().zip(self.scope()).find_map(|(kind, id)| Some((kind, id?))) else {
-            return format!("the global {}", self.plugin);
+            return format!("the global {}", self.name);
         };
         let members = find(kind, id).unwrap_or_default();
         let name = members.get("name").and_then(Value::as_str).map_or_else(|| id.to_string(), str::to_owned);
-        format!("the {} of /{kind}/{name}", self.plugin)
+        format!("the {} of /{kind}/{name}", self.name)
     }
 }
 

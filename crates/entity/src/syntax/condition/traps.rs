@@ -90,11 +90,12 @@ fn needed_slots(tree: &Tree, term: &Term) -> Vec<usize> {
     operands.iter().filter_map(|operand| if let Term::Field(slot) = operand { Some(*slot) } else { None }).collect()
 }
 
-/// Returns `None` for a field that usual requests have, such as the name of an entity.
+/// Returns `None` for a field that usual requests have, such as the name of a route. Most API keys have no name.
 fn absence_warning(field: &ConditionField) -> Option<String> {
     let test = match field {
         ConditionField::Shared(_) => format!("has({field})"),
         ConditionField::Header(_) | ConditionField::Query(_) | ConditionField::Sni => format!("{field} != null"),
+        ConditionField::Credential(EntityMember::Name) => format!("{field} != null"),
         _ if field.is_list() => format!("{field} != null"),
         _ => return None,
     };
