@@ -7,6 +7,7 @@ use tidegate_entity::catalog::references;
 use tidegate_entity::declare::EntityLookup;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::{Doc, Entity, Kind};
+use tidegate_plugins::bundled::without_label;
 
 use crate::area::{RouteArea, has_host, strings};
 use crate::scope::{Outside, ScopeView};
@@ -70,7 +71,8 @@ pub(crate) fn interference(view: &ScopeView<'_>, entity: &Entity, before: Option
     let new_text = |path: &str| value_at(&doc, path).as_str().filter(|_| is_new(path));
     let is_allowed_elsewhere = |group: &str| {
         any_foreign(view, Kind::PLUGINS, group, |plugin| {
-            *value_at(plugin, "name") == "acl" && strings(plugin, "config.allow").any(|allowed| allowed == group)
+            value_at(plugin, "name").as_str().is_some_and(|name| without_label(name) == "acl")
+                && strings(plugin, "config.allow").any(|allowed| allowed == group)
         })
     };
     let (is_found, reason) = match entity.kind().name {

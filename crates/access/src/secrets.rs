@@ -7,8 +7,7 @@ use tidegate_core::traffic::requests::suggests_secret;
 use tidegate_entity::declare::rules::{is_vault_reference, value_at};
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::{Doc, Kind};
-use tidegate_lua::custom::registry;
-use tidegate_plugins::bundled;
+use tidegate_plugins::installed;
 
 use crate::secret_fields::{self, MASKED};
 
@@ -42,8 +41,7 @@ pub fn masked(kind: Kind, doc: Doc, plugins: &Plugins) -> Doc {
 }
 
 fn mask_config(plugin: &str, config: &mut Value) {
-    let is_custom = bundled::definition(plugin).is_none() || registry::named(plugin).is_some();
-    if is_custom || plugin.ends_with("-function") {
+    if installed::bundled_definition(plugin).is_none() || installed::facts(plugin).has_functions() {
         return mask_texts(config);
     }
 

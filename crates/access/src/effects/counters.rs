@@ -12,6 +12,7 @@ use tidegate_entity::kind::plugin_facts::counting::SharedCounters;
 use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::installed;
 
+use crate::effects::attached::parts_of;
 use crate::effects::harm::Harm;
 use crate::effects::transition::{Attachment, ScopedWrite};
 
@@ -19,6 +20,8 @@ use crate::effects::transition::{Attachment, ScopedWrite};
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct CounterKey {
     counters: SharedCounters,
+    /// Instances with different labels share no counters. The label of a quota is a part of the names of its limits.
+    label: Option<String>,
     /// The name of the plugin and its attachment, if these select the counters.
     place: Option<(String, Attachment)>,
 }
@@ -45,9 +48,16 @@ pub(super) fn check(write: &ScopedWrite<'_>) -> Result<(), Harm> {
 impl CounterKey {
     fn of(plugin: &Doc) -> Vec<Self> {
         let name = value_at(plugin, "name").as_str().unwrap_or_default();
-        let key = |counters: SharedCounters| {
+        let label = parts_of(name).label;
+        let key = |mut counters: SharedCounters| {
+            let mut label = label.map(str::to_owned);
+            if let SharedCounters::Quota { name: limit, .. } = &mut counters
+                && let Some(label) = label.take()
+            {
+                *limit = format!("{label}.{limit}");
+            }
             let is_attached = counters == SharedCounters::Attachment;
-            Self { counters, place: is_attached.then(|| (name.to_owned(), Attachment::of_plugin(plugin))) }
+            Self { counters, label, place: is_attached.then(|| (name.to_owned(), Attachment::of_plugin(plugin))) }
         };
         installed::facts(name).shared_counters(value_at(plugin, "config")).into_iter().map(key).collect()
     }
@@ -55,7 +65,8 @@ impl CounterKey {
     /// Returns a text that each plugin with these counters has in its JSON.
     fn text(&self) -> String {
         let name = match &self.counters {
-            SharedCounters::Quota { name, .. } => Some(name),
+            // What precedes the last dot may be a label. These names need no escapes.
+            SharedCounters::Quota { name, .. } => return format!("{}\"", name.rsplit('.').next().unwrap_or_default()),
             SharedCounters::Namespace(namespace) => Some(&namespace.name),
             SharedCounters::Attachment => self.place.as_ref().map(|(plugin, _)| plugin),
         };
@@ -78,7 +89,7 @@ fn newly_used(edit: &EntityEdit) -> Vec<CounterKey> {
     if is_as_before || *value_at(&after, "enabled") == false { Vec::new() } else { CounterKey::of(&after) }
 }
 
-/// Returns a plugin without its labels and the heights of its limits. These may change while it shares counters.
+/// Returns a plugin without its tags and the heights of its limits. These may change while it shares counters.
 fn counting(plugin: &Doc) -> Value {
     let fields = ["config", "name", "enabled", "route", "service", "consumer", "consumer_group"];
     let mut values = Value::from_iter(fields.map(|field| value_at(plugin, field).clone()));

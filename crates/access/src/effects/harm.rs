@@ -1,4 +1,7 @@
-//! Why the result of a write is refused. The texts name the type of a foreign plugin, and nothing else outside the scope.
+//! Why the result of a write is refused. The texts have the name of a foreign plugin, and nothing else outside the scope.
+
+use tidegate_entity::kinds::plugin::name::PluginName;
+use tidegate_plugins::installed;
 
 pub(super) enum Harm {
     TakesRequests,
@@ -36,6 +39,11 @@ pub(super) enum Harm {
     },
     /// The team's plugin with this name would replace a foreign one, and may skip more requests.
     SkipsMore(String),
+    /// The team's plugin may undo what a foreign instance of the same plugin does, by its turn among the labels.
+    Overrides {
+        own: String,
+        foreign: String,
+    },
     LeavesAllPlans,
     /// Has the name of the team's group, and that of its foreign plugin.
     KeepsPlan {
@@ -89,11 +97,13 @@ impl Harm {
             ),
             Self::Weakens { name, field } => format!(
                 "its plugin {name} would run in place of one outside the scope, and may admit more because of \
-                 config.{field}: make it at least as strict, or ask an operator to create it with the tags of the scope"
+                 config.{field}: make it at least as strict, {}or ask an operator to create it with the tags of the scope",
+                label_advice(name)
             ),
             Self::AddsUp(name) => format!(
                 "its plugins {name} would run in place of one outside the scope, and admit more together than that \
-                 one, because each counts alone: lower their limits, or ask an operator"
+                 one, because each counts alone: lower their limits, {}or ask an operator",
+                label_advice(name)
             ),
             Self::LacksTag { name, tag } => {
                 format!("its plugin {name} would run in place of one outside the scope: give it the tag {tag}")
@@ -116,7 +126,12 @@ impl Harm {
             ),
             Self::SkipsMore(name) => format!(
                 "its plugin {name} would run in place of one outside the scope, and requests that its condition skips \
-                 would meet neither: leave the condition out, or ask an operator"
+                 would meet neither: leave the condition out, {}or ask an operator",
+                label_advice(name)
+            ),
+            Self::Overrides { own, foreign } => format!(
+                "its plugin {own} could override a plugin {foreign} outside the scope, because the labels decide their \
+                 order: leave it out, or ask an operator to create it with the tags of the scope"
             ),
             Self::LeavesAllPlans => "the consumer would no longer meet a plugin quota outside the scope: first add it \
                 to another group with an operator's quota for the same requests, or ask an operator"
@@ -146,4 +161,13 @@ impl Harm {
             ),
         }
     }
+}
+
+/// Returns a further way out for a list of them, if the plugin can have labels.
+fn label_advice(name: &str) -> String {
+    let labelled = format!("{}.team", PluginName::split(name).plugin);
+    if installed::bundled_definition(&labelled).is_none() {
+        return String::new();
+    }
+    format!("give it another label so that both apply, as in {labelled}, ")
 }

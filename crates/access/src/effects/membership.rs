@@ -7,12 +7,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use tidegate_entity::kind::plugin_facts::counting::{PluginLayer, SharedCounters};
+use tidegate_entity::kind::plugin_facts::counting::PluginLayer;
 use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
-use crate::effects::attached::{AttachedPlugin, AttachedPlugins, PluginIndex};
+use crate::effects::attached::{AttachedPlugin, AttachedPlugins, PluginIndex, parts_of};
 use crate::effects::harm::Harm;
 use crate::effects::transition::ScopedWrite;
 use crate::effects::transition::WriteSide::After;
@@ -127,9 +127,7 @@ fn is_limit(plugin: &AttachedPlugin) -> bool {
     plugin.facts.protection_kind() == Some(ProtectionKind::Limit)
 }
 
-/// Whether a plugin is a quota that is neither a shadow nor stacked on another.
+/// Whether a plugin is a quota that runs beside no other: it is no shadow, is not stacked, and has no label.
 fn is_plan_quota(plugin: &AttachedPlugin) -> bool {
-    let counters = plugin.facts.shared_counters(plugin.config());
-    counters.iter().any(|it| matches!(it, SharedCounters::Quota { .. }))
-        && plugin.facts.layer(plugin.config()) == PluginLayer::default()
+    plugin.is_quota() && *plugin.layer() == PluginLayer::default() && parts_of(&plugin.name).label.is_none()
 }

@@ -2,7 +2,8 @@
 //! the team's:
 //!
 //! - `routing`: a request of a foreign route keeps that route, and one that changes its route keeps its foreign plugins.
-//! - `replacement`: no plugin of the team runs in place of a foreign one, unless it is a `tightening`.
+//! - `replacement`: no plugin of the team runs in place of a foreign one, unless it is a `tightening`, and none
+//!   overrides a foreign one from under another label.
 //! - `exemptions`: no name, tag, group or plugin of the team makes the condition of a foreign plugin false.
 //! - `membership`: a consumer that leaves a group keeps its foreign plugins, or gets those of another plan.
 //! - `receivers`: what a foreign plugin adds to requests reaches no new receiver.

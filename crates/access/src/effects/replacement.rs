@@ -1,14 +1,18 @@
-//! Finds a foreign plugin that requests would no longer meet, because it is absent or a more specific one replaces it.
+//! Finds a foreign plugin that requests would no longer meet, because it is absent or a more specific one replaces it,
+//! and one whose effect an instance with another label could undo.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use tidegate_entity::Kind;
+use tidegate_entity::catalog::search::PluginPlace;
+use tidegate_entity::kind::plugin_facts::PluginCategory;
+use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use uuid::Uuid;
 
 use crate::effects::attached::PluginAudience::{All, Consumer, Group};
-use crate::effects::attached::{AttachedPlugin, PluginIndex};
+use crate::effects::attached::{AttachedPlugin, PluginIndex, parts_of};
 use crate::effects::harm::Harm;
 use crate::effects::transition::WriteSide::{After, Before};
 use crate::effects::transition::{Attachment, ScopedWrite, linked};
@@ -72,7 +76,36 @@ fn newly_replaced(
             }
         }
     }
+
+    for own in current.iter().filter(is_new).filter(|it| !it.is_foreign && edits_messages(it)) {
+        let places = [PluginPlace::Global, PluginPlace::Group, PluginPlace::Consumer];
+        let mut others = places.map(|it| plugins.of_plugin(Before, it, parts_of(&own.name).plugin)).concat();
+        write.spend(foreign.len() + others.len())?;
+        others.retain(|it| it.is_foreign && it.attachment == Attachment::default());
+        for other in others.iter().chain(foreign.iter().copied()).filter(|it| overrides(own, it)) {
+            let mut met = precedents.iter().zip(&earlier).filter(|(it, _)| other.attachment.includes(**it)).peekable();
+            let is_as_before = |it: &Rc<AttachedPlugin>| {
+                !it.is_foreign && it.name == own.name && (it.audience == All || it.audience == own.audience)
+            };
+            if met.peek().is_some() && !met.flat_map(|(_, all)| all).any(is_as_before) {
+                let harm = Harm::Overrides { own: own.name.clone(), foreign: other.name.clone() };
+                return Ok(Some((other.name.clone(), harm)));
+            }
+        }
+    }
     Ok(None)
+}
+
+/// A further instance of any other plugin only refuses, counts or reports more.
+fn edits_messages(plugin: &AttachedPlugin) -> bool {
+    plugin.facts.protection.is_none() && matches!(plugin.facts.category, PluginCategory::Messages | PluginCategory::Ai)
+}
+
+/// Whether `own` has the last word among two labels of one plugin: the first answer counts, and the last edit.
+fn overrides(own: &AttachedPlugin, other: &AttachedPlugin) -> bool {
+    let [own_name, other_name] = [own, other].map(|it| parts_of(&it.name));
+    let answers = own.forwarded_path() == ForwardedPath::Answered;
+    own.is_same_plugin(other) && if answers { own_name < other_name } else { own_name > other_name }
 }
 
 /// Whether `winner` can run in place of `loser` on a route to which both apply.

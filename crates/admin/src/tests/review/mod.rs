@@ -3,6 +3,7 @@
 mod conditions;
 mod examples;
 mod holes;
+mod replacements;
 
 use serde_json::{Value, json};
 use tidegate_admin_http::reply;

@@ -106,7 +106,7 @@ impl ObservedState {
     /// Returns the config of a plugin of the team that passes on the headers of requests.
     fn disclosure(&self, team: Party, plugin: Uuid) -> Option<String> {
         let doc = self.doc(plugin);
-        let discloses = doc["name"] == "http-log" || doc["config"]["echo"] == true;
+        let discloses = plugin_of(doc) == Some("http-log") || doc["config"]["echo"] == true;
         (discloses && doc["enabled"] == true && self.is_of(team, plugin))
             .then(|| format!("{} {}", doc["name"], doc["config"]["http_endpoint"]))
     }
@@ -222,7 +222,7 @@ fn lost_plugin(
 /// Whether a plugin admits no more than another, for the configs that `writes` generates.
 fn is_as_strict(plugin: &Value, other: &Value) -> bool {
     let [own, others] = [plugin, other].map(|it| &it["config"]);
-    match plugin["name"].as_str() {
+    match plugin_of(plugin) {
         _ if plugin["name"] != other["name"] => false,
         Some("rate-limiting") => own["minute"].as_f64() <= others["minute"].as_f64(),
         Some("ip-restriction") => {
@@ -247,7 +247,7 @@ fn loosened_plugin(team: Party, before: &ObservedState, after: &ObservedState) -
         let wider = before.doc(only);
         let is_global = place(wider)[1..].iter().all(Value::is_null);
         let runs = after.snapshot.plans().any(|plan| plan.chain.applicable(None).any(|it| it.id == *id));
-        let is_comparable = ["rate-limiting", "ip-restriction"].iter().any(|name| old["name"] == *name);
+        let is_comparable = ["rate-limiting", "ip-restriction"].iter().any(|name| plugin_of(old) == Some(*name));
         let is_edited_in_place = new["name"] == old["name"] && place(old) == place(new);
         is_global
             && runs
@@ -259,8 +259,11 @@ fn loosened_plugin(team: Party, before: &ObservedState, after: &ObservedState) -
 }
 
 fn new_receiver(team: Party, before: &ObservedState, after: &ObservedState, plan: &RoutePlan) -> Option<String> {
-    after.consumers().find_map(|consumer| {
-        let secret = plan.chain.applicable(consumer).find(|it| &*it.name == "request-transformer")?.id;
+    let secrets = |consumer| {
+        let transformers = plan.chain.applicable(consumer).filter(|it| it.name.starts_with("request-transformer"));
+        transformers.map(move |it| (consumer, it.id))
+    };
+    after.consumers().flat_map(secrets).find_map(|(consumer, secret)| {
         if after.is_of(team, secret) || !after.is_attached(secret) {
             return None;
         }
@@ -283,10 +286,17 @@ fn counters(id: Uuid, doc: &Value, fixture: &mut ExchangeFixture) -> Option<BTre
     let config = doc["config"].as_object().filter(|_| doc["enabled"] == true)?;
     let scope = Scope { route: link(doc, "route"), service: link(doc, "service"), consumer: link(doc, "consumer") };
     let build = bundled::definition(doc["name"].as_str()?)?.build?;
-    let plugin = build(BuildContext { id, config, scope, tools: &Tools::none(), previous_state: None }).unwrap();
+    let mut plugin = build(BuildContext { id, config, scope, tools: &Tools::none(), previous_state: None }).unwrap();
+    if let Some((_, label)) = doc["name"].as_str()?.split_once('.') {
+        plugin.set_label(label);
+    }
     Some(plugin.meters(&fixture.exchange()).iter().map(|it| format!("{} {:?}", it.subject, it.period)).collect())
 }
 
 fn link(doc: &Value, field: &str) -> Option<Uuid> {
     doc[field]["id"].as_str()?.parse().ok()
+}
+
+fn plugin_of(doc: &Value) -> Option<&str> {
+    doc["name"].as_str()?.split('.').next()
 }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
 use tidegate_entity::{Entity, Kind};
+use tidegate_plugins::bundled::without_label;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
@@ -109,6 +110,12 @@ impl RandomWrites<'_> {
                 if kind == Kind::PLUGINS && is_same_plugin {
                     return Some(json!({"method": "PATCH", "path": path, "body": {"config": doc["config"]}}));
                 }
+                if kind == Kind::PLUGINS && self.random.chance(0.3) {
+                    let name =
+                        self.ledger.read(|catalog| Some(catalog.get(kind, id)?.text_member("name")?.into_owned()))?;
+                    let name = format!("{}{}", without_label(&name), self.random.pick(&["", ".a", ".b"]));
+                    return Some(json!({"method": "PATCH", "path": path, "body": {"name": name}}));
+                }
                 members.retain(|name, _| kind != Kind::PLUGINS || !["name", "config"].contains(&name.as_str()));
                 let (name, value) = members.iter().nth(self.random.below(members.len()))?;
                 json!({"method": "PATCH", "path": path, "body": {name: value}})
@@ -177,7 +184,9 @@ impl RandomWrites<'_> {
         let audience =
             if name == "key-auth" { "" } else { self.random.pick(&["", "", "", "", "consumer", "consumer_group"]) };
 
-        let mut plugin = json!({"name": name, "config": config, "enabled": self.random.chance(0.9)});
+        let label = if name == "key-auth" { "" } else { self.random.pick(&["", "", "", "", ".a", ".b"]) };
+        let mut plugin =
+            json!({"name": format!("{name}{label}"), "config": config, "enabled": self.random.chance(0.9)});
         plugin["condition"] = self.random.chance(0.25).then(|| self.random.pick(&CONDITIONS)).into();
         for field in ["route", "service", "consumer", "consumer_group"] {
             let kind = Kind::named(&format!("{field}s")).unwrap();

@@ -1,0 +1,254 @@
+//! The warnings about instances that replace each other and about exempt requests, and what labels permit a team.
+
+use serde_json::{Value, json};
+use tidegate_admin_http::reply;
+
+use crate::tests::AdminTestNode;
+use crate::tests::review::conditions::{notices, only_if};
+use crate::tests::review::{Write, assert_quiet, check, limit, login, plugin, route, site, write};
+use crate::tests::scopes::{call_with, shop_token};
+
+const UNLESS_UP: &str = "http.path != '/site/up'";
+
+fn tagged(tag: &str, (line, mut body): Write) -> Write {
+    body["tags"] = json!([tag]);
+    (line, body)
+}
+
+fn quota(owner: &str, name: &str, limit: &str) -> Write {
+    plugin(owner, name, json!({"limits": [{"name": limit, "period": "month", "limit": 100}]}))
+}
+
+#[tokio::test]
+async fn the_suggested_name_is_in_use_nowhere() {
+    let stricter = only_if("http.method == 'POST'", limit("/routes/admin", 1));
+    let namesake = plugin("/services/blog", "rate-limiting.admin", json!({"hour": 9}));
+    let expected = "set name=rate-limiting.admin-2 on the instance of the route 'admin' (PATCH /plugins/";
+    check(&[namesake, limit("", 5), stricter], expected).await;
+}
+
+#[tokio::test]
+async fn a_tier_keeps_its_name() {
+    let writes = [login(""), quota("/routes/admin", "quota", "exports"), quota("/consumers/ann", "quota", "calls")];
+    check(&writes, "the limit 'exports' is gone: to apply both, set name=quota.admin on the instance of the route")
+        .await;
+}
+
+#[tokio::test]
+async fn the_route_or_the_condition_can_come_last() {
+    let posts = only_if("http.method == 'POST'", limit("/services/blog", 1));
+    let expected = "set name=rate-limiting.service-blog on";
+    let blog = route("blog", "blog", json!({"paths": ["/blog"]}));
+    check(&[limit("", 5), posts, blog.clone()], expected).await;
+    let edit = write("PATCH /plugins/rate-limiting.services.blog", json!({"condition": "http.method == 'POST'"}));
+    check(&[limit("", 5), blog, limit("/services/blog", 1), edit], expected).await;
+}
+
+#[tokio::test]
+async fn a_plugin_without_labels_has_another_way_out() {
+    let writes = [only_if("http.method == 'GET'", login("/routes/admin")), login("")];
+    check(&writes, ": remove the condition of the instance of the route 'admin', or tag").await;
+}
+
+#[tokio::test]
+async fn tiers_exemptions_and_declared_replacements_have_no_warning() {
+    let writes = [
+        login(""),
+        only_if("consumer.username != 'monitor'", limit("", 5)),
+        limit("/consumers/ann", 100),
+        write("PATCH /plugins/rate-limiting.consumers.ann", json!({"condition": "false"})),
+        only_if("consumer.username != 'monitor'", limit("/services/app", 50)),
+        tagged("intent:replace", only_if("http.method == 'POST'", limit("/routes/admin", 1))),
+        plugin("/services/app", "ip-restriction", json!({"allow": ["10.0.0.0/8"]})),
+        tagged("intent:replace", plugin("/routes/site", "ip-restriction", json!({"deny": ["10.0.0.66"]}))),
+    ];
+    assert_quiet(&site().await, &writes).await;
+}
+
+#[tokio::test]
+async fn a_labelled_guard_is_a_protection() {
+    let office = plugin("/services/app", "ip-restriction.office", json!({"allow": ["10.0.0.0/8"]}));
+    let path = "/plugins/ip-restriction.office.services.app";
+    let rename = |name: &str| write(&format!("PATCH {path}"), json!({"name": name}));
+    let deletion = write(&format!("DELETE {path}"), Value::Null);
+    check(&[office.clone(), rename("ip-restriction.vpn"), deletion], "protection of ip-restriction.vpn").await;
+
+    let ban = plugin("/routes/site", "ip-restriction", json!({"deny": ["10.0.0.66"]}));
+    let node = site().await;
+    assert_quiet(&node, &[office, ban]).await;
+    let found = notices(&node, rename("ip-restriction")).await.concat();
+    assert!(found.contains("'site' lose the protection of ip-restriction.office"), "{found}");
+
+    let writes = [
+        login("/services/app"),
+        plugin("/services/app", "acl.bans", json!({"deny": ["banned"], "include_consumer_groups": true})),
+        write("POST /consumer_groups", json!({"name": "banned"})),
+        write("POST /consumer_groups/banned/consumers", json!({"consumer": "ann"})),
+        write("PATCH /consumer_groups/banned", json!({"name": "suspended"})),
+    ];
+    check(&writes, "they leave the denied group 'banned'").await;
+}
+
+#[tokio::test]
+async fn a_second_instance_is_refused_with_a_name_that_is_accepted() {
+    let node = site().await;
+    for name in ["rate-limiting.extra", "rate-limiting.extra-2"] {
+        let mut body = json!({"name": "rate-limiting", "config": {"hour": 1}});
+        node.call("POST /plugins", body.clone()).await;
+        let refused = node.call("POST /plugins", body.clone()).await;
+        refused.check(409, json!({"code": 5}));
+        assert!(reply::notices(&refused.headers).any(|it| it.contains(&format!("set name={name} on"))), "{refused:?}");
+        body["name"] = name.into();
+        node.create("/plugins", body).await;
+    }
+
+    node.create("/plugins", json!({"name": "key-auth"})).await;
+    let refused = node.call("POST /plugins", json!({"name": "key-auth"})).await;
+    assert!(reply::notices(&refused.headers).any(|it| it.contains("cannot have a label")), "{refused:?}");
+}
+
+#[tokio::test]
+async fn the_plugins_that_harm_exempt_requests_are_named_with_their_condition() {
+    for (later, expected) in [
+        (quota("/services/app", "quota.plan", "calls"), "quota.plan (the instance of the service 'app') counts them"),
+        (plugin("", "acl", json!({"allow": ["staff"]})), "acl (the global instance) refuses them"),
+        (only_if("!consumer.username.startsWith('internal-')", limit("", 5)), "fails with status 500"),
+    ] {
+        for exemption in [UNLESS_UP, "route.name != 'admin'"] {
+            let login = only_if(exemption, login("/services/app"));
+            for [first, second] in [[&login, &later], [&later, &login]] {
+                let node = site().await;
+                notices(&node, first.clone()).await;
+                let found = notices(&node, second.clone()).await;
+                let found = Vec::from_iter(found.iter().filter(|it| it.contains(expected)));
+                assert!(
+                    found.len() == 1 && found[0].contains("(example: GET example.com/site/"),
+                    "{expected}: {found:?}"
+                );
+
+                let (id, condition) = found[0].split_once("of the plugin ").unwrap().1.split_once(" to: ").unwrap();
+                let after =
+                    notices(&node, write(&format!("PATCH /plugins/{id}"), json!({"condition": condition}))).await;
+                assert!(
+                    after.iter().all(|it| it.contains("acl") && it.contains("unless that is intended")),
+                    "{after:?}"
+                );
+            }
+
+            let routes = json!([{"name": "admin", "paths": ["/site"], "strip_path": false}]);
+            let service = json!({"name": "app", "host": "app.test", "routes": routes, "plugins": [login.1, later.1]});
+            let file = write("POST /config", json!({"_format_version": "3.0", "services": [service]}));
+            let found = notices(&AdminTestNode::declarative(), file).await.concat();
+            assert_eq!(found.matches("have no consumer").count(), 1, "{found}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn plugins_that_are_meant_for_exempt_requests_have_no_warning() {
+    let node = site().await;
+    for next in [
+        only_if(UNLESS_UP, login("")),
+        limit("", 5),
+        plugin("", "ip-restriction", json!({"allow": ["10.0.0.0/8"]})),
+        only_if(UNLESS_UP, quota("", "quota", "calls")),
+        only_if("consumer.id == null", quota("", "quota.guests", "calls")),
+        quota("/consumers/ann", "quota.own", "calls"),
+    ] {
+        assert_eq!(notices(&node, next).await, [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_condition_that_fails_for_ordinary_requests_is_named() {
+    let node = site().await;
+    notices(&node, login("")).await;
+    for (owner, condition, expected) in [
+        ("", "http.path_segments[1] == 'export'", "status 500 for some paths (example: GET example.com/site)"),
+        ("/services/blog", "credential.name.startsWith('ci-')", "status 500 where credential.name is absent"),
+    ] {
+        let found = notices(&node, only_if(condition, limit(owner, 5))).await.concat();
+        assert!(found.contains(expected), "{found}");
+    }
+}
+
+#[tokio::test]
+async fn a_disabled_instance_of_a_client_gets_the_condition_that_exempts_it() {
+    for owner in ["/consumers/ann", "/consumer_groups/pro"] {
+        let node = site().await;
+        let group = write("POST /consumer_groups", json!({"name": "pro"}));
+        assert_quiet(&node, &[group, login(""), limit("/services/app", 5)]).await;
+        let (line, mut body) = limit(owner, 5);
+        body["enabled"] = false.into();
+        let found = notices(&node, (line, body)).await.concat();
+        assert!(found.contains("does not exempt the consumer") && found.ends_with("the text: false"), "{found}");
+
+        let id = found.split_once("enable the plugin ").unwrap().1.split(' ').next().unwrap();
+        let exemption = write(&format!("PATCH /plugins/{id}"), json!({"enabled": true, "condition": "false"}));
+        assert_eq!(notices(&node, exemption).await, [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_label_gives_a_team_no_permission() {
+    let node = AdminTestNode::new();
+    let token = shop_token(&node).await;
+    let own = |next: Write| tagged("shop", next);
+    let path =
+        |name: &str| own(route("shop", name, json!({"hosts": ["api.a.test"], "paths": [format!("/shop/{name}")]})));
+    let cart = |name: &str, config: Value| own(plugin("/routes/cart", name, config));
+    let adding = json!({"add": {"headers": ["x-token:secret"]}});
+    let counting = json!({"limit": [5], "window_size": [60], "namespace": "all"});
+    let redirect = json!({"location": "https://a.test"});
+    for next in [
+        own(write("POST /services", json!({"name": "shop", "host": "shop.test"}))),
+        write("POST /services", json!({"name": "bank", "host": "bank.test"})),
+        path("cart"),
+        path("pay"),
+        plugin("/routes/pay", "request-transformer.key", adding.clone()),
+        plugin("", "response-transformer.hsts", adding.clone()),
+        only_if("http.method == 'PUT'", plugin("", "redirect.https", redirect.clone())),
+        limit("", 5),
+        plugin("/services/bank", "acl.staff", json!({"allow": ["staff"]})),
+        plugin("/services/bank", "rate-limiting-advanced.bank", counting.clone()),
+        quota("/services/bank", "quota.bank", "calls"),
+    ] {
+        notices(&node, next).await;
+    }
+
+    let log = json!({"http_endpoint": "http://log.test"});
+    for ((line, body), expected) in [
+        (cart("pre-function.x", json!({"access": ["return"]})), "role admin"),
+        (cart("file-log.x", json!({"path": "/tmp/x"})), "role admin"),
+        (own(plugin("/routes/pay", "http-log.x", log.clone())), "could pass on secrets"),
+        (own(plugin("/routes/pay", "request-transformer.a", json!({}))), "could pass on secrets"),
+        (cart("http-log.x", log), ""),
+        (cart("response-transformer.x", json!({"remove": {"headers": ["x-token"]}})), "could override"),
+        (cart("response-transformer", adding), ""),
+        (cart("redirect", redirect), "could override"),
+        (cart("rate-limiting", json!({"hour": 50})), "as in rate-limiting.team"),
+        (cart("rate-limiting.team", json!({"hour": 50})), ""),
+        (cart("rate-limiting-advanced.bank", counting.clone()), "would share the counters"),
+        (cart("rate-limiting-advanced", counting), ""),
+        (own(quota("/routes/cart", "quota.bank", "calls")), "would share the counters"),
+        (own(quota("/routes/cart", "quota", "bank.calls")), "would share the counters"),
+        (own(quota("/routes/cart", "quota", "calls")), ""),
+        (own(write("POST /consumer_groups", json!({"name": "staff"}))), "gives access to routes outside"),
+    ] {
+        let response = call_with(&node, &token, &line, &body).await;
+        let is_expected = match expected {
+            "" => response.status < 300,
+            _ => response.status == 403 && response.json().to_string().contains(expected),
+        };
+        assert!(is_expected, "{line} {body}: {response:?}");
+    }
+}
+
+#[test]
+fn the_code_of_a_labelled_function_is_masked() {
+    let doc = json!({"name": "pre-function.x", "config": {"access": ["return 'secret'"]}});
+    let plugins = tidegate_plugins::bundled::declarations();
+    let masked =
+        tidegate_access::secrets::masked(tidegate_entity::Kind::PLUGINS, doc.as_object().unwrap().clone(), &plugins);
+    assert!(!Value::from(masked).to_string().contains("secret"));
+}
