@@ -96,9 +96,9 @@ async fn a_clone_that_cannot_keep_a_name_of_its_own_is_refused() {
         (
             json!([clone("keys", "key-auth")]),
             &["keys", "key-auth"][..],
-            "a request has one identity: name both 'key-auth'",
+            "a request has one identity: name all instances 'key-auth'",
         ),
-        (json!([clone("a", "key-auth"), clone("b", "key-auth")]), &["a", "b"], "cannot also run as 'a'"),
+        (json!([clone("a", "key-auth"), clone("b", "key-auth")]), &["a", "b"], "cannot run beside 'a'"),
         (json!([clone("acl-a", "acl"), clone("ACL-a", "acl")]), &["acl-a", "ACL-a"], "as 'acl-a' does"),
         (json!([clone("acl-a", "acl")]), &["acl-a", "acl.acl-a"], "as 'acl.acl-a' does"),
         (json!([clone("my.acl", "acl")]), &["my.acl"], "a label has 1 to 40"),

@@ -15,7 +15,6 @@ use crate::declare::check::UNKNOWN;
 use crate::declare::inert::is_blank;
 use crate::declare::rules::value_at;
 use crate::doc::Doc;
-use crate::kind::Kind;
 use crate::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use crate::kind::plugin_facts::labels::Labels;
 use crate::kind::plugin_facts::protection::ProtectionKind;
@@ -63,7 +62,7 @@ pub(super) fn apply(
         return Ok(Vec::new());
     }
     let clones = read_all(list, plugins, errors)?;
-    let instances = entities.iter().filter(|entity| entity.kind == Kind::PLUGINS).inspect(|_| pace::yield_point());
+    let instances = entities.iter().filter(|entity| is_instance(entity)).inspect(|_| pace::yield_point());
     let written: BTreeSet<String> = instances.filter_map(|entity| name_of(&entity.input())).collect();
 
     let mut used = Vec::from_iter(written.iter().filter_map(|name| UsedName::of_plugin(name, plugins)));
@@ -167,8 +166,8 @@ impl<'a> UsedName<'a> {
             return Err(match labels {
                 Labels::Allowed => ("name", format!("it becomes '{here}', as '{other}' does: rename the clone")),
                 Labels::Refused(reason) => {
-                    let way_out = format!("name both '{source}' if the narrower instance may replace the other");
-                    ("ref", format!("{source} cannot also run as '{other}', because {reason}: {way_out}"))
+                    let way_out = format!("name all instances '{source}' if a narrower one may replace a wider one");
+                    ("ref", format!("it cannot run beside '{other}', because {reason}: {way_out}"))
                 }
             });
         }
@@ -230,7 +229,7 @@ impl<'a> UsedName<'a> {
 }
 
 fn rename(entities: &mut [ConfigEntity], names: &BTreeMap<&str, &str>) {
-    for entity in entities.iter_mut().filter(|entity| entity.kind == Kind::PLUGINS) {
+    for entity in entities.iter_mut().filter(|entity| is_instance(entity)) {
         pace::yield_point();
         let mut input = entity.input();
         if let Some(name) = name_of(&input).and_then(|name| names.get(name.as_str()).copied()) {
@@ -238,6 +237,10 @@ fn rename(entities: &mut [ConfigEntity], names: &BTreeMap<&str, &str>) {
             entity.fields = Value::Object(input).to_string().into();
         }
     }
+}
+
+fn is_instance(entity: &ConfigEntity) -> bool {
+    entity.kind.plugin_fields().is_some()
 }
 
 fn name_of(instance: &Doc) -> Option<String> {
