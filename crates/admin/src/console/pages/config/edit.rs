@@ -134,9 +134,9 @@ impl Editor<'_> {
             return self.form_page(&FormProblems::default(), focus.as_deref()).await;
         };
         if step == "add"
-            && let Some(plugin) = self.plugin
+            && let Some(label) = self.plugin.and_then(|plugin| labels::free(StoredEntities(visit), plugin))
         {
-            self.entries.reset(LABEL, &FormEntries::of_pairs([(LABEL, labels::free(StoredEntities(visit), plugin))]));
+            self.entries.reset(LABEL, &FormEntries::of_pairs([(LABEL, label)]));
         }
         // Only before the review, so that no exception is saved unseen.
         if step != "save"

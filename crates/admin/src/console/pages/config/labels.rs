@@ -1,11 +1,12 @@
 //! The label in the form of a plugin, and the question "in addition, or instead?" about a new instance.
 
-use std::collections::HashSet;
-
 use maud::{Html, html};
 use serde_json::Value;
+use tidegate_base::clock::unix_s;
+use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use tidegate_entity::kind::plugin_facts::labels::Labels;
+use tidegate_entity::kinds::plugin::free_name::free_name;
 use tidegate_entity::kinds::plugin::name::PluginName;
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
@@ -71,17 +72,13 @@ pub(super) fn name(plugin: &PluginDeclaration, label: Option<&str>) -> String {
 }
 
 /// Returns a label that no instance of the plugin has, including those that the visitor does not see.
-pub(super) fn free(stored: StoredEntities<'_>, plugin: &PluginDeclaration) -> String {
-    let all = stored.0.handles().ledger.read(|catalog| Vec::from_iter(catalog.all(Kind::PLUGINS).cloned()));
-    let taken: HashSet<_> = all.iter().filter_map(|entity| entity.text_member("name")).collect();
-    let mut label = SUGGESTED.to_owned();
-    for number in 2..=taken.len() + 1 {
-        if !taken.contains(name(plugin, Some(&label)).as_str()) {
-            break;
-        }
-        label = format!("{SUGGESTED}-{number}");
-    }
-    label
+pub(super) fn free(stored: StoredEntities<'_>, plugin: &PluginDeclaration) -> Option<String> {
+    let name = stored.0.handles().ledger.read(|catalog| {
+        let draft = Draft::new(catalog, unix_s());
+        let in_use = draft.all_plugin_names();
+        free_name(plugin.name, SUGGESTED, &|name| in_use.contains(name))
+    })?;
+    PluginName::split(&name).label.map(str::to_owned)
 }
 
 impl Namesakes {
