@@ -60,11 +60,11 @@ def check_exceptions_are_added_to_a_condition_and_shown(console: Console) -> Non
     assert console.admin("GET", login).get("condition") is None
 
     consumer = console.admin("POST", "/consumers", {"username": CONSUMER})["id"]
-    console.open("/console/config/plugins/new?plugin=rate-limiting")
+    console.open("/console/config/plugins/new?plugin=rate-limiting.spared")
     for name, text in {"config.minute": "5", "service": "spared", "except_consumer": CONSUMER}.items():
         control(page, name).fill(text)
     press(page, "Review")
-    press(page, "Save instead")
+    press(page, "Save")
     console.open(f"/console/explain?url=/spared&consumer={consumer}")
     expect(page.get_by_role("group", name="Skipped plugins")).to_contain_text("rate-limiting")
     console.open("/console/limits?consumer=ann")
