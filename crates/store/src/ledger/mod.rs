@@ -18,6 +18,7 @@ pub mod copy;
 mod forward;
 mod group;
 mod history;
+mod member_checks;
 mod merge;
 pub mod near_peers;
 mod older_members;
