@@ -178,7 +178,7 @@ fn recipients(context: &StrictContext) -> Vec<String> {
     let me = context.cluster.view().me;
     let databases = context.cluster.database_relations();
     let (stopping, staying): (Vec<_>, Vec<_>) = context.peers().into_iter().partition(|(peer, _)| peer.draining);
-    // The facts of a process that has just connected are still on their way.
+    // A peer that has just connected has not sent its facts yet.
     let unknown = staying.iter().filter(|(_, facts)| facts.is_none()).map(|(peer, _)| peer.node_id.clone()).collect();
     let staying = staying.into_iter().filter_map(|(peer, facts)| Some((peer.node_id, facts?)));
     let (moved, others) = staying.partition(|(peer, _)| databases.get(peer) == Some(&DatabaseRelation::Other));

@@ -167,8 +167,9 @@ impl Escrow {
         let is_own =
             |freed: &FreedShare| freed.node_id == self.me && Some(freed.term) == former_term && !freed.is_retiring;
         let is_in_contact = self.shares.has_read_database || !self.peers.is_empty();
-        if let Some(at) =
-            self.freed_shares.iter().position(is_own).filter(|_| is_in_contact && assignment.has_share(&self.me))
+        if is_in_contact
+            && assignment.has_share(&self.me)
+            && let Some(at) = self.freed_shares.iter().position(is_own)
         {
             self.shares.returned_share = Some(self.freed_shares.remove(at));
         }
