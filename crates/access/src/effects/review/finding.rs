@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use tidegate_entity::Kind;
+use tidegate_entity::kind::plugin_facts::protection::ProtectionKind;
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
 use uuid::Uuid;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::review::example::ExampleRequest;
-use crate::effects::review::replacements::is_tier;
 
 pub(super) struct Finding {
     /// The entity whose write causes the loss.
@@ -154,4 +154,13 @@ impl Finding {
         let is_tier = matches!(self.loss, Loss::Replaced { .. }) && is_tier(winner, &self.lost);
         Some(if is_tier || winner.is_foreign { &*self.lost } else { winner })
     }
+}
+
+/// Whether `winner` is the limit of a consumer or group for all routes, and `loser` a limit for everybody. The winner
+/// then has to keep its name, or it would no longer replace the default.
+pub(super) fn is_tier(winner: &AttachedPlugin, loser: &AttachedPlugin) -> bool {
+    winner.facts.protection_kind() == Some(ProtectionKind::Limit)
+        && winner.audience != PluginAudience::All
+        && winner.attachment.route.is_none()
+        && loser.audience == PluginAudience::All
 }

@@ -9,7 +9,6 @@ use tidegate_plugins::installed;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::review::finding::{Finding, Loss};
-use crate::effects::review::wording::place;
 use crate::effects::transition::{Attachment, ScopedWrite};
 
 /// Where the reader of a warning changes the configuration.
@@ -31,8 +30,13 @@ impl<'a> LabelAdvice<'a> {
         Self { write, source, suggested: BTreeSet::new() }
     }
 
-    /// Returns the advice about a finding in which `winner` replaces the lost instance.
-    pub(super) fn fix(&mut self, finding: &Finding, winner: &AttachedPlugin) -> String {
+    /// Returns the advice about a finding in which `winner` replaces the lost instance. `place` names an instance.
+    pub(super) fn fix(
+        &mut self,
+        finding: &Finding,
+        winner: &AttachedPlugin,
+        place: fn(&ScopedWrite<'_>, &AttachedPlugin) -> String,
+    ) -> String {
         let write = self.write;
         let renamed = finding.to_rename().filter(|it| !it.is_foreign);
         let is_lost_present = write.after.draft.get(Kind::PLUGINS, finding.lost.entity.id()).is_some();

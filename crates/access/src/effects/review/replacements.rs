@@ -24,7 +24,7 @@ use crate::effects::exemptions::{names, parameter};
 use crate::effects::harm::Harm;
 use crate::effects::labels::Labels;
 use crate::effects::review::analysis::{Analysis, Gap, ROUTES_TRIED_MAX, can_occur};
-use crate::effects::review::finding::{Finding, Loss};
+use crate::effects::review::finding::{Finding, Loss, is_tier};
 use crate::effects::review::instances::begins;
 use crate::effects::transition::Attachment;
 use crate::effects::transition::WriteSide::After;
@@ -104,15 +104,6 @@ pub(super) fn joins_with_plugins(edit: &EntityEdit, draft: &Draft<'_>) -> bool {
         Vec::from_iter(earlier.children(Kind::PLUGINS, "consumer", consumer).iter().map(|it| it.id()))
     };
     !draft.peek_found(Kind::PLUGINS, own).is_empty()
-}
-
-/// Whether `winner` is the limit of a consumer or group for all routes, and `loser` a limit for everybody. The winner
-/// then has to keep its name, or it would no longer replace the default.
-pub(super) fn is_tier(winner: &AttachedPlugin, loser: &AttachedPlugin) -> bool {
-    winner.facts.protection_kind() == Some(Limit)
-        && winner.audience != All
-        && winner.attachment.route.is_none()
-        && loser.audience == All
 }
 
 impl<'s, 'a> Search<'s, 'a> {
@@ -304,20 +295,25 @@ fn lost_rule(winner: &AttachedPlugin, loser: &AttachedPlugin, ends_trial: bool) 
             let is_lifted = |it: &Weakening| ConfigView::from(winner.config()).list(&it.field).is_empty();
             winner.weakening_of(loser).filter(|it| it.is_certain && is_lifted(it))
         }
-        Limit if is_tier(winner, loser) && loser.attachment.route.is_some() && winner.layer().stack_key.is_empty() => {
-            let lost_window = || lost_window(winner, loser).filter(|_| ends_trial);
-            lost_quota(winner, loser)
-                .or_else(|| winner.weakening_of(loser).filter(|it| it.is_certain))
-                .or_else(lost_window)
-        }
-        Limit => {
-            lost_quota(winner, loser).or_else(|| match (winner.audience == All && loser.audience == All, ends_trial) {
-                (true, true) => lost_window(winner, loser).or_else(|| looser_limit(winner, loser)),
-                (true, false) | (false, true) => lost_window(winner, loser),
-                (false, false) => None,
-            })
-        }
+        Limit => lost_quota(winner, loser).or_else(|| lost_limit(winner, loser, ends_trial)),
         Authentication | Code => None,
+    }
+}
+
+fn lost_limit(winner: &AttachedPlugin, loser: &AttachedPlugin, ends_trial: bool) -> Option<Weakening> {
+    if is_tier(winner, loser)
+        && loser.attachment.route.is_some()
+        && winner.layer().stack_key.is_empty()
+        && let Some(weakening) = winner.weakening_of(loser).filter(|it| it.is_certain)
+    {
+        return Some(weakening);
+    }
+
+    let is_for_everybody = winner.audience == All && loser.audience == All;
+    match (is_for_everybody, ends_trial) {
+        (true, true) => lost_window(winner, loser).or_else(|| looser_limit(winner, loser)),
+        (true, false) | (false, true) => lost_window(winner, loser),
+        (false, false) => None,
     }
 }
 
@@ -370,25 +366,22 @@ fn is_exemption(plugin: &AttachedPlugin) -> bool {
 fn common_audience(analysis: &Analysis<'_>, one: &AttachedPlugin, other: &AttachedPlugin) -> Option<PluginAudience> {
     match (one.audience.min(other.audience), one.audience.max(other.audience)) {
         (All, clients) => Some(clients),
-        (Group(group), clients @ Consumer(id)) => groups_of(analysis, id).contains(&group).then_some(clients),
+        (group @ Group(_), clients @ Consumer(_)) => {
+            analysis.plugins.personal(After, clients).iter().any(|it| it.audience == group).then_some(clients)
+        }
         (wider, clients) => (wider == clients).then_some(clients),
     }
 }
 
 /// Returns what the instances of many consumers have in common, so that the first one can stand for all.
 fn likeness(analysis: &Analysis<'_>, plugin: &AttachedPlugin) -> impl Ord + use<> {
-    let (id, groups) = match plugin.audience {
-        Consumer(id) => (None, groups_of(analysis, id)),
-        All | Group(_) => (Some(plugin.entity.id()), BTreeSet::new()),
-    };
+    let id = (!matches!(plugin.audience, Consumer(_))).then(|| plugin.entity.id());
+    let personal = analysis.plugins.personal(After, plugin.audience);
+    let of_groups = personal.iter().filter(|it| it.name == plugin.name && matches!(it.audience, Group(_)));
+    let groups = BTreeSet::from_iter(of_groups.map(|it| it.audience));
     let condition = plugin.condition.as_ref().map(|it| it.text().to_string());
     let config = id.is_none().then(|| plugin.config().to_string());
     (id, groups, plugin.name.clone(), plugin.attachment, config, condition, plugin.is_meant_to_replace())
-}
-
-fn groups_of(analysis: &Analysis<'_>, consumer: Uuid) -> BTreeSet<Uuid> {
-    let memberships = analysis.write.after.draft.children(Kind::CONSUMER_GROUP_CONSUMERS, "consumer", consumer);
-    memberships.iter().filter_map(|it| it.reference("consumer_group")).collect()
 }
 
 fn depends_on_logins(analysis: &Analysis<'_>) -> bool {

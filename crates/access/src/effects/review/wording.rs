@@ -110,7 +110,7 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding, advice: &mut Label
         Loss::Replaced { by, weakening } => {
             let [winner, loser] = [by, lost].map(|plugin| place(write, plugin));
             let how = how(weakening, by.is_foreign || lost.is_foreign);
-            return (format!("{winner} replaces {loser}, and {how}"), advice.fix(finding, by));
+            return (format!("{winner} replaces {loser}, and {how}"), advice.fix(finding, by, place));
         }
         Loss::Exposed { by, is_wide_open, hole } => {
             let routes = [*by, finding.routes.first().copied().unwrap_or_default()];
@@ -145,7 +145,10 @@ fn reason_and_fix(write: &ScopedWrite<'_>, finding: &Finding, advice: &mut Label
         }
         Loss::Skipped(by) if finding.winner().is_some() => {
             let [winner, loser] = [by, lost].map(|plugin| place(write, plugin));
-            return (format!("{winner} replaces {loser} even where its condition is false"), advice.fix(finding, by));
+            return (
+                format!("{winner} replaces {loser} even where its condition is false"),
+                advice.fix(finding, by, place),
+            );
         }
         Loss::Skipped(_) if finding.cause.0 == Kind::PLUGINS => {
             ("the plugin's new condition is false for them".to_owned(), "keep the condition as it was".to_owned())
