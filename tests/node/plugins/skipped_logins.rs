@@ -33,6 +33,11 @@ fn oauth2() -> Value {
     json!({"enable_client_credentials": true, "global_credentials": true, "accept_http_if_already_terminated": true})
 }
 
+fn unsigned_jwt(issuer: &str) -> String {
+    let parts = [json!({"alg": "EdDSA"}), json!({"iss": issuer}), json!(0)];
+    parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".")
+}
+
 fn with(mut config: Value, field: &str, value: impl Into<Value>) -> Value {
     config[field] = value.into();
     config
@@ -42,6 +47,7 @@ fn with(mut config: Value, field: &str, value: impl Into<Value>) -> Value {
 fn each_login_hides_its_credentials_if_its_config_says_so() {
     let gateway = gateway();
     let openid = json!({"issuer": gateway.backend.url()});
+    let bearer = format!("Bearer {}", unsigned_jwt(&gateway.backend.url()));
     let logins = [
         ("key-auth", json!({"key_names": ["X-Own", "own"]}), ("X-Own", "the-key-of-ann"), "own"),
         ("key-auth", json!({"key_names": ["X-Own"]}), ("X-Own", "revoked"), ""),
@@ -50,8 +56,8 @@ fn each_login_hides_its_credentials_if_its_config_says_so() {
         ("hmac-auth", json!({}), ("Authorization", "hmac username=\"ann\""), ""),
         ("ldap-auth", ldap("ldap"), ("Proxy-Authorization", "ldap YW5uOnB3"), ""),
         ("oauth2", oauth2(), ("Authorization", "Bearer the-token-of-ann"), "access_token"),
-        ("openid-connect", openid.clone(), ("Authorization", "Bearer opaque"), "access_token"),
-        ("openid-connect", openid, ("Cookie", "session=sealed"), ""),
+        ("openid-connect", openid.clone(), ("Authorization", &bearer), ""),
+        ("openid-connect", with(openid, "bearer_token_header_name", "X-Own"), ("X-Own", "opaque"), ""),
     ];
     for name in gateway.node.read("/plugins/enabled")["enabled_plugins"].as_array().unwrap() {
         let schema = gateway.node.read(&format!("/schemas/plugins/{}", name.as_str().unwrap())).to_string();
@@ -85,6 +91,27 @@ fn credentials_for_the_app_or_for_a_later_login_stay() {
     gateway.plugin("", "basic-auth", "http.path == '/staff'", json!({}));
     assert!(get(gateway.node.proxy, "/staff", &[ANN]).text().contains("X-Consumer-Username: ann"));
     assert!(!get(gateway.node.proxy, "/open", &[ANN]).text().contains(ANN.1));
+}
+
+#[test]
+fn openid_connect_leaves_the_sessions_tokens_and_bodies_of_the_app() {
+    let app = Backend::answering(|request| response(200, "", &format!("{}{}", request.head, request.text())));
+    let gateway = gateway();
+    gateway.node.admin_ok("POST", "/services", &json!({"name": "shop", "url": app.url()}));
+    gateway.node.admin_ok("POST", "/services/shop/routes", &json!({"paths": ["/shop"]}));
+    let config = json!({"issuer": app.url(), "client_id": ["a"], "client_secret": ["b"]});
+    gateway.plugin("", "openid-connect", CONDITIONS[0], config);
+
+    let body = format!(r#"{{"event": "installed", "access_token": "{}"}}"#, unsigned_jwt(&app.url()));
+    let of_others = format!("Bearer {}", unsigned_jwt("https://other.test"));
+    for authorization in ["Bearer opaque", &of_others, ANN.1] {
+        let headers =
+            [("Authorization", authorization), ("Cookie", "session=of-the-app"), ("Content-Type", "application/json")];
+        let received = send(gateway.node.proxy, "POST", "/shop/hook?access_token=theirs", &headers, &body).text();
+        for part in [authorization, "session=of-the-app", "?access_token=theirs", &body] {
+            assert!(received.contains(part), "{part}: {received}");
+        }
+    }
 }
 
 #[test]

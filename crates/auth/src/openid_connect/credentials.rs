@@ -95,31 +95,35 @@ impl CredentialSearch {
         }
     }
 
-    /// Returns all places in which a request has an access token, and that of its grant. A grant in the body is left out,
-    /// because the service's own forms have fields such as `username` and `password` too.
-    pub(crate) fn used_places(&self, request: &RequestParameters<'_, '_>) -> Vec<CredentialPlace> {
-        let exchange = request.exchange;
+    /// Returns the places outside the body with a token that `is_own`, or with any value under a name that the config
+    /// gives. The default names, such as `Authorization` and `access_token`, may carry credentials of the service.
+    pub(crate) fn own_places(
+        &self,
+        request: &RequestParameters<'_, '_>,
+        is_own: impl Fn(&[u8]) -> bool,
+    ) -> Vec<CredentialPlace> {
+        let named = |part, name: &str| CredentialPlace::In(part, vec![name.to_owned()]);
         let mut places = Vec::new();
-        for part in self.token_parts.iter().copied() {
-            let name = match part {
-                RequestPart::Header => {
-                    let has_token =
-                        |name: &&HeaderName| exchange.header_bytes(name).any(|it| header_token(name, it).is_some());
-                    places.extend(self.token_headers.iter().filter(has_token).cloned().map(CredentialPlace::Header));
-                    None
+        if self.token_parts.contains(&RequestPart::Header) {
+            let is_configured = matches!(&self.token_headers[..], [only] if only != AUTHORIZATION);
+            for name in &self.token_headers {
+                let mut tokens = request.exchange.header_bytes(name).filter_map(|value| header_token(name, value));
+                if tokens.any(|token| is_configured || is_own(token)) {
+                    places.push(CredentialPlace::Header(name.clone()));
                 }
-                RequestPart::Cookie => self.token_cookie.as_deref(),
-                RequestPart::Query => {
-                    (request.in_query(TOKEN_PARAMETER) != ParameterValue::Missing).then_some(TOKEN_PARAMETER)
-                }
-                RequestPart::Body => {
-                    (request.in_body(TOKEN_PARAMETER) != ParameterValue::Missing).then_some(TOKEN_PARAMETER)
-                }
-            };
-            places.extend(name.map(|name| CredentialPlace::In(part, vec![name.to_owned()])));
+            }
         }
-        let of_grant = self.grants(request).map(|(_, place)| place);
-        places.extend(of_grant.filter(|place| !matches!(place, CredentialPlace::In(RequestPart::Body, _))));
+        if self.token_parts.contains(&RequestPart::Cookie) {
+            places.extend(self.token_cookie.as_deref().map(|name| named(RequestPart::Cookie, name)));
+        }
+        if self.token_parts.contains(&RequestPart::Query)
+            && matches!(request.in_query(TOKEN_PARAMETER), ParameterValue::Text(token) if is_own(&token))
+        {
+            places.push(named(RequestPart::Query, TOKEN_PARAMETER));
+        }
+        for part in self.refresh_parts.iter().copied().filter(|part| *part != RequestPart::Body) {
+            places.extend(request.text(part, &self.refresh_parameter).map(|_| named(part, &self.refresh_parameter)));
+        }
         places
     }
 

@@ -332,7 +332,7 @@ pub trait LoginPlugin {
     ///
     /// A value that another reader may need is removed only if it is a valid credential. That is any value if
     /// `has_later_login`, and otherwise `Authorization`. A login that cannot verify without a server judges that header
-    /// by its scheme.
+    /// by its scheme or its issuer.
     fn access_skipped(&self, exchange: &mut Exchange<'_>, has_later_login: bool) -> Step {
         let _ = (exchange, has_later_login);
         Step::Continue

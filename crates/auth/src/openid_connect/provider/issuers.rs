@@ -78,6 +78,13 @@ impl TrustedIssuers {
         }
     }
 
+    /// Whether an issuer is listed, or is the configured one. Needs no discovery document, and admits nobody.
+    pub(crate) fn is_named_by(&self, issuer: &str) -> bool {
+        let [configured, named] = [&*self.configured, issuer].map(IssuerUrl::parse);
+        self.accepts(issuer, None, None)
+            || configured.zip(named).is_some_and(|(own, named)| own == named || own.stands_for(&named))
+    }
+
     pub(crate) fn has_list(&self) -> bool {
         !self.allowed.is_empty()
     }
