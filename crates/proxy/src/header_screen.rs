@@ -37,8 +37,8 @@ pub struct HeaderScreen {
 }
 
 impl HeaderScreen {
-    /// `allowed`: the `PATH_HEADERS` that clients may send. Without `allows_underscores`, only names of letters, digits
-    /// and hyphens pass, as in nginx.
+    /// `allowed`: the `PATH_HEADERS` that clients may send. Without `allows_underscores`, other names pass only if they
+    /// have letters, digits and hyphens alone, as in nginx.
     pub fn new(allowed: &[&str], allows_underscores: bool) -> Self {
         let names = Vec::from_iter(PATH_HEADERS.into_iter().filter(|name| !allowed.contains(name)));
         let of_names = names.iter().fold(0, |filter, name| filter | bloom_bit(name.as_bytes()));
@@ -58,8 +58,13 @@ impl HeaderScreen {
 
     fn removes(&self, line: FieldLine<'_>) -> bool {
         let is_plain = || line.name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'-');
-        let is_listed = || self.names.iter().any(|name| is_alias(line.name, name));
-        self.may_remove(line.bloom_bit) && (is_listed() || !(self.allows_underscores || is_plain()))
+        if !self.may_remove(line.bloom_bit) {
+            return false;
+        }
+        match PATH_HEADERS.into_iter().find(|name| is_alias(line.name, name)) {
+            Some(name) => self.names.contains(&name),
+            None => !self.allows_underscores && !is_plain(),
+        }
     }
 }
 
@@ -72,6 +77,16 @@ impl Default for HeaderScreen {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_allowed_path_header_passes_even_if_underscores_do_not() {
+        let screen = HeaderScreen::new(&["SCRIPT_NAME"], false);
+        let removes = |name: &str| {
+            let name = name.as_bytes();
+            screen.removes(FieldLine { name, value: b"", bloom_bit: bloom_bit(name), is_sensitive: false })
+        };
+        assert_eq!(["script_name", "PATH_INFO", "x_other", "x-other"].map(removes), [false, true, true, false]);
+    }
 
     #[test]
     fn the_headers_of_usual_clients_cause_no_search() {
