@@ -39,7 +39,7 @@ pub(super) enum Harm {
     },
     /// The team's plugin with this name would replace a foreign one, and may skip more requests.
     SkipsMore(String),
-    /// The team's plugin may undo what a foreign instance of the same plugin does, by its turn among the labels.
+    /// The team's plugin may undo what a foreign instance of the same plugin does under another label.
     Overrides {
         own: String,
         foreign: String,
@@ -130,8 +130,8 @@ impl Harm {
                 label_advice(name)
             ),
             Self::Overrides { own, foreign } => format!(
-                "its plugin {own} could override a plugin {foreign} outside the scope, because the labels decide their \
-                 order: leave it out, or ask an operator to create it with the tags of the scope"
+                "its plugin {own} could override a plugin {foreign} outside the scope, because both run for the same \
+                 requests: leave it out, or ask an operator to create it with the tags of the scope"
             ),
             Self::LeavesAllPlans => "the consumer would no longer meet a plugin quota outside the scope: first add it \
                 to another group with an operator's quota for the same requests, or ask an operator"

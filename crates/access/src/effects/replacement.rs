@@ -8,7 +8,6 @@ use std::sync::Arc;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::kind::plugin_facts::PluginCategory;
-use tidegate_entity::kind::plugin_facts::forwarding::ForwardedPath;
 use uuid::Uuid;
 
 use crate::effects::attached::PluginAudience::{All, Consumer, Group};
@@ -77,15 +76,17 @@ fn newly_replaced(
         }
     }
 
-    for own in current.iter().filter(is_new).filter(|it| !it.is_foreign && edits_messages(it)) {
+    for own in current.iter().filter(is_new).filter(|it| !it.is_foreign && may_override(it)) {
         let places = [PluginPlace::Global, PluginPlace::Group, PluginPlace::Consumer];
         let mut others = places.map(|it| plugins.of_plugin(Before, it, parts_of(&own.name).plugin)).concat();
         write.spend(foreign.len() + others.len())?;
         others.retain(|it| it.is_foreign && it.attachment == Attachment::default());
-        for other in others.iter().chain(foreign.iter().copied()).filter(|it| overrides(own, it)) {
+        let all = others.iter().chain(foreign.iter().copied());
+        for other in all.filter(|it| it.is_same_plugin(own) && it.name != own.name) {
             let mut met = precedents.iter().zip(&earlier).filter(|(it, _)| other.attachment.includes(**it)).peekable();
             let is_as_before = |it: &Rc<AttachedPlugin>| {
-                !it.is_foreign && it.name == own.name && (it.audience == All || it.audience == own.audience)
+                let is_as_wide = it.audience == All || it.audience == own.audience;
+                !it.is_foreign && it.name == own.name && is_as_wide && may_override(it)
             };
             if met.peek().is_some() && !met.flat_map(|(_, all)| all).any(is_as_before) {
                 let harm = Harm::Overrides { own: own.name.clone(), foreign: other.name.clone() };
@@ -96,16 +97,13 @@ fn newly_replaced(
     Ok(None)
 }
 
-/// A further instance of any other plugin only refuses, counts or reports more.
-fn edits_messages(plugin: &AttachedPlugin) -> bool {
-    plugin.facts.protection.is_none() && matches!(plugin.facts.category, PluginCategory::Messages | PluginCategory::Ai)
-}
-
-/// Whether `own` has the last word among two labels of one plugin: the first answer counts, and the last edit.
-fn overrides(own: &AttachedPlugin, other: &AttachedPlugin) -> bool {
-    let [own_name, other_name] = [own, other].map(|it| parts_of(&it.name));
-    let answers = own.forwarded_path() == ForwardedPath::Answered;
-    own.is_same_plugin(other) && if answers { own_name < other_name } else { own_name > other_name }
+/// Whether an instance edits messages or sets the price of requests. In either order, it could then undo the work of an
+/// instance with another label. Any other instance only refuses, counts or reports more.
+fn may_override(plugin: &AttachedPlugin) -> bool {
+    let facts = plugin.facts;
+    let edits = facts.protection.is_none() && matches!(facts.category, PluginCategory::Messages | PluginCategory::Ai);
+    let has_price = || ["cost_header", "count_statuses"].iter().any(|field| !plugin.config()[field].is_null());
+    edits || (plugin.is_quota() && !plugin.layer().is_shadow && has_price())
 }
 
 /// Whether `winner` can run in place of `loser` on a route to which both apply.
