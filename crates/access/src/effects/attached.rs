@@ -107,6 +107,11 @@ impl AttachedPlugin {
         PLUGIN_INTENT.is_set_to(&self.entity.members(&["tags"]), "replace")
     }
 
+    /// Whether the instance never runs. Its only effect is to replace another, so that is its purpose.
+    pub(super) fn is_exemption(&self) -> bool {
+        self.runs(&Labels::default()) == Ok(false)
+    }
+
     pub(super) fn is_quota(&self) -> bool {
         self.facts.shared_counters(self.config()).iter().any(|it| matches!(it, SharedCounters::Quota { .. }))
     }

@@ -16,6 +16,8 @@ use crate::write::misspellings::Misspelling;
 /// The errors that get a hint, besides `UNKNOWN`. In Kong's tree of errors, the text is all that identifies an error.
 pub(super) const ENTERPRISE_ONLY: &str = "not supported by tidegate";
 pub(super) const UNQUOTED_VERSION: &str = "expected a string";
+/// The beginning of the error about two instances of a plugin with one name and one scope.
+const SECOND_INSTANCE: &str = "uniqueness violation: 'plugins' entity with name, ";
 
 /// Members of the document or of a plugin that only decK reads.
 const DECK_MEMBERS: [&str; 5] = ["_config", "_info", "_workspace", "_konnect", "_plugin_configs"];
@@ -78,6 +80,9 @@ impl Report<'_> {
         let indent = "  ".repeat(path.matches('/').count() - 1);
         let [head, text, place] = [head, &text, &place].map(self.shown);
         let _ = writeln!(self.out, "{indent}{head}:{text}{place}");
+        if value.as_str().is_some_and(|text| text.starts_with(SECOND_INSTANCE)) {
+            let _ = writeln!(self.out, "{indent}  to apply both, add a label to one name, as in rate-limiting.extra");
+        }
         if let Value::Object(members) = value {
             self.members(members, known, path);
         }

@@ -29,7 +29,7 @@ pub fn of_write(entity: &Entity, draft: &Draft<'_>) -> Vec<String> {
     let PlanOverlaps(others) = PlanOverlaps::new(draft.peek_all(entity.kind()).take(SEARCHED_MAX), find);
     let before = draft.peek_before(entity.kind(), entity.id()).and_then(|before| read(before, find));
     let mut warnings = others.compare(&own, true, &members(find));
-    warnings.extend(before.and_then(|before| own.moved_periods(&before)));
+    warnings.extend(before.and_then(|before| own.restarted_counts(&before)));
     warnings
 }
 

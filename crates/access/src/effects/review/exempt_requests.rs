@@ -119,6 +119,9 @@ fn harm(analysis: &Analysis<'_>, plugin: &AttachedPlugin, runs: Result<bool, Und
     match (runs, plugin.tests(ConditionField::is_of_login)) {
         (Err(Undecided::Failed(_)), true) => Some(format!("the condition of {} fails with status 500", name())),
         (Ok(true), _) if admits_only_consumers(plugin) => Some(format!("{} refuses them", name())),
+        (Ok(true), true) if refuses_strangers(plugin) && !is_for_strangers(plugin) => {
+            Some(format!("the condition of {} is true, and it refuses them", name()))
+        }
         // A quota whose condition asks for requests without a consumer is meant for them.
         (Ok(true), _) if is_plan(plugin) && !is_for_strangers(plugin) => {
             Some(format!("{} counts them by client IP, and refuses them with status 429 when it is used up", name()))
@@ -127,20 +130,35 @@ fn harm(analysis: &Analysis<'_>, plugin: &AttachedPlugin, runs: Result<bool, Und
     }
 }
 
+fn refuses_strangers(plugin: &AttachedPlugin) -> bool {
+    matches!(
+        plugin.facts.fate_of(&Stranger::default(), plugin.config()),
+        StrangerFate::Refused | StrangerFate::NobodyPasses
+    )
+}
+
 fn is_for_strangers(plugin: &AttachedPlugin) -> bool {
     let consumer = ConditionField::Consumer(EntityMember::Id);
     plugin.runs(&Labels::default().with(consumer, ConditionValue::text(""))) == Ok(false)
 }
 
-/// A login may admit users without a consumer, and `HAS_CONSUMER` would exempt those too.
+/// `HAS_CONSUMER` would also exempt the users whom a login admits without a consumer, and on a route without a login all
+/// clients. So it is no advice for such logins, or for a plugin that keeps clients out.
 fn fix(plugin: &AttachedPlugin, logins: &[&AttachedPlugin]) -> String {
     let id = plugin.entity.id();
     let plugins = bundled::declarations();
+    let finds_consumer =
+        |it: &&AttachedPlugin| plugins.identification(&it.name, it.config()) == Identification::Consumer;
     if plugin.is_foreign {
         "ask an operator".to_owned()
-    } else if logins.iter().all(|it| plugins.identification(&it.name, it.config()) == Identification::Consumer) {
+    } else if !plugin.facts.controls_access() && logins.iter().all(finds_consumer) {
         let condition = plugin.condition.as_ref().map_or(HAS_CONSUMER.to_owned(), |it| it.text_with(HAS_CONSUMER));
         format!("set the condition of the plugin {id} to: {condition}")
+    } else if let [login] = logins
+        && let (Some(condition), None) = (&login.condition, &plugin.condition)
+        && plugin.attachment == login.attachment
+    {
+        format!("set the condition of the plugin {id} to: {}", condition.text())
     } else {
         format!("exempt the same requests in the condition of the plugin {id}")
     }

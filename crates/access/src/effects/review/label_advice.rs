@@ -3,13 +3,18 @@
 use std::collections::BTreeSet;
 
 use tidegate_entity::Kind;
+use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
 use tidegate_entity::kinds::plugin::free_name::free_name;
 use tidegate_plugins::installed;
 
-use crate::effects::attached::{AttachedPlugin, PluginAudience};
+use crate::effects::attached::{AttachedPlugin, PluginAudience, PluginIndex};
 use crate::effects::review::finding::{Finding, Loss};
+use crate::effects::transition::WriteSide::After;
 use crate::effects::transition::{Attachment, ScopedWrite};
+
+/// Maximum number of the instances of groups, and again of consumers, among which an exception is searched.
+const EXCEPTIONS_SEARCHED_MAX: usize = 200;
 
 /// Where the reader of a warning changes the configuration.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,8 +49,18 @@ impl<'a> LabelAdvice<'a> {
 
         let own = place(write, winner);
         let fix = match (labelled, &finding.loss) {
+            (Some((plugin, name)), _) if !winner.is_foreign && has_other_exceptions(write, plugin, winner) => {
+                return format!(
+                    "to apply both, add a copy of {} with name={name} for the clients of {own}, and tag the latter \
+                     with intent:replace",
+                    place(write, plugin)
+                );
+            }
             (Some((plugin, name)), _) => {
                 let call = match self.source {
+                    ConfigSource::AdminApi if plugin.facts.counting.is_some() => {
+                        format!(" (PATCH /plugins/{}), which starts new counts", plugin.entity.id())
+                    }
                     ConfigSource::AdminApi => format!(" (PATCH /plugins/{})", plugin.entity.id()),
                     ConfigSource::File => String::new(),
                 };
@@ -88,4 +103,25 @@ impl<'a> LabelAdvice<'a> {
             None => noun.to_owned(),
         }
     }
+}
+
+/// Whether a label on the limit that `tier` replaces would also end an exception that was made on purpose: that of the
+/// limit itself from a stricter default, or that of a consumer or group from the limit.
+fn has_other_exceptions(write: &ScopedWrite<'_>, limit: &AttachedPlugin, tier: &AttachedPlugin) -> bool {
+    if limit.entity.id() == tier.entity.id() {
+        return false;
+    }
+    let plugins = PluginIndex::new(write);
+    let is_stricter_default = |it: &AttachedPlugin| it.rank() < limit.rank() && limit.weakening_of(it).is_some();
+    if plugins.rivals(limit).is_ok_and(|rivals| rivals.iter().any(|it| is_stricter_default(it))) {
+        return true;
+    }
+
+    [PluginPlace::Group, PluginPlace::Consumer].into_iter().any(|place| {
+        let ids = write.after.draft.plugins_named(place, &limit.name).into_iter().take(EXCEPTIONS_SEARCHED_MAX);
+        plugins.read_all(After, ids).iter().any(|it| {
+            write.intersection(it.attachment, limit.attachment).is_some()
+                && (it.is_exemption() || it.is_meant_to_replace() || it.attachment.route.is_some())
+        })
+    })
 }

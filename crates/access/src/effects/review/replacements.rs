@@ -22,7 +22,6 @@ use crate::effects::attached::PluginAudience::{self, All, Consumer, Group};
 use crate::effects::attached::{AttachedPlugin, AttachedPlugins};
 use crate::effects::exemptions::{names, parameter};
 use crate::effects::harm::Harm;
-use crate::effects::labels::Labels;
 use crate::effects::review::analysis::{Analysis, Gap, ROUTES_TRIED_MAX, can_occur};
 use crate::effects::review::finding::{Finding, Loss, is_tier};
 use crate::effects::review::instances::begins;
@@ -197,7 +196,7 @@ impl<'s, 'a> Search<'s, 'a> {
     fn judge(&self, winner: &Rc<AttachedPlugin>, loser: &Rc<AttachedPlugin>) -> Result<(), Harm> {
         let write = self.analysis.write;
         write.spend(1)?;
-        if winner.rank() <= loser.rank() || !winner.competes_with(loser) || !may_guard(loser) || is_exemption(winner) {
+        if winner.rank() <= loser.rank() || !winner.competes_with(loser) || !may_guard(loser) || winner.is_exemption() {
             return Ok(());
         }
         let Some(place) = write.intersection(winner.attachment, loser.attachment) else { return Ok(()) };
@@ -263,7 +262,7 @@ fn finding_at(
     let may_skip = |it: &&AttachedPlugin| {
         it.condition.is_some()
             && !it.is_meant_to_replace()
-            && !is_exemption(it)
+            && !it.is_exemption()
             && !it.tested_fields().iter().filter_map(parameter).any(is_identity)
     };
     // A replaced winner counts too, so that one review names all instances that need a label.
@@ -284,8 +283,8 @@ fn finding_at(
     }
 }
 
-/// Returns a rule of `loser` that `winner` lacks. Another number or another list is the purpose of an exception, and so
-/// is no lost rule, except in these cases:
+/// Returns a rule of `loser` that `winner` lacks. Another number, another allow list or another plan is the purpose of an
+/// exception, and so is no lost rule, except in these cases:
 ///
 /// - A tier admits more than the limit of a route, which is probably there because the route is expensive.
 /// - A trial ends. The shadow has run beside the other instance until now.
@@ -293,9 +292,9 @@ fn lost_rule(winner: &AttachedPlugin, loser: &AttachedPlugin, ends_trial: bool) 
     match loser.facts.protection_kind()? {
         Restriction => {
             let is_lifted = |it: &Weakening| ConfigView::from(winner.config()).list(&it.field).is_empty();
-            winner.weakening_of(loser).filter(|it| it.is_certain && is_lifted(it))
+            winner.weakening_of(loser).filter(|it| it.is_certain && (is_lifted(it) || it.field == "deny"))
         }
-        Limit => lost_quota(winner, loser).or_else(|| lost_limit(winner, loser, ends_trial)),
+        Limit => lost_quota(winner, loser, ends_trial).or_else(|| lost_limit(winner, loser, ends_trial)),
         Authentication | Code => None,
     }
 }
@@ -312,12 +311,17 @@ fn lost_limit(winner: &AttachedPlugin, loser: &AttachedPlugin, ends_trial: bool)
     let is_for_everybody = winner.audience == All && loser.audience == All;
     match (is_for_everybody, ends_trial) {
         (true, true) => lost_window(winner, loser).or_else(|| looser_limit(winner, loser)),
-        (true, false) | (false, true) => lost_window(winner, loser),
+        (true, false) => lost_window(winner, loser).or_else(|| lost_statuses(winner, loser)),
+        (false, true) => lost_window(winner, loser),
         (false, false) => None,
     }
 }
 
-fn lost_quota(winner: &AttachedPlugin, loser: &AttachedPlugin) -> Option<Weakening> {
+fn lost_quota(winner: &AttachedPlugin, loser: &AttachedPlugin, ends_trial: bool) -> Option<Weakening> {
+    let is_plan = |it: &AttachedPlugin| it.attachment.route.is_none() && it.condition.is_none();
+    if winner.audience != All && is_plan(winner) && is_plan(loser) && !ends_trial {
+        return None;
+    }
     let [kept, all] = [winner, loser].map(|it| it.facts.shared_counters(it.config()));
     all.iter().filter(|it| !kept.contains(it)).find_map(|lost| match lost {
         SharedCounters::Quota { name, .. } => {
@@ -329,13 +333,25 @@ fn lost_quota(winner: &AttachedPlugin, loser: &AttachedPlugin) -> Option<Weakeni
 
 fn lost_window(winner: &AttachedPlugin, loser: &AttachedPlugin) -> Option<Weakening> {
     const FIELD: &str = "window_size";
+    let looser = looser_limit(winner, loser)?;
+    // Other limits have a field for each window, such as `minute`.
+    if looser.is_certain && loser.config()[&looser.field].is_number() && winner.config()[&looser.field].is_null() {
+        return Some(looser);
+    }
+
     let [kept, all] = [winner, loser].map(|it| {
         let lengths = it.config()[FIELD].as_array().into_iter().flatten();
         Vec::from_iter(lengths.filter_map(Value::as_f64))
     });
     let length_s = all.into_iter().find(|it| !kept.contains(it))?;
-    looser_limit(winner, loser)?;
     Some(Weakening::certain(FIELD, format!("the limit per {length_s} s is gone")))
+}
+
+/// A limit on failed logins lets all other requests pass. For a quota, the same field is a part of the price.
+fn lost_statuses(winner: &AttachedPlugin, loser: &AttachedPlugin) -> Option<Weakening> {
+    const FIELD: &str = "count_statuses";
+    let is_lost = !winner.is_quota() && loser.config()[FIELD].is_null() && !winner.config()[FIELD].is_null();
+    is_lost.then(|| Weakening::certain(FIELD, "only responses with some statuses still count"))
 }
 
 /// Returns how `winner` may admit more, apart from its `namespace`: two instances usually have counters of their own.
@@ -355,11 +371,6 @@ fn may_guard(plugin: &AttachedPlugin) -> bool {
         Some(Code) => plugin.facts.loophole(plugin.config()).is_none(),
         None => plugin.forwarded_path() == ForwardedPath::Answered,
     }
-}
-
-/// Whether an instance never runs. Its only effect is to replace another, so that is its purpose.
-fn is_exemption(plugin: &AttachedPlugin) -> bool {
-    plugin.runs(&Labels::default()) == Ok(false)
 }
 
 /// Returns the clients to whom both instances apply. Two groups are taken for alternatives.

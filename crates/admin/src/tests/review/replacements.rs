@@ -35,6 +35,75 @@ async fn a_tier_keeps_its_name() {
 }
 
 #[tokio::test]
+async fn a_plan_replaces_the_default_plan_or_that_of_a_group_without_a_warning() {
+    let writes = [
+        login(""),
+        write("POST /consumer_groups", json!({"name": "pro"})),
+        write("POST /consumer_groups/pro/consumers", json!({"consumer": "ann"})),
+        quota("/services/app", "quota", "free"),
+        quota("/consumer_groups/pro", "quota", "pro"),
+        quota("/consumers/ann", "quota", "contract"),
+    ];
+    assert_quiet(&site().await, &writes).await;
+}
+
+#[tokio::test]
+async fn a_limit_with_other_exceptions_is_copied_instead_of_renamed() {
+    let group = write("POST /consumer_groups", json!({"name": "monitors"}));
+    for exception in [limit("/services/app", 2), only_if("false", limit("/consumer_groups/monitors", 1))] {
+        let earlier = [login(""), group.clone(), tagged("intent:replace", limit("/routes/admin", 50)), exception];
+        let writes = [&earlier[..], &[limit("/consumers/ann", 100)]].concat();
+        check(&writes, "add a copy of the instance of the route 'admin' with name=rate-limiting.admin for the").await;
+
+        let (line, mut copy) = plugin("/routes/admin", "rate-limiting.admin", json!({"hour": 50}));
+        copy["consumer"] = json!({"username": "ann"});
+        let followed = [tagged("intent:replace", limit("/consumers/ann", 100)), (line, copy)];
+        assert_quiet(&site().await, &[&earlier[..], &followed].concat()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_lost_window_status_or_ban_is_named_in_either_order() {
+    let advanced = |statuses: Value| json!({"limit": [3], "window_size": [60], "window_type": "fixed", "count_statuses": statuses});
+    for (name, wider, narrower, expected) in [
+        ("rate-limiting", json!({"minute": 10}), json!({"day": 1_000}), "10 per minute is gone"),
+        ("rate-limiting-advanced", advanced(Value::Null), advanced(json!([401])), "some statuses still count"),
+        (
+            "ip-restriction",
+            json!({"deny": ["10.0.0.1"]}),
+            json!({"deny": ["10.0.0.2"]}),
+            "10.0.0.1 is no longer denied",
+        ),
+    ] {
+        let [wider, narrower] = [plugin("/services/app", name, wider), plugin("/routes/admin", name, narrower)];
+        let expected = format!("{expected}: to apply both, set name={name}.admin on");
+        check(&[wider.clone(), narrower.clone()], &expected).await;
+        check(&[narrower, wider], &expected).await;
+    }
+}
+
+#[tokio::test]
+async fn an_exception_with_another_label_is_named() {
+    let burst = plugin("/services/app", "rate-limiting.burst", json!({"hour": 5}));
+    let misspelt = plugin("/consumers/ann", "rate-limiting.brust", json!({"hour": 50}));
+    for exception in [only_if("false", limit("/consumers/ann", 1)), tagged("intent:replace", misspelt)] {
+        let expected = "to replace the instance of the service 'app', set name=rate-limiting.burst";
+        let node = site().await;
+        assert_quiet(&node, &[login(""), burst.clone()]).await;
+        let found = notices(&node, exception).await;
+        assert!(found.len() == 1 && found[0].contains(expected), "{found:?}");
+    }
+}
+
+#[tokio::test]
+async fn another_label_on_a_quota_is_said_to_start_new_counts() {
+    let node = site().await;
+    assert_quiet(&node, &[login(""), quota("/services/app", "quota", "calls")]).await;
+    let found = notices(&node, write("PATCH /plugins/quota.services.app", json!({"name": "quota.a"}))).await.concat();
+    assert!(found.contains("another label starts new counts and second statements, without the credits"), "{found}");
+}
+
+#[tokio::test]
 async fn the_route_or_the_condition_can_come_last() {
     let posts = only_if("http.method == 'POST'", limit("/services/blog", 1));
     let expected = "set name=rate-limiting.service-blog on";
@@ -111,7 +180,10 @@ async fn a_second_instance_is_refused_with_a_name_that_is_accepted() {
 async fn the_plugins_that_harm_exempt_requests_are_named_with_their_condition() {
     for (later, expected) in [
         (quota("/services/app", "quota.plan", "calls"), "quota.plan (the instance of the service 'app') counts them"),
-        (plugin("", "acl", json!({"allow": ["staff"]})), "acl (the global instance) refuses them"),
+        (
+            plugin("/services/app", "acl", json!({"allow": ["staff"]})),
+            "acl (the instance of the service 'app') refuses",
+        ),
         (only_if("!consumer.username.startsWith('internal-')", limit("", 5)), "fails with status 500"),
     ] {
         for exemption in [UNLESS_UP, "route.name != 'admin'"] {
@@ -130,7 +202,7 @@ async fn the_plugins_that_harm_exempt_requests_are_named_with_their_condition() 
                 let after =
                     notices(&node, write(&format!("PATCH /plugins/{id}"), json!({"condition": condition}))).await;
                 assert!(
-                    after.iter().all(|it| it.contains("acl") && it.contains("unless that is intended")),
+                    after.iter().all(|it| it.contains("lose the protection") && it.contains("unless that is intended")),
                     "{after:?}"
                 );
             }
@@ -142,6 +214,15 @@ async fn the_plugins_that_harm_exempt_requests_are_named_with_their_condition() 
             assert_eq!(found.matches("have no consumer").count(), 1, "{found}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_guard_for_all_but_some_consumers_is_said_to_refuse_exempt_requests() {
+    let node = site().await;
+    notices(&node, only_if(UNLESS_UP, login(""))).await;
+    let guard = only_if("consumer.username != 'ann'", plugin("", "request-termination", json!({})));
+    let found = notices(&node, guard).await.concat();
+    assert!(found.contains("is true, and it refuses them: exempt the same requests in the condition"), "{found}");
 }
 
 #[tokio::test]
@@ -212,19 +293,21 @@ async fn a_label_gives_a_team_no_permission() {
         plugin("/services/bank", "acl.staff", json!({"allow": ["staff"]})),
         plugin("/services/bank", "rate-limiting-advanced.bank", counting.clone()),
         quota("/services/bank", "quota.bank", "calls"),
+        quota("", "quota.all", "calls"),
     ] {
         notices(&node, next).await;
     }
 
+    let free = json!({"limits": [{"limit": 5, "period": "day"}], "count_statuses": ["5xx"]});
     let log = json!({"http_endpoint": "http://log.test"});
     for ((line, body), expected) in [
         (cart("pre-function.x", json!({"access": ["return"]})), "role admin"),
         (cart("file-log.x", json!({"path": "/tmp/x"})), "role admin"),
         (own(plugin("/routes/pay", "http-log.x", log.clone())), "could pass on secrets"),
-        (own(plugin("/routes/pay", "request-transformer.a", json!({}))), "could pass on secrets"),
+        (own(plugin("/routes/pay", "request-transformer.a", json!({}))), "could override"),
         (cart("http-log.x", log), ""),
         (cart("response-transformer.x", json!({"remove": {"headers": ["x-token"]}})), "could override"),
-        (cart("response-transformer", adding), ""),
+        (cart("response-transformer", adding), "could override"),
         (cart("redirect", redirect), "could override"),
         (cart("rate-limiting", json!({"hour": 50})), "as in rate-limiting.team"),
         (cart("rate-limiting.team", json!({"hour": 50})), ""),
@@ -233,6 +316,7 @@ async fn a_label_gives_a_team_no_permission() {
         (own(quota("/routes/cart", "quota.bank", "calls")), "would share the counters"),
         (own(quota("/routes/cart", "quota", "bank.calls")), "would share the counters"),
         (own(quota("/routes/cart", "quota", "calls")), ""),
+        (cart("quota.free", free), "could override"),
         (own(write("POST /consumer_groups", json!({"name": "staff"}))), "gives access to routes outside"),
     ] {
         let response = call_with(&node, &token, &line, &body).await;

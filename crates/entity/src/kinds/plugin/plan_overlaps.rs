@@ -133,12 +133,13 @@ impl ChargingInstance {
         })
     }
 
-    /// Returns the warning about a write that moves the periods of an instance.
-    pub(crate) fn moved_periods(&self, before: &Self) -> Option<String> {
-        let changed = self.calendar.iter().zip(&before.calendar).position(|(own, earlier)| own != earlier)?;
-        (self.name == before.name).then(|| format!(
-            "another {} starts new counts and second statements, without the credits: to continue the running periods, \
-             write the earlier value again", PERIOD_OPTIONS[changed]))
+    /// Returns the warning about a write that gives an instance other counters, by its label or by its periods.
+    pub(crate) fn restarted_counts(&self, before: &Self) -> Option<String> {
+        let moved = self.calendar.iter().zip(&before.calendar).position(|(own, earlier)| own != earlier);
+        let changed = if self.name == before.name { PERIOD_OPTIONS[moved?] } else { "label" };
+        (self.plugin == before.plugin).then(|| format!(
+            "another {changed} starts new counts and second statements, without the credits: to continue the running \
+             periods, write the earlier value again"))
     }
 
     fn scope(&self) -> [Option<Uuid>; 4] {
