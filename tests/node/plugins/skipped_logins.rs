@@ -192,6 +192,7 @@ fn a_browser_logs_in_and_out_on_exempt_paths() {
             assert_eq!(get(proxy, "/admin", &[("Cookie", &session)]).status, 200);
             assert!(!get(proxy, "/open", &[("Cookie", &session)]).text().contains(&session));
 
+            assert!(send(proxy, "POST", "/logout", &[], "").text().starts_with("POST /logout "), "{name}");
             let ended = send(proxy, "POST", "/logout", &[("Cookie", &session)], "");
             assert!(ended.header("set-cookie").is_some() && !ended.text().contains("POST"), "{name}, {condition}");
             assert_eq!(get(proxy, "/admin", &[("Cookie", &session)]).status, 302, "{name}, {condition}");

@@ -197,7 +197,7 @@ fn without_token(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client
     )
 }
 
-pub(super) fn without_credentials(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client: usize) -> Step {
+fn without_credentials(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client: usize) -> Step {
     let request = RequestParameters::of(exchange);
     if engine.sessions.is_some() && engine.logout.is_requested(&request) {
         // The provider's session may outlast that of the gateway.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde_json::Value;
 use tidegate_core::plugin::{Exchange, Step};
 
-use crate::openid_connect::access::{self, is_exempt, log_out, open_session, without_credentials};
+use crate::openid_connect::access::{self, is_exempt, log_out, open_session};
 use crate::openid_connect::engine::OpenidEngine;
 use crate::openid_connect::request::RequestParameters;
 use crate::openid_connect::tokens::UnverifiedToken;
@@ -51,18 +51,12 @@ fn answer(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> Option<Ste
     if engine.login.as_ref().is_some_and(|login| login.is_callback(&request)) {
         return Some(access::run(engine, exchange));
     }
-    if engine.sessions.is_none() || !engine.logout.is_requested(&request) {
+    if !engine.logout.is_requested(&request) {
         return None;
-    }
-    if let Some((sessions, session, client)) = open_session(engine, exchange) {
-        let context = engine.endpoints().context(&request, client, true);
-        return Some(log_out(engine, exchange, sessions, session, context));
     }
 
-    // A request with a token or a password goes to the service, as it does if the instance runs.
-    if !matches!(engine.search.token(&request), Ok(None)) || engine.search.grants(&request).is_some() {
-        return None;
-    }
-    let client = engine.endpoints().clients.select(&request);
-    Some(without_credentials(engine, exchange, client))
+    // Without a session of this instance, the logout is that of the service.
+    let (sessions, session, client) = open_session(engine, exchange)?;
+    let context = engine.endpoints().context(&request, client, true);
+    Some(log_out(engine, exchange, sessions, session, context))
 }
