@@ -42,7 +42,7 @@ const NOT_COUNTABLE: &str = "a budget applies, and the usage of this request can
 #[derive(Clone)]
 pub(crate) struct ExchangeBudgets {
     /// Of each instance, in their order. A call reserves the budgets of all of them, or none.
-    instances: SmallVec<[Arc<BudgetRules>; 1]>,
+    instances: Arc<SmallVec<[Arc<BudgetRules>; 1]>>,
     /// A Unix time in ms, and the same moment on the monotonic clock. Later phases have the time of the request's start.
     clock: (u64, Instant),
 }
@@ -103,11 +103,11 @@ impl ExchangeBudgets {
     /// Adds the budgets of an instance to those of an exchange, unless it has them.
     pub(crate) fn add(exchange: &mut Exchange<'_>, rules: &Arc<BudgetRules>) {
         let Some(budgets) = exchange.extensions.find_mut::<Self>() else {
-            let instances = SmallVec::from_buf([Arc::clone(rules)]);
+            let instances = Arc::new(SmallVec::from_buf([Arc::clone(rules)]));
             return exchange.extensions.insert(Self { instances, clock: (exchange.now_ms, Instant::now()) });
         };
         if budgets.instances.iter().all(|other| other.id != rules.id) {
-            budgets.instances.push(Arc::clone(rules));
+            Arc::make_mut(&mut budgets.instances).push(Arc::clone(rules));
         }
     }
 
@@ -225,7 +225,7 @@ impl ExchangeBudgets {
         call: &'r PlannedCall<'_>,
     ) -> Result<SmallVec<[AppliedLimit<'r>; 2]>, Refusal> {
         let mut of_all = SmallVec::new();
-        for rules in &self.instances {
+        for rules in self.instances.iter() {
             let mut applied = rules.applied(exchange, call.names);
             for model in call.further {
                 rules.apply_further(exchange, CallNames { model, aliased: None, ..call.names }, &mut applied);
