@@ -30,6 +30,9 @@ use crate::effects::labels::{self, Labels, RelabelledClient};
 use crate::effects::parsed_configs::config_of;
 use crate::effects::transition::{Attachment, STEP_COST, ScopedWrite, WriteSide, linked};
 
+/// Maximum number of the instances of routes and services, of groups, and of consumers, that `exceptions_from` reads.
+const EXCEPTIONS_SEARCHED_MAX: usize = 200;
+
 pub(super) type AttachedPlugins = Rc<[Rc<AttachedPlugin>]>;
 
 #[derive(Clone)]
@@ -110,6 +113,12 @@ impl AttachedPlugin {
     /// Whether the instance never runs. Its only effect is to replace another, so that is its purpose.
     pub(super) fn is_exemption(&self) -> bool {
         self.runs(&Labels::default()) == Ok(false)
+    }
+
+    /// Whether the instance exists to replace another. For everybody, a labelled one that never runs may only be turned off.
+    pub(super) fn is_exception(&self) -> bool {
+        let may_be_turned_off = self.audience == PluginAudience::All && parts_of(&self.name).label.is_some();
+        (self.is_exemption() && !may_be_turned_off) || self.is_meant_to_replace()
     }
 
     pub(super) fn is_quota(&self) -> bool {
@@ -266,6 +275,24 @@ impl<'a> PluginIndex<'a> {
     pub(super) fn of_plugin(&self, side: WriteSide, place: PluginPlace, plugin: &str) -> Vec<Rc<AttachedPlugin>> {
         let names = self.write.state(side).plugin_names(place).into_iter();
         names.filter(|it| parts_of(it).plugin == plugin).flat_map(|it| self.named(side, place, it).to_vec()).collect()
+    }
+
+    /// As `of_plugin`, without the instances that have this very name.
+    pub(super) fn with_other_labels(&self, side: WriteSide, place: PluginPlace, name: &str) -> Vec<Rc<AttachedPlugin>> {
+        let names = self.write.state(side).plugin_names(place).into_iter();
+        let others = names.filter(|it| *it != name && parts_of(it).plugin == parts_of(name).plugin);
+        others.flat_map(|it| self.named(side, place, it).to_vec()).collect()
+    }
+
+    /// Returns the exceptions with a name that would replace `plugin` after the write, if it had that name too.
+    pub(super) fn exceptions_from(&self, plugin: &AttachedPlugin, name: &str) -> Vec<Rc<AttachedPlugin>> {
+        let ids = [Attached, Group, Consumer].into_iter().flat_map(|place| {
+            self.write.after.draft.plugins_named(place, name).into_iter().take(EXCEPTIONS_SEARCHED_MAX)
+        });
+        let mut all = self.read_all(WriteSide::After, ids);
+        all.retain(|it| it.rank() > plugin.rank() && it.is_exception());
+        all.retain(|it| self.write.intersection(it.attachment, plugin.attachment).is_some());
+        all
     }
 
     /// Returns the plugins for all consumers that apply to an attachment, also those that others replace there.

@@ -11,7 +11,7 @@ use tidegate_entity::kind::plugin_facts::PluginCategory;
 use uuid::Uuid;
 
 use crate::effects::attached::PluginAudience::{All, Consumer, Group};
-use crate::effects::attached::{AttachedPlugin, PluginIndex, parts_of};
+use crate::effects::attached::{AttachedPlugin, PluginIndex};
 use crate::effects::harm::Harm;
 use crate::effects::transition::WriteSide::{After, Before};
 use crate::effects::transition::{Attachment, ScopedWrite, linked};
@@ -76,17 +76,17 @@ fn newly_replaced(
         }
     }
 
-    for own in current.iter().filter(is_new).filter(|it| !it.is_foreign && may_override(it)) {
+    for own in current.iter().filter(is_new).filter(|it| !it.is_foreign) {
         let places = [PluginPlace::Global, PluginPlace::Group, PluginPlace::Consumer];
-        let mut others = places.map(|it| plugins.of_plugin(Before, it, parts_of(&own.name).plugin)).concat();
+        let mut others = places.map(|place| plugins.with_other_labels(Before, place, &own.name)).concat();
         write.spend(foreign.len() + others.len())?;
         others.retain(|it| it.is_foreign && it.attachment == Attachment::default());
         let all = others.iter().chain(foreign.iter().copied());
-        for other in all.filter(|it| it.is_same_plugin(own) && it.name != own.name) {
+        for other in all.filter(|it| overrides(own, it)) {
             let mut met = precedents.iter().zip(&earlier).filter(|(it, _)| other.attachment.includes(**it)).peekable();
             let is_as_before = |it: &Rc<AttachedPlugin>| {
                 let is_as_wide = it.audience == All || it.audience == own.audience;
-                !it.is_foreign && it.name == own.name && is_as_wide && may_override(it)
+                !it.is_foreign && it.name == own.name && is_as_wide && overrides(it, other)
             };
             if met.peek().is_some() && !met.flat_map(|(_, all)| all).any(is_as_before) {
                 let harm = Harm::Overrides { own: own.name.clone(), foreign: other.name.clone() };
@@ -97,13 +97,18 @@ fn newly_replaced(
     Ok(None)
 }
 
-/// Whether an instance edits messages or sets the price of requests. In either order, it could then undo the work of an
-/// instance with another label. Any other instance only refuses, counts or reports more.
-fn may_override(plugin: &AttachedPlugin) -> bool {
-    let facts = plugin.facts;
+/// Whether `own` could undo the work of an instance of the same plugin with another label, in either order. It cannot if
+/// it only refuses, counts or reports more.
+fn overrides(own: &AttachedPlugin, other: &AttachedPlugin) -> bool {
+    if own.name == other.name || !own.is_same_plugin(other) {
+        return false;
+    }
+    let facts = own.facts;
     let edits = facts.protection.is_none() && matches!(facts.category, PluginCategory::Messages | PluginCategory::Ai);
-    let has_price = || ["cost_header", "count_statuses"].iter().any(|field| !plugin.config()[field].is_null());
-    edits || (plugin.is_quota() && !plugin.layer().is_shadow && has_price())
+    let answers = own.fixed_status().is_some_and(|status| status < 400);
+    let has_price = ["cost_header", "count_statuses"].iter().any(|field| !own.config()[field].is_null());
+    let sets_hidden_header = own.identity_headers().iter().any(|it| !other.identity_headers().contains(it));
+    edits || answers || sets_hidden_header || (has_price && own.is_quota() && !own.layer().is_shadow)
 }
 
 /// Whether `winner` can run in place of `loser` on a route to which both apply.
