@@ -2,13 +2,11 @@
 //!
 //! - A client can switch a protection off with a header or a query argument.
 //! - A condition fails for all requests of a route, or for some of its paths.
-//! - An instance that is meant to replace another has a different label.
 //! - An instance is disabled or becomes a shadow, and a wider one runs in its place.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::kind::plugin_facts::config_view::shown;
 use tidegate_entity::kinds::streams::has_stream_protocol;
 use tidegate_entity::syntax::condition::field::{ConditionField, EntityMember};
@@ -16,7 +14,7 @@ use tidegate_entity::syntax::condition::source::Undecided;
 use tidegate_entity::syntax::condition::value::ConditionValue;
 use tidegate_entity::{Entity, Kind};
 
-use crate::effects::attached::{AttachedPlugin, PluginAudience, parts_of};
+use crate::effects::attached::{AttachedPlugin, PluginAudience};
 use crate::effects::exemptions::{names, parameter};
 use crate::effects::harm::Harm;
 use crate::effects::labels::{self, Labels};
@@ -36,7 +34,7 @@ pub(super) fn find_all(analysis: &Analysis<'_>) -> Result<(), Harm> {
 pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
     for edit in analysis.write.edits(Kind::PLUGINS) {
         if let Some(plugin) = &edit.after
-            && (changes(edit, &PLACE) || changes(edit, &["enabled", "condition", "name", "tags"]))
+            && (changes(edit, &PLACE) || changes(edit, &["enabled", "condition"]))
         {
             examine(analysis, plugin)?;
         }
@@ -62,7 +60,6 @@ fn examine(analysis: &Analysis<'_>, entity: &Arc<Entity>) -> Result<(), Harm> {
     let Some(plugin) = analysis.plugins.read(entity) else {
         return find_wider(analysis, &AttachedPlugin::as_if_enabled(entity, false));
     };
-    find_other_label(analysis, &plugin)?;
     let Some(condition) = &plugin.condition else { return Ok(()) };
     let mut places = Vec::from_iter(analysis.write.routes_within(plugin.attachment));
 
@@ -89,34 +86,6 @@ fn examine(analysis: &Analysis<'_>, entity: &Arc<Entity>) -> Result<(), Harm> {
         }
     }
     Ok(())
-}
-
-/// Warns if an exemption or a declared replacement has the name of no wider instance, while others of its plugin apply.
-fn find_other_label(analysis: &Analysis<'_>, plugin: &AttachedPlugin) -> Result<(), Harm> {
-    // For everybody, a labelled instance with the condition `false` may only be switched off.
-    let parts = parts_of(&plugin.name);
-    let is_exemption = plugin.is_exemption() && (plugin.audience != PluginAudience::All || parts.label.is_none());
-    if !is_exemption && !plugin.is_meant_to_replace() {
-        return Ok(());
-    }
-
-    let places = [PluginPlace::Global, PluginPlace::Attached, PluginPlace::Group];
-    let mut wider = places.map(|place| analysis.plugins.of_plugin(After, place, parts.plugin)).concat();
-    analysis.write.spend(wider.len())?;
-    wider.retain(|it| {
-        it.rank() < plugin.rank() && analysis.write.intersection(it.attachment, plugin.attachment).is_some()
-    });
-    if wider.iter().any(|it| it.name == plugin.name) {
-        return Ok(());
-    }
-    let Some(other) = wider.iter().find(|it| !it.is_foreign) else { return Ok(()) };
-    analysis.remark(format!(
-        "{} ({}) replaces nothing, because only equal names replace each other: to replace {}, set name={}",
-        shown(&plugin.name),
-        place(analysis.write, plugin),
-        place(analysis.write, other),
-        other.name
-    ))
 }
 
 /// Returns the names of the fields with which a client of a route can choose to skip a protection.

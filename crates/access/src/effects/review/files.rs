@@ -15,7 +15,7 @@ use crate::effects::request_set::MATCH_FIELDS;
 use crate::effects::review::analysis::{Analysis, Purpose};
 use crate::effects::review::label_advice::ConfigSource;
 use crate::effects::review::{
-    condition_traps, exempt_requests, find_losses, holes, replacements, traps, upgrade, wording,
+    condition_traps, exceptions, exempt_requests, find_losses, holes, replacements, traps, upgrade, wording,
 };
 use crate::effects::transition::ScopedWrite;
 
@@ -100,6 +100,7 @@ impl ReviewedConfig {
             .and_then(|()| traps::find_all(&analysis))
             .and_then(|()| holes::find_all(&analysis))
             .and_then(|()| condition_traps::find_all(&analysis))
+            .and_then(|()| exceptions::find_all(&analysis))
             .and_then(|()| exempt_requests::find_all(&analysis))
             .and_then(|()| replacements::find_all(&analysis));
         wording::warnings(&analysis, ConfigSource::File, outcome.is_ok())

@@ -3,18 +3,13 @@
 use std::collections::BTreeSet;
 
 use tidegate_entity::Kind;
-use tidegate_entity::catalog::search::PluginPlace;
 use tidegate_entity::kind::plugin_facts::weakening::Weakening;
 use tidegate_entity::kinds::plugin::free_name::free_name;
 use tidegate_plugins::installed;
 
 use crate::effects::attached::{AttachedPlugin, PluginAudience, PluginIndex};
 use crate::effects::review::finding::{Finding, Loss};
-use crate::effects::transition::WriteSide::After;
 use crate::effects::transition::{Attachment, ScopedWrite};
-
-/// Maximum number of the instances of groups, and again of consumers, among which an exception is searched.
-const EXCEPTIONS_SEARCHED_MAX: usize = 200;
 
 /// Where the reader of a warning changes the configuration.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,23 +44,7 @@ impl<'a> LabelAdvice<'a> {
 
         let own = place(write, winner);
         let fix = match (labelled, &finding.loss) {
-            (Some((plugin, name)), _) if !winner.is_foreign && has_other_exceptions(write, plugin, winner) => {
-                return format!(
-                    "to apply both, add a copy of {} with name={name} for the clients of {own}, and tag the latter \
-                     with intent:replace",
-                    place(write, plugin)
-                );
-            }
-            (Some((plugin, name)), _) => {
-                let call = match self.source {
-                    ConfigSource::AdminApi if plugin.facts.counting.is_some() => {
-                        format!(" (PATCH /plugins/{}), which starts new counts", plugin.entity.id())
-                    }
-                    ConfigSource::AdminApi => format!(" (PATCH /plugins/{})", plugin.entity.id()),
-                    ConfigSource::File => String::new(),
-                };
-                format!("to apply both, set name={name} on {}{call}", place(write, plugin))
-            }
+            (Some((plugin, name)), _) => self.labelling(plugin, &name, finding, place),
             (None, _) if winner.is_foreign => return "ask an operator".to_owned(),
             (None, Loss::Replaced { weakening: Weakening { field, .. }, .. }) => {
                 format!("give {own} the same config.{field}")
@@ -73,6 +52,41 @@ impl<'a> LabelAdvice<'a> {
             (None, _) => format!("remove the condition of {own}"),
         };
         if winner.is_foreign { fix } else { format!("{fix}, or tag {own} with intent:replace if that is intended") }
+    }
+
+    /// Returns the advice to give `plugin` a name with a label, and what else changes then.
+    fn labelling(
+        &self,
+        plugin: &AttachedPlugin,
+        name: &str,
+        finding: &Finding,
+        place: fn(&ScopedWrite<'_>, &AttachedPlugin) -> String,
+    ) -> String {
+        let write = self.write;
+        let plugins = PluginIndex::new(write);
+        let is_limit = plugin.facts.counting.is_some();
+        let admits_more =
+            |other: &AttachedPlugin| is_limit && plugin.weakening_of(other).is_some_and(|it| it.is_certain);
+        let is_lost = plugin.entity.id() == finding.lost.entity.id();
+        let own = place(write, plugin);
+
+        // Under another name, the limit would no longer replace a stricter default.
+        let rivals = if is_lost { plugins.rivals(plugin).unwrap_or_default() } else { Vec::new() };
+        let mut text = if rivals.iter().any(|it| it.rank() < plugin.rank() && admits_more(it)) {
+            format!("to apply both, add a copy of {own} with name={name}")
+        } else if self.source == ConfigSource::File {
+            format!("to apply both, set name={name} on {own}")
+        } else {
+            let effect = if is_limit { ", which starts new counts" } else { "" };
+            format!("to apply both, set name={name} on {own} (PATCH /plugins/{}){effect}", plugin.entity.id())
+        };
+        if !plugins.exceptions_from(plugin, &plugin.name).is_empty() {
+            text += ", and copy the exceptions from it under that name";
+        }
+        if !is_lost && plugin.condition.is_some() && admits_more(&finding.lost) {
+            text = format!("to admit more than the other instance, remove that condition; {text}");
+        }
+        text
     }
 
     /// Returns a name that no instance has, so that it replaces none. `None` if the plugin cannot have labels.
@@ -103,25 +117,4 @@ impl<'a> LabelAdvice<'a> {
             None => noun.to_owned(),
         }
     }
-}
-
-/// Whether a label on the limit that `tier` replaces would also end an exception that was made on purpose: that of the
-/// limit itself from a stricter default, or that of a consumer or group from the limit.
-fn has_other_exceptions(write: &ScopedWrite<'_>, limit: &AttachedPlugin, tier: &AttachedPlugin) -> bool {
-    if limit.entity.id() == tier.entity.id() {
-        return false;
-    }
-    let plugins = PluginIndex::new(write);
-    let is_stricter_default = |it: &AttachedPlugin| it.rank() < limit.rank() && limit.weakening_of(it).is_some();
-    if plugins.rivals(limit).is_ok_and(|rivals| rivals.iter().any(|it| is_stricter_default(it))) {
-        return true;
-    }
-
-    [PluginPlace::Group, PluginPlace::Consumer].into_iter().any(|place| {
-        let ids = write.after.draft.plugins_named(place, &limit.name).into_iter().take(EXCEPTIONS_SEARCHED_MAX);
-        plugins.read_all(After, ids).iter().any(|it| {
-            write.intersection(it.attachment, limit.attachment).is_some()
-                && (it.is_exemption() || it.is_meant_to_replace() || it.attachment.route.is_some())
-        })
-    })
 }

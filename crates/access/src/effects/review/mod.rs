@@ -10,7 +10,7 @@
 //! - `replacements`: an instance takes the place of another for requests that it does not handle itself.
 //! - `holes`: a request arrives at a server like one that a protection would have checked.
 //!
-//! `condition_traps` and `exempt_requests` add warnings about conditions that do not work as their author expects.
+//! `condition_traps`, `exceptions` and `exempt_requests` add warnings about exemptions that do not work as their author expects.
 //!
 //! A warning must be true, so it reports only a certain loss. A `rollout` waits for every possible one.
 
@@ -18,6 +18,7 @@ mod analysis;
 mod condition_traps;
 mod consumers;
 mod example;
+mod exceptions;
 mod exempt_requests;
 pub mod files;
 mod finding;
@@ -65,6 +66,7 @@ pub fn warnings(order: RouteOrder, draft: &Draft<'_>, edits: &[EntityEdit], scop
         .and_then(|()| traps::find_new(&analysis))
         .and_then(|()| holes::find_new(&analysis))
         .and_then(|()| condition_traps::find_new(&analysis))
+        .and_then(|()| exceptions::find_new(&analysis))
         .and_then(|()| exempt_requests::find_new(&analysis))
         .and_then(|()| replacements::find_new(&analysis));
     wording::warnings(&analysis, ConfigSource::AdminApi, outcome.is_ok())

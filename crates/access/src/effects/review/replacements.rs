@@ -238,6 +238,7 @@ fn finding_at(
     let running = analysis.plugins.running(After, route, clients)?;
     let may_be_idle = matches!(loser.facts.protection_kind(), Some(Authentication | Code));
     if !can_occur(clients, &running)
+        || running.iter().any(|it| is_copy(it, loser))
         || analysis.is_meant_open(route, loser)
         || (may_be_idle && !analysis.keeps_out(After, loser, route))
     {
@@ -292,7 +293,7 @@ fn lost_rule(winner: &AttachedPlugin, loser: &AttachedPlugin, ends_trial: bool) 
     match loser.facts.protection_kind()? {
         Restriction => {
             let is_lifted = |it: &Weakening| ConfigView::from(winner.config()).list(&it.field).is_empty();
-            winner.weakening_of(loser).filter(|it| it.is_certain && (is_lifted(it) || it.field == "deny"))
+            winner.weakening_of(loser).filter(|it| (it.is_certain && is_lifted(it)) || it.field == "deny")
         }
         Limit => lost_quota(winner, loser, ends_trial).or_else(|| lost_limit(winner, loser, ends_trial)),
         Authentication | Code => None,
@@ -361,6 +362,11 @@ fn looser_limit(winner: &AttachedPlugin, loser: &AttachedPlugin) -> Option<Weake
         namespace.clone_from(&winner.config()["namespace"]);
     }
     loser.facts.weakening(&config, winner.config())
+}
+
+/// Whether `one` enforces the same as `other`, under another label.
+fn is_copy(one: &AttachedPlugin, other: &AttachedPlugin) -> bool {
+    one.name != other.name && one.is_same_plugin(other) && one.config() == other.config() && one.always_covers(other)
 }
 
 /// Whether an instance can refuse requests, or answer them in place of the service.

@@ -48,17 +48,54 @@ async fn a_plan_replaces_the_default_plan_or_that_of_a_group_without_a_warning()
 }
 
 #[tokio::test]
-async fn a_limit_with_other_exceptions_is_copied_instead_of_renamed() {
-    let group = write("POST /consumer_groups", json!({"name": "monitors"}));
-    for exception in [limit("/services/app", 2), only_if("false", limit("/consumer_groups/monitors", 1))] {
-        let earlier = [login(""), group.clone(), tagged("intent:replace", limit("/routes/admin", 50)), exception];
-        let writes = [&earlier[..], &[limit("/consumers/ann", 100)]].concat();
-        check(&writes, "add a copy of the instance of the route 'admin' with name=rate-limiting.admin for the").await;
+async fn a_limit_that_replaces_a_stricter_default_is_copied_instead_of_renamed() {
+    let earlier = [login(""), limit("/routes/admin", 50), limit("/services/app", 2)];
+    let tier = limit("/consumers/ann", 100);
+    let expected = "add a copy of the instance of the route 'admin' with name=rate-limiting.admin,";
+    check(&[&earlier[..], std::slice::from_ref(&tier)].concat(), expected).await;
 
-        let (line, mut copy) = plugin("/routes/admin", "rate-limiting.admin", json!({"hour": 50}));
-        copy["consumer"] = json!({"username": "ann"});
-        let followed = [tagged("intent:replace", limit("/consumers/ann", 100)), (line, copy)];
-        assert_quiet(&site().await, &[&earlier[..], &followed].concat()).await;
+    let copy = plugin("/routes/admin", "rate-limiting.admin", limit("", 50).1["config"].take());
+    assert_quiet(&site().await, &[&earlier[..], &[copy, tier]].concat()).await;
+}
+
+#[tokio::test]
+async fn the_advice_names_what_a_label_does_to_exceptions_and_to_a_higher_limit() {
+    let for_posts = |hour| only_if("http.method == 'POST'", limit("/routes/admin", hour));
+    let exemption = only_if("false", limit("/consumers/ann", 1));
+    check(&[login(""), limit("", 5), exemption, for_posts(1)], "and copy the exceptions from it under that name").await;
+    check(&[limit("", 5), for_posts(9)], "to admit more than the other instance, remove that condition; to apply")
+        .await;
+}
+
+#[tokio::test]
+async fn an_exception_that_a_later_label_leaves_without_effect_is_named() {
+    let exemption = only_if("false", limit("/consumers/ann", 1));
+    let rename = write("PATCH /plugins/rate-limiting.services.app", json!({"name": "rate-limiting.burst"}));
+    let labelled = plugin("/services/app", "rate-limiting.burst", json!({"hour": 5}));
+    for (earlier, last, expected) in [
+        (vec![limit("/services/app", 5)], rename, "no longer replace the instance of the service 'app'"),
+        (Vec::new(), labelled, "replaces nothing"),
+    ] {
+        let node = site().await;
+        assert_quiet(&node, &[&[login(""), exemption.clone()], &earlier[..]].concat()).await;
+        let found = notices(&node, last).await;
+        assert!(
+            found.len() == 1 && found[0].contains(expected) && found[0].ends_with("name=rate-limiting.burst"),
+            "{found:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_labelled_quota_that_sets_the_price_of_the_plan_is_named() {
+    let plan = quota("/services/app", "quota", "calls");
+    let errors = json!({"limits": [{"limit": 5, "period": "day"}], "count_statuses": ["5xx"]});
+    let errors = plugin("/routes/admin", "quota.errors", errors);
+    for [first, second] in [[&plan, &errors], [&errors, &plan]] {
+        let node = site().await;
+        notices(&node, first.clone()).await;
+        let found = notices(&node, second.clone()).await.concat();
+        assert!(found.contains("also decides what") && found.contains("the count_statuses of"), "{found}");
     }
 }
 
@@ -66,6 +103,7 @@ async fn a_limit_with_other_exceptions_is_copied_instead_of_renamed() {
 async fn a_lost_window_status_or_ban_is_named_in_either_order() {
     let advanced = |statuses: Value| json!({"limit": [3], "window_size": [60], "window_type": "fixed", "count_statuses": statuses});
     for (name, wider, narrower, expected) in [
+        ("bot-detection", json!({"deny": ["evil"]}), json!({"deny": ["other"]}), "deny no longer has evil"),
         ("rate-limiting", json!({"minute": 10}), json!({"day": 1_000}), "10 per minute is gone"),
         ("rate-limiting-advanced", advanced(Value::Null), advanced(json!([401])), "some statuses still count"),
         (
@@ -294,6 +332,8 @@ async fn a_label_gives_a_team_no_permission() {
         plugin("/services/bank", "rate-limiting-advanced.bank", counting.clone()),
         quota("/services/bank", "quota.bank", "calls"),
         quota("", "quota.all", "calls"),
+        plugin("", "acl.bans", json!({"deny": ["banned"], "hide_groups_header": true})),
+        only_if("http.method == 'TRACE'", plugin("", "request-termination.methods", json!({}))),
     ] {
         notices(&node, next).await;
     }
@@ -317,6 +357,10 @@ async fn a_label_gives_a_team_no_permission() {
         (own(quota("/routes/cart", "quota", "bank.calls")), "would share the counters"),
         (own(quota("/routes/cart", "quota", "calls")), ""),
         (cart("quota.free", free), "could override"),
+        (cart("acl.t", json!({"deny": ["other"]})), "could override"),
+        (cart("acl.t", json!({"deny": ["other"], "hide_groups_header": true})), ""),
+        (cart("request-termination", json!({"status_code": 200})), "could override"),
+        (cart("request-termination", json!({"status_code": 403})), ""),
         (own(write("POST /consumer_groups", json!({"name": "staff"}))), "gives access to routes outside"),
     ] {
         let response = call_with(&node, &token, &line, &body).await;

@@ -79,6 +79,18 @@ impl ChargingInstances {
         for (at, option) in PRICE_OPTIONS.iter().enumerate() {
             let winning = &first.options[at];
             let losing = &second.options[at];
+            for (one, other) in [(first, second), (second, first)] {
+                let is_beside =
+                    one.plugin == QUOTA && other.plugin == QUOTA && one.name != QUOTA && one.name != other.name;
+                if is_beside && !one.options[at].is_empty() && other.options[at].is_empty() {
+                    found.push(format!(
+                        "the {option} of {} also decides what {} charges, because a request has one price: remove the \
+                         option, or set it on metering if it is meant for both",
+                        name(one),
+                        name(other)
+                    ));
+                }
+            }
             if losing.is_empty() || winning == losing {
                 continue;
             }
