@@ -138,7 +138,7 @@ fn the_advice_about_writes_in_any_order_gives_all_rules() {
             let warnings = Vec::from_iter(warnings).concat();
             let mut later = Vec::new();
             for (words, name) in advice(&warnings) {
-                let path = words.split_once("(PATCH ").unwrap().1.trim_end_matches(')');
+                let path = words.split_once("(PATCH ").unwrap().1.split(')').next().unwrap();
                 later = gateway.write("PATCH", path, &json!({"name": name}));
             }
             assert!(later.iter().all(|it| !it.contains("protection")), "{later:?} after {warnings:?}");

@@ -413,7 +413,9 @@ impl<'a> PluginIndex<'a> {
         };
         self.write.spend(rivals.len())?;
         rivals.retain(|it| it.entity.id() != plugin.entity.id() && it.name == plugin.name);
-        rivals.retain(|it| self.write.intersection(it.attachment, plugin.attachment).is_some());
+        if plugin.attachment != Attachment::default() {
+            rivals.retain(|it| self.write.intersection(it.attachment, plugin.attachment).is_some());
+        }
         rivals.retain(|it| it.competes_with(plugin));
         Ok(rivals)
     }

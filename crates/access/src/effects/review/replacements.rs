@@ -199,7 +199,6 @@ impl<'s, 'a> Search<'s, 'a> {
         if winner.rank() <= loser.rank() || !winner.competes_with(loser) || !may_guard(loser) || winner.is_exemption() {
             return Ok(());
         }
-        let Some(place) = write.intersection(winner.attachment, loser.attachment) else { return Ok(()) };
         let Some(clients) = common_audience(self.analysis, winner, loser) else { return Ok(()) };
         let ends_trial = [winner, loser].iter().any(|it| self.ended_trials.contains(&it.entity.id()));
         let weakening = lost_rule(winner, loser, ends_trial);
@@ -207,6 +206,7 @@ impl<'s, 'a> Search<'s, 'a> {
             return Ok(());
         }
 
+        let Some(place) = write.intersection(winner.attachment, loser.attachment) else { return Ok(()) };
         let routes = match &self.routes {
             Some(routes) => Vec::from_iter(routes.iter().copied().filter(|it| place.includes(*it))),
             None => write.routes_within(place).take(ROUTES_TRIED_MAX).collect(),
@@ -334,17 +334,12 @@ fn lost_quota(winner: &AttachedPlugin, loser: &AttachedPlugin, ends_trial: bool)
 
 fn lost_window(winner: &AttachedPlugin, loser: &AttachedPlugin) -> Option<Weakening> {
     const FIELD: &str = "window_size";
-    let looser = looser_limit(winner, loser)?;
-    // Other limits have a field for each window, such as `minute`.
-    if looser.is_certain && loser.config()[&looser.field].is_number() && winner.config()[&looser.field].is_null() {
-        return Some(looser);
-    }
-
     let [kept, all] = [winner, loser].map(|it| {
         let lengths = it.config()[FIELD].as_array().into_iter().flatten();
         Vec::from_iter(lengths.filter_map(Value::as_f64))
     });
     let length_s = all.into_iter().find(|it| !kept.contains(it))?;
+    looser_limit(winner, loser)?;
     Some(Weakening::certain(FIELD, format!("the limit per {length_s} s is gone")))
 }
 

@@ -100,11 +100,10 @@ async fn a_labelled_quota_that_sets_the_price_of_the_plan_is_named() {
 }
 
 #[tokio::test]
-async fn a_lost_window_status_or_ban_is_named_in_either_order() {
+async fn a_lost_status_or_ban_is_named_in_either_order() {
     let advanced = |statuses: Value| json!({"limit": [3], "window_size": [60], "window_type": "fixed", "count_statuses": statuses});
     for (name, wider, narrower, expected) in [
         ("bot-detection", json!({"deny": ["evil"]}), json!({"deny": ["other"]}), "deny no longer has evil"),
-        ("rate-limiting", json!({"minute": 10}), json!({"day": 1_000}), "10 per minute is gone"),
         ("rate-limiting-advanced", advanced(Value::Null), advanced(json!([401])), "some statuses still count"),
         (
             "ip-restriction",
