@@ -107,8 +107,8 @@ fn overrides(own: &AttachedPlugin, other: &AttachedPlugin) -> bool {
     let edits = facts.protection.is_none() && matches!(facts.category, PluginCategory::Messages | PluginCategory::Ai);
     let answers = own.fixed_status().is_some_and(|status| status < 400);
     let has_price = ["cost_header", "count_statuses"].iter().any(|field| !own.config()[field].is_null());
-    let sets_hidden_header = own.identity_headers().iter().any(|it| !other.identity_headers().contains(it));
-    edits || answers || sets_hidden_header || (has_price && own.is_quota() && !own.layer().is_shadow)
+    let has_other_headers = own.identity_headers() != other.identity_headers();
+    edits || answers || has_other_headers || (has_price && own.is_quota() && !own.layer().is_shadow)
 }
 
 /// Whether `winner` can run in place of `loser` on a route to which both apply.
