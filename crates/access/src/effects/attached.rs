@@ -30,8 +30,9 @@ use crate::effects::labels::{self, Labels, RelabelledClient};
 use crate::effects::parsed_configs::config_of;
 use crate::effects::transition::{Attachment, STEP_COST, ScopedWrite, WriteSide, linked};
 
-/// Maximum number of the instances of routes and services, of groups, and of consumers, that `exceptions_from` reads.
-const EXCEPTIONS_SEARCHED_MAX: usize = 200;
+/// Maximum number of the instances of routes and services, of groups, and of consumers, in which an
+/// exception is searched.
+pub(super) const EXCEPTIONS_SEARCHED_MAX: usize = 200;
 
 pub(super) type AttachedPlugins = Rc<[Rc<AttachedPlugin>]>;
 

@@ -133,6 +133,52 @@ async fn an_exception_with_another_label_is_named() {
 }
 
 #[tokio::test]
+async fn a_tier_whose_label_keeps_it_from_admitting_more_is_named_in_either_order() {
+    let hourly = |owner: &str, name: &str, hour: u64| plugin(owner, name, json!({"hour": hour}));
+    for (default_name, tier_name) in [("rate-limiting.tier", "rate-limiting"), ("rate-limiting", "rate-limiting.paid")]
+    {
+        let [default, tier] = [hourly("", default_name, 2), hourly("/consumers/ann", tier_name, 7)];
+        for [first, second] in [[&default, &tier], [&tier, &default]] {
+            let node = site().await;
+            for earlier in [login(""), first.clone()] {
+                notices(&node, earlier).await;
+            }
+            let found = notices(&node, second.clone()).await;
+            let advice = format!("to replace it, set name={default_name}");
+            assert!(
+                found.len() == 1 && found[0].contains("admits nothing more") && found[0].ends_with(&advice),
+                "{found:?}"
+            );
+        }
+    }
+
+    // Each of these refuses some requests that the others admit.
+    let node = site().await;
+    for next in [
+        login(""),
+        route("blog", "blog", json!({"paths": ["/blog"]})),
+        hourly("/services/app", "rate-limiting.fragile", 2),
+        hourly("/routes/blog", "rate-limiting.export", 2),
+        plugin("", "rate-limiting.burst", json!({"second": 5})),
+        hourly("/consumers/ann", "rate-limiting", 7),
+    ] {
+        assert_eq!(notices(&node, next).await, [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn an_exemption_without_a_label_gets_all_names_that_it_needs() {
+    let node = site().await;
+    let limits = ["rate-limiting.a", "rate-limiting.b"].map(|name| plugin("", name, json!({"hour": 5})));
+    assert_quiet(&node, &[&[login("")], &limits[..]].concat()).await;
+    let found = notices(&node, only_if("false", limit("/consumers/ann", 1))).await.concat();
+    assert!(
+        found.ends_with("set name=rate-limiting.a; each other name needs a copy of it: rate-limiting.b"),
+        "{found}"
+    );
+}
+
+#[tokio::test]
 async fn another_label_on_a_quota_is_said_to_start_new_counts() {
     let node = site().await;
     assert_quiet(&node, &[login(""), quota("/services/app", "quota", "calls")]).await;
