@@ -26,6 +26,8 @@ const NOTICE_MAX: Duration = Duration::from_secs(1);
 const OFFERS_MAX: u32 = 8;
 /// Pauses between the offers. A peer refuses them just before it announces a zero-downtime restart, and just after it.
 const OFFER_BACKOFF: Backoff = Backoff::from_ms(50, 400);
+/// Interval at which a node without a recipient checks whether a restarting peer is back.
+const RETURN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Recipients that do not answer are asked again until `no_time_left` is cancelled.
 pub(super) async fn pass_on(
@@ -112,7 +114,7 @@ async fn give_away(context: &StrictContext, no_time_left: &CancellationToken) {
         return leave_copy(context).await;
     }
 
-    let recipients = recipients(context);
+    let recipients = awaited_recipients(context, no_time_left).await;
     let has_sound_disk = context.escrow.read(|escrow, now| escrow.held_shares(now).is_some());
     let table = if has_sound_disk && recipients.is_empty() { deposits::open(context).await } else { None };
     let has_receiver = !recipients.is_empty() || table.is_some();
@@ -157,7 +159,10 @@ async fn offer(
             deposits::leave(table, packed).await;
             return true;
         }
-        if offers == OFFERS_MAX || no_time_left.is_cancelled() || recipients(context).is_empty() {
+        if offers == OFFERS_MAX
+            || no_time_left.is_cancelled()
+            || awaited_recipients(context, no_time_left).await.is_empty()
+        {
             break;
         }
         tracing::info!("no peer has taken the permits of strict limits yet: offering them again");
@@ -168,6 +173,20 @@ async fn offer(
         no_time_left.run_until_cancelled(pause).await;
     }
     false
+}
+
+/// As `recipients`. While there is none and no database, waits for the peers that are in a zero-downtime restart, which may
+/// begin at any moment of a stop.
+async fn awaited_recipients(context: &StrictContext, no_time_left: &CancellationToken) -> Vec<String> {
+    loop {
+        // Read first, because a peer that connects in between would be neither expected nor a recipient.
+        let is_expected = context.escrow.read(|escrow, now| escrow.expects_late_reconnection(now));
+        let recipients = recipients(context);
+        if !recipients.is_empty() || !is_expected || context.has_database() || no_time_left.is_cancelled() {
+            return recipients;
+        }
+        tokio::time::sleep(RETURN_CHECK_INTERVAL).await;
+    }
 }
 
 /// Returns the peers that can take over this node's permits, in the order in which they are asked. Peers that use another

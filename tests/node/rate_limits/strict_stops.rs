@@ -81,7 +81,7 @@ fn a_node_that_stops_while_its_only_peer_reloads_leaves_the_permits_to_the_new_p
         std::thread::sleep(Duration::from_millis(600 * earlier_reloads as u64));
         fleet.nodes[0].run("reload");
         assert_eq!(fleet.nodes[1].wait_for_exit(WAIT_MAX), Some(0));
-        assert_eq!(admitted(&fleet.nodes[0], client, 61), 60, "{client}");
+        assert_eq!(admitted(&fleet.nodes[0], client, 61), 60, "{client}: {}", fleet.nodes[1].log());
 
         start(&mut fleet, 1..2);
         fleet.until("the node gets no share", |fleet| {

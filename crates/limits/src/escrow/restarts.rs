@@ -9,12 +9,15 @@ use crate::process::Now;
 /// Time in ms for which requests wait for a restarting peer to reconnect. After that, the peer is suspected of having
 /// failed anyway.
 const RETURN_MS: u64 = 5_000;
+/// Further time in ms for which a stopping node without another heir waits for that peer. No request waits meanwhile, and
+/// a restart on a busy machine can take this long.
+const LATE_RETURN_MS: u64 = 25_000;
 
 impl Escrow {
     /// Records that a peer has closed its connection for a zero-downtime restart, and will reconnect from its new
     /// process.
     pub fn expect_return(&mut self, peer: &str, now: Now) {
-        self.returning.retain(|_, until_ms| now.mono_ms < *until_ms);
+        self.returning.retain(|_, until_ms| now.mono_ms < *until_ms + LATE_RETURN_MS);
         self.returning.insert(peer.to_owned(), now.mono_ms + RETURN_MS);
         self.counters.strict().extend_waits(now.cluster_ms + RETURN_MS);
         self.update_prospect(now);
@@ -35,6 +38,11 @@ impl Escrow {
     /// Whether a connection that a zero-downtime restart has interrupted is still expected to come back.
     pub fn expects_reconnection(&self, now: Now) -> bool {
         self.returning.values().any(|until_ms| now.mono_ms < *until_ms)
+    }
+
+    /// As `expects_reconnection`, for a stopping node whose permits would otherwise stay on its disk.
+    pub fn expects_late_reconnection(&self, now: Now) -> bool {
+        self.returning.values().any(|until_ms| now.mono_ms < *until_ms + LATE_RETURN_MS)
     }
 
     /// Ends the wait for `peer` to reconnect, if there was one. Wakes the waiting requests, so that permits are
