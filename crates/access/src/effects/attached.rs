@@ -30,9 +30,9 @@ use crate::effects::labels::{self, Labels, RelabelledClient};
 use crate::effects::parsed_configs::config_of;
 use crate::effects::transition::{Attachment, STEP_COST, ScopedWrite, WriteSide, linked};
 
-/// Maximum number of the instances of routes and services, of groups, and of consumers, in which an
-/// exception is searched.
-pub(super) const EXCEPTIONS_SEARCHED_MAX: usize = 200;
+/// Maximum number of instances that `narrower_than` reads for each kind of owner: routes and services, groups, and
+/// consumers. It keeps a write fast when many consumers have an instance.
+const NARROWER_READ_MAX: usize = 200;
 
 pub(super) type AttachedPlugins = Rc<[Rc<AttachedPlugin>]>;
 
@@ -285,15 +285,20 @@ impl<'a> PluginIndex<'a> {
         others.flat_map(|it| self.named(side, place, it).to_vec()).collect()
     }
 
-    /// Returns the exceptions with a name that would replace `plugin` after the write, if it had that name too.
-    pub(super) fn exceptions_from(&self, plugin: &AttachedPlugin, name: &str) -> Vec<Rc<AttachedPlugin>> {
-        let ids = [Attached, Group, Consumer].into_iter().flat_map(|place| {
-            self.write.after.draft.plugins_named(place, name).into_iter().take(EXCEPTIONS_SEARCHED_MAX)
-        });
+    /// Returns the instances named `name` that would replace `plugin` after the write, if `plugin` had that name.
+    pub(super) fn narrower_than(&self, plugin: &AttachedPlugin, name: &str) -> Vec<Rc<AttachedPlugin>> {
+        let ids = [Attached, Group, Consumer]
+            .into_iter()
+            .flat_map(|place| self.write.after.draft.plugins_named(place, name).into_iter().take(NARROWER_READ_MAX));
         let mut all = self.read_all(WriteSide::After, ids);
-        all.retain(|it| it.rank() > plugin.rank() && it.is_exception());
+        all.retain(|it| it.rank() > plugin.rank());
         all.retain(|it| self.write.intersection(it.attachment, plugin.attachment).is_some());
         all
+    }
+
+    /// Returns the exceptions among the instances that `narrower_than` finds.
+    pub(super) fn exceptions_from(&self, plugin: &AttachedPlugin, name: &str) -> Vec<Rc<AttachedPlugin>> {
+        self.narrower_than(plugin, name).into_iter().filter(|it| it.is_exception()).collect()
     }
 
     /// Returns the plugins for all consumers that apply to an attachment, also those that others replace there.

@@ -1,16 +1,20 @@
-//! Warns of the instances that have no effect, because their label keeps them from replacing another:
+//! Warns of plugin instances that a forgotten or misspelled label leaves without effect.
 //!
-//! - An *exception* exists to replace another instance. It has the tag `intent:replace`, or the condition `false`.
-//! - The limit of a consumer or group is idle if a stricter one with another label meets all its requests.
+//! An instance replaces one of a wider scope only if both have the same name, label included. Otherwise both run. That
+//! defeats two kinds of instance:
+//!
+//! - An *exception*, whose purpose is to replace the wider instance. The review recognizes an exception by the tag
+//!   `intent:replace` or by the condition `false`.
+//! - A *tier*: a higher limit for one consumer or group. The lower default limit still refuses the same requests.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use tidegate_entity::Kind;
-use tidegate_entity::catalog::search::PluginPlace::{Attached, Consumer, Global, Group};
+use tidegate_entity::catalog::search::PluginPlace::{Attached, Global};
 use tidegate_entity::kind::plugin_facts::config_view::shown;
 
-use crate::effects::attached::{AttachedPlugin, EXCEPTIONS_SEARCHED_MAX, PluginAudience, parts_of};
+use crate::effects::attached::{AttachedPlugin, PluginAudience, parts_of};
 use crate::effects::harm::Harm;
 use crate::effects::review::analysis::Analysis;
 use crate::effects::review::wording::place;
@@ -25,7 +29,7 @@ pub(super) fn find_all(analysis: &Analysis<'_>) -> Result<(), Harm> {
     Ok(())
 }
 
-/// Examines the written instances, and those that a new or renamed instance leaves without effect.
+/// Checks the instances that a write creates or changes, and the existing narrower instances that should replace them.
 pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
     for edit in analysis.write.edits(Kind::PLUGINS) {
         let [old, new] = [&edit.before, &edit.after].map(|it| analysis.plugins.read(it.as_ref()?));
@@ -42,7 +46,7 @@ pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
     Ok(())
 }
 
-/// Warns if an exception has replaced an instance under its earlier name.
+/// Warns if a renamed instance has exceptions that still have its old name.
 fn find_left_behind(analysis: &Analysis<'_>, old: &AttachedPlugin, new: &AttachedPlugin) -> Result<(), Harm> {
     let exceptions = analysis.plugins.exceptions_from(new, &old.name);
     let Some(exception) = exceptions.iter().find(|it| !it.is_foreign && old.is_same_plugin(new)) else { return Ok(()) };
@@ -56,24 +60,19 @@ fn find_left_behind(analysis: &Analysis<'_>, old: &AttachedPlugin, new: &Attache
     ))
 }
 
-/// Examines the narrower instances with other labels that a new instance may be meant for, until one has a warning.
+/// Checks the narrower instances of the same plugin whose label differs from that of `new`. Stops at the first warning.
 fn find_unmatched(analysis: &Analysis<'_>, new: &AttachedPlugin) -> Result<(), Harm> {
-    let draft = analysis.write.after.draft;
-    let names = draft.all_plugin_names();
+    let names = analysis.write.after.draft.all_plugin_names();
     let others = names.iter().filter(|name| **name != new.name && parts_of(name).plugin == parts_of(&new.name).plugin);
-    for (name, place) in others.flat_map(|name| [Attached, Group, Consumer].map(|place| (name, place))) {
-        let ids = draft.plugins_named(place, name).into_iter().take(EXCEPTIONS_SEARCHED_MAX);
-        for other in analysis.plugins.read_all(After, ids).iter().filter(|it| !it.is_foreign && it.rank() > new.rank())
-        {
-            if analysis.write.intersection(other.attachment, new.attachment).is_some() && examine(analysis, other)? {
-                return Ok(());
-            }
+    for narrower in others.flat_map(|name| analysis.plugins.narrower_than(new, name)) {
+        if !narrower.is_foreign && examine(analysis, &narrower)? {
+            break;
         }
     }
     Ok(())
 }
 
-/// Returns whether the instance has got a warning.
+/// Adds a warning if `plugin` is an exception or a tier without effect. Returns whether a warning was added.
 fn examine(analysis: &Analysis<'_>, plugin: &AttachedPlugin) -> Result<bool, Harm> {
     let remark = if plugin.is_exception() { of_exception(analysis, plugin)? } else { of_idle_limit(analysis, plugin)? };
     let Some(remark) = remark else { return Ok(false) };
@@ -81,7 +80,8 @@ fn examine(analysis: &Analysis<'_>, plugin: &AttachedPlugin) -> Result<bool, Har
     Ok(true)
 }
 
-/// Returns the end of a warning if all wider instances of the plugin have other labels than an exception.
+/// Returns the reason and the fix if `exception` replaces nothing: the plugin has wider instances, but none with the
+/// exception's name.
 fn of_exception(analysis: &Analysis<'_>, exception: &AttachedPlugin) -> Result<Option<String>, Harm> {
     let mut wider = wider_than(analysis, exception)?;
     if wider.iter().any(|it| it.name == exception.name) {
@@ -102,8 +102,8 @@ fn of_exception(analysis: &Analysis<'_>, exception: &AttachedPlugin) -> Result<O
     Ok(Some(text))
 }
 
-/// Returns the end of a warning if the limit of a consumer or group admits more than one with another label, which has no
-/// condition and runs for these clients on all its routes.
+/// Returns the reason and the fix if `tier` cannot be used up: a stricter limit with another label also counts every request
+/// that the tier counts.
 fn of_idle_limit(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<String>, Harm> {
     let enforces = |it: &AttachedPlugin| it.facts.counting.is_some() && it.facts.loophole(it.config()).is_none();
     if tier.audience == PluginAudience::All || !enforces(tier) {
@@ -117,9 +117,12 @@ fn of_idle_limit(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Optio
         let is_stricter =
             default.weakening_of(tier).is_none() && tier.weakening_of(default).is_some_and(|it| it.is_certain);
         if is_stricter && meets_all_requests(analysis, default, tier)? {
+            // A tier that already replaces an instance must keep its name, or that instance would apply again.
+            let keeps_name = wider_than(analysis, tier)?.iter().any(|it| it.name == tier.name);
+            let (effect, fix) =
+                if keeps_name { ("is capped", "add a copy with") } else { ("admits nothing more", "set") };
             return Ok(Some(format!(
-                "admits nothing more, because {}, which is stricter, has another name and applies too: to replace it, \
-                 set name={}",
+                "{effect}, because {}, which is stricter, has another name and applies too: to replace it, {fix} name={}",
                 place(analysis.write, default),
                 default.name
             )));
@@ -128,7 +131,8 @@ fn of_idle_limit(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Optio
     Ok(None)
 }
 
-/// Whether `default` runs for the clients of `tier` on each of its routes. False if it has no route.
+/// Whether `default` runs for the tier's consumer or group on every route in the tier's scope. False if that scope has no
+/// route.
 fn meets_all_requests(analysis: &Analysis<'_>, default: &AttachedPlugin, tier: &AttachedPlugin) -> Result<bool, Harm> {
     let mut has_route = false;
     for route in analysis.write.routes_within(tier.attachment) {

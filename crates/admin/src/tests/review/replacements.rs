@@ -167,6 +167,16 @@ async fn a_tier_whose_label_keeps_it_from_admitting_more_is_named_in_either_orde
 }
 
 #[tokio::test]
+async fn a_tier_that_replaces_one_of_two_limits_is_advised_to_keep_its_name() {
+    let hourly = |owner: &str, name: &str, hour: u64| plugin(owner, name, json!({"hour": hour}));
+    let node = site().await;
+    assert_quiet(&node, &[login(""), hourly("", "rate-limiting", 2), hourly("", "rate-limiting.api", 3)]).await;
+    let found = notices(&node, hourly("/consumers/ann", "rate-limiting", 6)).await.concat();
+    assert!(found.contains("is capped") && found.ends_with("add a copy with name=rate-limiting.api"), "{found}");
+    assert_eq!(notices(&node, hourly("/consumers/ann", "rate-limiting.api", 6)).await, [""; 0]);
+}
+
+#[tokio::test]
 async fn an_exemption_without_a_label_gets_all_names_that_it_needs() {
     let node = site().await;
     let limits = ["rate-limiting.a", "rate-limiting.b"].map(|name| plugin("", name, json!({"hour": 5})));
