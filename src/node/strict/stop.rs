@@ -26,7 +26,7 @@ const NOTICE_MAX: Duration = Duration::from_secs(1);
 const OFFERS_MAX: u32 = 8;
 /// Pauses between the offers. A peer refuses them just before it announces a zero-downtime restart, and just after it.
 const OFFER_BACKOFF: Backoff = Backoff::from_ms(50, 400);
-/// Interval at which a node without a recipient checks whether a restarting peer is back.
+/// Polling interval while a stopping node waits for a restarting peer to reconnect.
 const RETURN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Recipients that do not answer are asked again until `no_time_left` is cancelled.
@@ -175,8 +175,8 @@ async fn offer(
     false
 }
 
-/// As `recipients`. While there is none and no database, waits for the peers that are in a zero-downtime restart, which may
-/// begin at any moment of a stop.
+/// Returns the peers that can take over this node's permits. If no peer can, and no database can hold the permits, first
+/// waits for any peer that is in a zero-downtime restart.
 async fn awaited_recipients(context: &StrictContext, no_time_left: &CancellationToken) -> Vec<String> {
     loop {
         // Read first, because a peer that connects in between would be neither expected nor a recipient.

@@ -9,8 +9,8 @@ use crate::process::Now;
 /// Time in ms for which requests wait for a restarting peer to reconnect. After that, the peer is suspected of having
 /// failed anyway.
 const RETURN_MS: u64 = 5_000;
-/// Further time in ms for which a stopping node without another heir waits for that peer. No request waits meanwhile, and
-/// a restart on a busy machine can take this long.
+/// Time in ms after `RETURN_MS` for which a stopping node still waits for a restarting peer, if no other node can take its
+/// permits. It is long enough for a restart on a busy machine, and delays no request.
 const LATE_RETURN_MS: u64 = 25_000;
 
 impl Escrow {
@@ -40,7 +40,8 @@ impl Escrow {
         self.returning.values().any(|until_ms| now.mono_ms < *until_ms)
     }
 
-    /// As `expects_reconnection`, for a stopping node whose permits would otherwise stay on its disk.
+    /// Whether a restarting peer may still reconnect, with `LATE_RETURN_MS` of extra time. A stopping node waits this long
+    /// before it leaves its permits on its own disk, where no other node can use them.
     pub fn expects_late_reconnection(&self, now: Now) -> bool {
         self.returning.values().any(|until_ms| now.mono_ms < *until_ms + LATE_RETURN_MS)
     }
