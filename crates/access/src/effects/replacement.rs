@@ -107,8 +107,10 @@ fn overrides(own: &AttachedPlugin, other: &AttachedPlugin) -> bool {
     let edits = facts.protection.is_none() && matches!(facts.category, PluginCategory::Messages | PluginCategory::Ai);
     let answers = own.fixed_status().is_some_and(|status| status < 400);
     let has_price = ["cost_header", "count_statuses"].iter().any(|field| !own.config()[field].is_null());
-    let has_other_headers = own.identity_headers() != other.identity_headers();
-    edits || answers || has_other_headers || (has_price && own.is_quota() && !own.layer().is_shadow)
+    let changes_groups_header = ["hide_groups_header", "include_consumer_groups", "always_use_authenticated_groups"]
+        .iter()
+        .any(|field| own.config()[field] == true && other.config()[field] != true);
+    edits || answers || changes_groups_header || (has_price && own.is_quota() && !own.layer().is_shadow)
 }
 
 /// Whether `winner` can run in place of `loser` on a route to which both apply.

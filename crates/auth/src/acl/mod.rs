@@ -4,6 +4,9 @@
 //! versions, the names of its consumer groups count as well, also those that a token names. `openid-connect` and Lua
 //! functions can also assign groups to the request itself (`AuthenticatedGroups`). These replace the consumer's groups
 //! if the request has no consumer or no credential, or with `always_use_authenticated_groups`.
+//!
+//! Instances with different labels decide separately, but write the same header. An option applies to that header if any
+//! of them has it, so the header does not depend on their order.
 
 pub mod facts;
 
@@ -60,9 +63,24 @@ struct Acl {
     /// Whether `listed` comes from `allow`. Otherwise it comes from `deny`.
     is_allow_list: bool,
     hide_groups_header: bool,
-    always_use_authenticated_groups: bool,
-    include_consumer_groups: bool,
+    sources: GroupSources,
 }
+
+/// The options that select the groups of a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct GroupSources {
+    /// `always_use_authenticated_groups`.
+    prefers_authenticated: bool,
+    /// `include_consumer_groups`.
+    includes_consumer_groups: bool,
+}
+
+/// Marks a request that has passed an instance with `hide_groups_header`.
+struct HidesHeader;
+/// Marks a request that has passed an instance with `always_use_authenticated_groups`.
+struct PrefersAuthenticated;
+/// Marks a request that has passed an instance with `include_consumer_groups`.
+struct IncludesConsumerGroups;
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
@@ -71,8 +89,10 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         is_allow_list: deny.is_none(),
         listed: deny.or(config.allow).unwrap_or_default().into_iter().collect(),
         hide_groups_header: config.hide_groups_header,
-        always_use_authenticated_groups: config.always_use_authenticated_groups,
-        include_consumer_groups: config.include_consumer_groups.unwrap_or(false),
+        sources: GroupSources {
+            prefers_authenticated: config.always_use_authenticated_groups,
+            includes_consumer_groups: config.include_consumer_groups.unwrap_or(false),
+        },
     }))
 }
 
@@ -82,8 +102,19 @@ impl Plugin for Acl {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        let (header_name, groups) = self.groups(exchange);
-        let claimed = self.include_consumer_groups.then(|| exchange.extensions.find::<ClaimedGroups>()).flatten();
+        let is_hidden = is_on_in_any(exchange, HidesHeader, self.hide_groups_header);
+        let of_header = GroupSources {
+            prefers_authenticated: is_on_in_any(exchange, PrefersAuthenticated, self.sources.prefers_authenticated),
+            includes_consumer_groups: is_on_in_any(
+                exchange,
+                IncludesConsumerGroups,
+                self.sources.includes_consumer_groups,
+            ),
+        };
+
+        let (header_name, groups) = self.sources.groups(exchange);
+        let claimed =
+            self.sources.includes_consumer_groups.then(|| exchange.extensions.find::<ClaimedGroups>()).flatten();
         let is_identified = consumer_or_owner(exchange).is_some() || groups.is_some() || claimed.is_some();
         let has_listed = |groups: &GroupList| groups.names().any(|name| self.listed.contains(name));
         let is_listed = groups.is_some_and(has_listed) || claimed.map(ClaimedGroups::names).is_some_and(has_listed);
@@ -94,9 +125,12 @@ impl Plugin for Acl {
                 false => refuse(StatusCode::UNAUTHORIZED, "Unauthorized"),
             };
         }
+
+        let (header_name, groups) =
+            if of_header == self.sources { (header_name, groups) } else { of_header.groups(exchange) };
         // This also removes group headers that the client sent, of either name.
-        let header = (!self.hide_groups_header)
-            .then(|| groups.map_or(HeaderValue::from_static(""), |groups| groups.header().clone()));
+        let header =
+            (!is_hidden).then(|| groups.map_or(HeaderValue::from_static(""), |groups| groups.header().clone()));
         let other_name =
             if std::ptr::eq(header_name, &CONSUMER_GROUPS) { &AUTHENTICATED_GROUPS } else { &CONSUMER_GROUPS };
         exchange.request_edits.headers.set_trusted_spelled(header_name, header);
@@ -109,21 +143,29 @@ impl Plugin for Acl {
     }
 }
 
-impl Acl {
-    /// Returns the groups by which the request is allowed or denied, and the name of the header that passes them to the
-    /// upstream.
-    fn groups<'e>(&self, exchange: &'e Exchange<'_>) -> (&'static StaticHeaderName, Option<&'e GroupList>) {
+impl GroupSources {
+    /// Returns the name of the header that passes the groups of a request to the upstream, and these groups.
+    fn groups<'e>(self, exchange: &'e Exchange<'_>) -> (&'static StaticHeaderName, Option<&'e GroupList>) {
         let use_authenticated =
-            exchange.consumer.is_none() || exchange.credential.is_none() || self.always_use_authenticated_groups;
+            exchange.consumer.is_none() || exchange.credential.is_none() || self.prefers_authenticated;
         let authenticated = use_authenticated.then(|| exchange.extensions.find::<AuthenticatedGroups>()).flatten();
         match (authenticated, consumer_or_owner(exchange)) {
             (Some(groups), _) => (&AUTHENTICATED_GROUPS, Some(&groups.0)),
             (None, Some(consumer)) => {
-                (&CONSUMER_GROUPS, exchange.directory.groups.find(consumer, self.include_consumer_groups))
+                (&CONSUMER_GROUPS, exchange.directory.groups.find(consumer, self.includes_consumer_groups))
             }
             (None, None) => (&CONSUMER_GROUPS, None),
         }
     }
+}
+
+/// Whether this instance or an earlier one has an option. `mark` records the option for later instances; it has no size,
+/// so it needs no allocation.
+fn is_on_in_any<M: 'static>(exchange: &mut Exchange<'_>, mark: M, is_on: bool) -> bool {
+    if is_on {
+        exchange.extensions.insert(mark);
+    }
+    is_on || exchange.extensions.find::<M>().is_some()
 }
 
 #[cfg(test)]

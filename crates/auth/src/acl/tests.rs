@@ -21,6 +21,16 @@ fn list(names: &str) -> GroupList {
 /// the consumer group `crew`, and `none` in no group; `""` is a request without a consumer. `authenticated`: groups of
 /// the request itself. Returns the result and the value of the group header for the upstream.
 fn run(config: Value, consumer: &str, has_credential: bool, authenticated: Option<&str>) -> (String, Option<String>) {
+    run_all(&[config], consumer, has_credential, authenticated)
+}
+
+/// As `run`, for several instances in a row.
+fn run_all(
+    configs: &[Value],
+    consumer: &str,
+    has_credential: bool,
+    authenticated: Option<&str>,
+) -> (String, Option<String>) {
     let [gold, crew, none] = [(1, "gold"), (2, "crew"), (3, "none")].map(|(id, name)| principal(id, Some(name), None));
     let mut directory = directory_of(&[&gold, &crew, &none], &[]);
     directory.groups = Arc::new(GroupDirectory {
@@ -35,7 +45,8 @@ fn run(config: Value, consumer: &str, has_credential: bool, authenticated: Optio
     if let Some(names) = authenticated {
         exchange.extensions.insert(AuthenticatedGroups(list(names)));
     }
-    let step = build("acl", config, Scope::default()).unwrap().access(&mut exchange);
+    let mut steps = configs.iter().map(|it| build("acl", it.clone(), Scope::default()).unwrap().access(&mut exchange));
+    let step = steps.find(|step| !matches!(step, Step::Continue)).unwrap_or(Step::Continue);
     let name =
         if fixture.header("x-authenticated-groups").is_some() { "x-authenticated-groups" } else { "x-consumer-groups" };
     (describe(&step), fixture.header(name))
@@ -79,6 +90,26 @@ fn consumer_groups_count_only_with_include_consumer_groups() {
     let with_groups = |names: &str| json!({"allow": [names], "include_consumer_groups": true});
     assert_eq!(run(with_groups("crew"), "crew", true, None), ("continue".into(), Some("crew".into())));
     assert_eq!(run(with_groups("gold"), "gold", true, None), ("continue".into(), Some("all, gold".into())));
+}
+
+#[test]
+fn an_option_of_any_instance_applies_to_the_header_in_either_order() {
+    let options = ["hide_groups_header", "always_use_authenticated_groups", "include_consumer_groups"];
+    let config = |bits: usize| {
+        let mut config = json!({"deny": ["banned"]});
+        (0..).zip(options).for_each(|(bit, option)| config[option] = (bits >> bit & 1 == 1).into());
+        config
+    };
+    for (first, second) in (0..64).map(|pair| (pair / 8, pair % 8)) {
+        for (consumer, authenticated) in [("gold", None), ("crew", None), ("crew", Some("staff"))] {
+            let both = run_all(&[config(first), config(second)], consumer, true, authenticated);
+            assert_eq!(both, run(config(first | second), consumer, true, authenticated), "{first} {second} {consumer}");
+        }
+    }
+
+    // The decisions stay separate.
+    let [with, without] = [true, false].map(|is_on| json!({"allow": ["crew"], "include_consumer_groups": is_on}));
+    assert_eq!(run_all(&[with, without], "crew", true, None).0, FORBIDDEN);
 }
 
 #[test]
