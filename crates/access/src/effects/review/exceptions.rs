@@ -39,8 +39,16 @@ pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
         }
         match old {
             Some(old) if old.name != new.name => find_left_behind(analysis, &old, &new)?,
-            None if new.audience == PluginAudience::All => find_unmatched(analysis, &new)?,
+            None if !matches!(new.audience, PluginAudience::Consumer(_)) => find_unmatched(analysis, &new)?,
             Some(_) | None => {}
+        }
+    }
+
+    // A consumer that joins a group meets the limits of that group too.
+    for joined in analysis.write.edits(Kind::CONSUMER_GROUP_CONSUMERS).filter(|edit| edit.before.is_none()) {
+        let consumer = joined.after.as_ref().and_then(|membership| membership.reference("consumer"));
+        for own in analysis.plugins.of_owner(After, "consumer", consumer).iter().filter(|it| !it.is_foreign) {
+            examine(analysis, own)?;
         }
     }
     Ok(())
@@ -74,7 +82,7 @@ fn find_unmatched(analysis: &Analysis<'_>, new: &AttachedPlugin) -> Result<(), H
 
 /// Adds a warning if `plugin` is an exception or a tier without effect. Returns whether a warning was added.
 fn examine(analysis: &Analysis<'_>, plugin: &AttachedPlugin) -> Result<bool, Harm> {
-    let remark = if plugin.is_exception() { of_exception(analysis, plugin)? } else { of_idle_limit(analysis, plugin)? };
+    let remark = if plugin.is_exception() { of_exception(analysis, plugin)? } else { of_tier(analysis, plugin)? };
     let Some(remark) = remark else { return Ok(false) };
     analysis.remark(format!("{} ({}) {remark}", shown(&plugin.name), place(analysis.write, plugin)))?;
     Ok(true)
@@ -102,47 +110,53 @@ fn of_exception(analysis: &Analysis<'_>, exception: &AttachedPlugin) -> Result<O
     Ok(Some(text))
 }
 
-/// Returns the reason and the fix if `tier` cannot be used up: a stricter limit with another label also counts every request
-/// that the tier counts.
-fn of_idle_limit(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<String>, Harm> {
-    let enforces = |it: &AttachedPlugin| it.facts.counting.is_some() && it.facts.loophole(it.config()).is_none();
-    if tier.audience == PluginAudience::All || !enforces(tier) {
+/// Returns the reason and the fix if `tier` cannot be used up, because a stricter limit with another label runs on each of
+/// its routes.
+fn of_tier(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<String>, Harm> {
+    if tier.audience == PluginAudience::All || !is_enforcing_limit(tier) {
+        return Ok(None);
+    }
+    let Some(cap) = cap_of(analysis, tier)? else { return Ok(None) };
+
+    // A tier that already replaces an instance must keep its name, or that instance would apply again.
+    let keeps_name = wider_than(analysis, tier)?.iter().any(|it| it.name == tier.name);
+    let name = &cap.name;
+    let fix = if cap.rank() >= tier.rank() {
+        "raise or delete that limit".to_owned()
+    } else if keeps_name {
+        format!("to replace that limit too, add a copy with name={name}")
+    } else {
+        format!("to replace that limit, set name={name}, which starts new counts")
+    };
+    let owner = place(analysis.write, &cap);
+    Ok(Some(format!("is never reached, because the stricter {} ({owner}) applies too: {fix}", shown(name))))
+}
+
+/// Returns a stricter limit with another label that runs for the tier's consumer or group on every route in the tier's
+/// scope. Limits of different routes do not combine into one, because together they may admit more than the tier.
+fn cap_of(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<Rc<AttachedPlugin>>, Harm> {
+    let plugins = &analysis.plugins;
+    let mut stricter = [Global, Attached].map(|place| plugins.with_other_labels(After, place, &tier.name)).concat();
+    let personal = plugins.personal(After, tier.audience).into_iter();
+    stricter.extend(personal.filter(|it| it.is_same_plugin(tier) && it.name != tier.name));
+    stricter.retain(|it| !it.is_foreign && it.condition.is_none() && is_enforcing_limit(it));
+    stricter.retain(|it| it.weakening_of(tier).is_none() && tier.weakening_of(it).is_some_and(|it| it.is_certain));
+    if stricter.is_empty() {
         return Ok(None);
     }
 
-    let plugins = &analysis.plugins;
-    let others = [Global, Attached].map(|place| plugins.with_other_labels(After, place, &tier.name)).concat();
-    let is_default = |it: &&Rc<AttachedPlugin>| it.attachment.route.is_none() && it.condition.is_none() && enforces(it);
-    for default in others.iter().filter(is_default).filter(|it| !it.is_foreign) {
-        let is_stricter =
-            default.weakening_of(tier).is_none() && tier.weakening_of(default).is_some_and(|it| it.is_certain);
-        if is_stricter && meets_all_requests(analysis, default, tier)? {
-            // A tier that already replaces an instance must keep its name, or that instance would apply again.
-            let keeps_name = wider_than(analysis, tier)?.iter().any(|it| it.name == tier.name);
-            let (effect, fix) =
-                if keeps_name { ("is capped", "add a copy with") } else { ("admits nothing more", "set") };
-            return Ok(Some(format!(
-                "{effect}, because {}, which is stricter, has another name and applies too: to replace it, {fix} name={}",
-                place(analysis.write, default),
-                default.name
-            )));
-        }
+    let mut cap = None;
+    for route in analysis.write.routes_within(tier.attachment) {
+        let selected = plugins.selected(After, route, tier.audience)?;
+        stricter.retain(|it| selected.iter().any(|running| running.entity.id() == it.entity.id()));
+        let Some(first) = stricter.first() else { return Ok(None) };
+        cap = Some(Rc::clone(first));
     }
-    Ok(None)
+    Ok(cap)
 }
 
-/// Whether `default` runs for the tier's consumer or group on every route in the tier's scope. False if that scope has no
-/// route.
-fn meets_all_requests(analysis: &Analysis<'_>, default: &AttachedPlugin, tier: &AttachedPlugin) -> Result<bool, Harm> {
-    let mut has_route = false;
-    for route in analysis.write.routes_within(tier.attachment) {
-        let selected = analysis.plugins.selected(After, route, tier.audience)?;
-        if selected.iter().all(|it| it.entity.id() != default.entity.id()) {
-            return Ok(false);
-        }
-        has_route = true;
-    }
-    Ok(has_route)
+fn is_enforcing_limit(plugin: &AttachedPlugin) -> bool {
+    plugin.facts.counting.is_some() && plugin.facts.loophole(plugin.config()).is_none()
 }
 
 /// Returns the instances of the same plugin, with any label, that `plugin` would replace if it had their name.

@@ -144,9 +144,9 @@ async fn a_tier_whose_label_keeps_it_from_admitting_more_is_named_in_either_orde
                 notices(&node, earlier).await;
             }
             let found = notices(&node, second.clone()).await;
-            let advice = format!("to replace it, set name={default_name}");
+            let advice = format!("to replace that limit, set name={default_name}, which starts new counts");
             assert!(
-                found.len() == 1 && found[0].contains("admits nothing more") && found[0].ends_with(&advice),
+                found.len() == 1 && found[0].contains("is never reached") && found[0].ends_with(&advice),
                 "{found:?}"
             );
         }
@@ -167,12 +167,42 @@ async fn a_tier_whose_label_keeps_it_from_admitting_more_is_named_in_either_orde
 }
 
 #[tokio::test]
+async fn a_tier_under_the_limit_of_its_group_its_routes_or_its_consumer_is_named() {
+    let hourly = |owner: &str, name: &str, hour: u64| plugin(owner, name, json!({"hour": hour}));
+    let tier = hourly("/consumers/ann", "rate-limiting", 7);
+    let of_group = hourly("/consumer_groups/trial", "rate-limiting.api", 2);
+    let joins = write("POST /consumer_groups/trial/consumers", json!({"consumer": "ann"}));
+    let on_route = write(
+        "POST /routes/site/plugins",
+        json!({"name": "rate-limiting.apo", "consumer": {"username": "ann"}, "config": {"hour": 7}}),
+    );
+    let renamed = "set name=rate-limiting.api, which starts new counts";
+    for (earlier, last, advice) in [
+        (vec![&of_group, &joins], &tier, renamed),
+        (vec![&tier, &joins], &of_group, renamed),
+        (vec![&tier, &of_group], &joins, renamed),
+        (vec![&hourly("/routes/site", "rate-limiting.api", 2)], &on_route, renamed),
+        (vec![&hourly("/consumers/ann", "rate-limiting.api", 2)], &tier, "raise or delete that limit"),
+    ] {
+        let node = site().await;
+        for next in [&login(""), &write("POST /consumer_groups", json!({"name": "trial"}))].into_iter().chain(earlier) {
+            notices(&node, next.clone()).await;
+        }
+        let found = notices(&node, last.clone()).await;
+        assert!(found.len() == 1 && found[0].ends_with(advice), "{last:?}: {found:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_tier_that_replaces_one_of_two_limits_is_advised_to_keep_its_name() {
     let hourly = |owner: &str, name: &str, hour: u64| plugin(owner, name, json!({"hour": hour}));
     let node = site().await;
     assert_quiet(&node, &[login(""), hourly("", "rate-limiting", 2), hourly("", "rate-limiting.api", 3)]).await;
     let found = notices(&node, hourly("/consumers/ann", "rate-limiting", 6)).await.concat();
-    assert!(found.contains("is capped") && found.ends_with("add a copy with name=rate-limiting.api"), "{found}");
+    assert!(
+        found.contains("stricter rate-limiting.api") && found.ends_with("add a copy with name=rate-limiting.api"),
+        "{found}"
+    );
     assert_eq!(notices(&node, hourly("/consumers/ann", "rate-limiting.api", 6)).await, [""; 0]);
 }
 
