@@ -54,7 +54,8 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path, first_search:
         let view = context.cluster.view();
         let alive = view.nodes.into_iter().filter(|node| node.state == MemberState::Alive);
         let running = Vec::from_iter(alive.map(|node| node.node_id));
-        let peers = context.escrow.read(|escrow, _| escrow.donors());
+        let (peers, is_peer_restarting) =
+            context.escrow.read(|escrow, now| (escrow.donors(), escrow.expects_reconnection(now)));
         let without_weights = why_no_weights(context);
         let around = Surroundings { me: &view.me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
         // The problem of the disk is reported with those of all other files.
@@ -63,9 +64,9 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path, first_search:
             .into_iter()
             .filter(|(code, _)| *code != problem_codes::STRICT_DISK)
         {
-            // Permits that wait in the database for a starting node are not missing.
-            let is_too_early =
-                code == problem_codes::STRICT_RIGHTS_MISSING && !first_search.is_waited_out.is_cancelled();
+            // Permits that wait in the database for a starting node are not missing, nor are those of a restarting peer.
+            let is_too_early = code == problem_codes::STRICT_RIGHTS_MISSING
+                && (is_peer_restarting || !first_search.is_waited_out.is_cancelled());
             let sentence = sentence.filter(|_| !is_too_early);
             if sentence.is_none() {
                 since.remove(code);

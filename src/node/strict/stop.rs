@@ -178,12 +178,21 @@ async fn offer(
 /// Returns the peers that can take over this node's permits. If no peer can, and no database can hold the permits, first
 /// waits for any peer that is in a zero-downtime restart.
 async fn awaited_recipients(context: &StrictContext, no_time_left: &CancellationToken) -> Vec<String> {
+    let mut has_waited = false;
     loop {
         // Read first, because a peer that connects in between would be neither expected nor a recipient.
         let is_expected = context.escrow.read(|escrow, now| escrow.expects_late_reconnection(now));
         let recipients = recipients(context);
         if !recipients.is_empty() || !is_expected || context.has_database() || no_time_left.is_cancelled() {
+            if has_waited && recipients.is_empty() {
+                tracing::warn!(
+                    "no restarting peer is back in time: the permits of strict limits stay on this node's disk"
+                );
+            }
             return recipients;
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            tracing::info!("waiting for a restarting peer to take the permits of strict limits");
         }
         tokio::time::sleep(RETURN_CHECK_INTERVAL).await;
     }
