@@ -2,6 +2,7 @@
 //! compresses it.
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -27,6 +28,10 @@ use crate::upstream::body_source::BodySource;
 use crate::upstream::download::Download;
 use crate::upstream::failure::ResponseFault;
 
+/// Number of buffered bytes from which a filter ends the body in a step of its own. Parsing and writing this much JSON
+/// takes about a millisecond.
+const LONG_BUFFER_BYTES: usize = 128 * 1024;
+
 /// The body of one response.
 pub struct ResponseBody {
     source: ResponseBodySource,
@@ -39,7 +44,9 @@ pub struct ResponseBody {
     filtered: Vec<u8>,
     /// Number of bytes of `filtered` that were consumed.
     consumed: usize,
-    /// Whether the filters have received the end of the body.
+    /// Number of filters that have received the end of the body ahead of the others; see `end_filters`.
+    ended_filters: u32,
+    /// Whether all filters have received the end of the body.
     is_flushed: bool,
     /// The trailers that have passed the filters.
     trailers: Option<Box<HeaderMap>>,
@@ -66,6 +73,7 @@ impl ResponseBody {
             is_filtered,
             filtered: Vec::new(),
             consumed: 0,
+            ended_filters: 0,
             is_flushed: !is_filtered,
             trailers: None,
         }
@@ -105,6 +113,10 @@ impl ResponseBody {
                     self.compress()?;
                 }
                 (Poll::Ready(()), None) => self.filter(usize::MAX)?,
+            }
+            if self.ended_filters > 0 && !self.is_flushed && self.ready() == 0 {
+                // Unlike `wake_by_ref`, this lets the runtime look for new requests before it polls the task again.
+                ready!(pin!(tokio::task::yield_now()).poll(cx));
             }
         }
     }
@@ -218,7 +230,10 @@ impl ResponseBody {
         }
         drop(slices);
         self.source.consume(length);
-        if self.source.is_ended() {
+        if !self.source.is_ended() {
+            return Ok(());
+        }
+        if self.ended_filters == 0 {
             let mut trailers = self.take_trailers();
             self.filters.iter_mut().for_each(|filter| filter.trailers(&mut trailers));
             if let Some(trailers) = &mut trailers
@@ -227,10 +242,25 @@ impl ResponseBody {
                 representation::mark_changed(trailers, None);
             }
             self.trailers = trailers.map(Box::new);
-            run_filters(&mut self.filters, &[], true, &mut self.filtered)?;
-            self.is_flushed = true;
         }
-        Ok(())
+        self.end_filters()
+    }
+
+    /// Passes the end of the body through the filters, but only up to the first one that has buffered much data. Such a
+    /// filter does all its work now, and labels allow any number of them, so the others follow in later steps.
+    fn end_filters(&mut self) -> Result<(), ResponseFault> {
+        let running = &mut self.filters[self.ended_filters as usize..];
+        let long = running.iter().position(|filter| filter.buffered_bytes() >= LONG_BUFFER_BYTES);
+        let (ending, later) = running.split_at_mut(long.map_or(running.len(), |position| position + 1));
+        if later.is_empty() {
+            run_filters(ending, &[], true, &mut self.filtered)?;
+            self.is_flushed = true;
+            return Ok(());
+        }
+        let mut output = Vec::new();
+        run_filters(ending, &[], true, &mut output)?;
+        self.ended_filters += ending.len() as u32;
+        run_filters(later, &output, false, &mut self.filtered)
     }
 
     /// Returns the number of bytes that are ready.
@@ -453,6 +483,44 @@ impl ResponseBodySource {
             Self::Cached(body) => body.is_ended(),
             Self::Queued(body) => body.is_ended(),
             Self::Stream(stream, piece) => stream.is_none() && piece.is_empty(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+    use crate::cache::detached::NoClient;
+
+    /// Holds the body back until its end, and appends `!`.
+    struct Holding(Vec<u8>);
+
+    impl BodyFilter for Holding {
+        fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
+            self.0.extend_from_slice(chunk);
+            if is_last {
+                out.append(&mut self.0);
+                out.push(b'!');
+            }
+        }
+
+        fn buffered_bytes(&self) -> usize {
+            self.0.len()
+        }
+    }
+
+    #[test]
+    fn a_step_ends_one_filter_that_holds_a_long_body() {
+        for (filters, length, steps) in [(3, LONG_BUFFER_BYTES, 3), (1, LONG_BUFFER_BYTES, 1), (3, 100, 1)] {
+            let holding = (0..filters).map(|_| Box::new(Holding(Vec::new())) as Box<dyn BodyFilter>);
+            let mut body =
+                ResponseBody::new(ResponseBodySource::Bytes(vec![0; length].into()), holding.collect(), None);
+            let cx = &mut Context::from_waker(Waker::noop());
+            let ready_at =
+                (1..10).find(|_| body.poll_data(cx, &mut NoClient::default(), &mut Deadline::default()).is_ready());
+            assert_eq!((ready_at, body.ready(), body.is_last()), (Some(steps), length + filters, true));
         }
     }
 }

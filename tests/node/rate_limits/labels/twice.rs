@@ -91,6 +91,25 @@ fn each_response_transformer_edits_the_body_for_its_own_statuses() {
 }
 
 #[test]
+fn each_transformer_edits_a_body_that_is_long_enough_for_pauses_between_them() {
+    let backend = Backend::answering(|request| response(200, JSON, std::str::from_utf8(&request.body).unwrap()));
+    let plugins = [
+        ("request-transformer", json!({"remove": {"body": ["a"]}})),
+        ("request-transformer.b", json!({"remove": {"body": ["b"]}})),
+        ("rate-limiting", json!({"year": 5, "limit_by": "ip"})),
+        ("response-transformer", json!({"remove": {"json": ["c"]}})),
+        ("response-transformer.b", json!({"remove": {"json": ["d"], "headers": ["x-secret"]}})),
+        ("response-transformer.c", json!({"remove": {"json": ["e"]}})),
+    ];
+    let node = gateway(&backend, &plugins);
+    let long = "x".repeat(300_000);
+    let body = json!({"a": 1, "b": 2, "c": 3, "d": 4, "e": 5, "long": long}).to_string();
+    let response = requests::send(node.proxy, "POST", "/", &[("Content-Type", "application/json")], &body);
+    assert!(response.json() == Some(json!({"long": long})), "status {}", response.status);
+    assert_eq!(used(&node), ["5 1"]);
+}
+
+#[test]
 fn a_call_to_a_model_needs_room_in_each_budget_and_counts_in_each() {
     let usage = json!({"prompt_tokens": 10, "completion_tokens": 90, "total_tokens": 100});
     let answer = json!({"choices": [{"message": {"role": "assistant", "content": "Hello."}}], "usage": usage});

@@ -17,6 +17,7 @@ pub mod latest_groups;
 mod limit_rooms;
 mod logins;
 mod own_paths;
+mod pauses;
 pub mod responders;
 mod roles;
 pub mod scoped_instances;
@@ -238,9 +239,11 @@ impl PluginChain {
                 continue;
             }
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Access, position));
+            let reads_body = plugin.phases.request_body_max > 0;
             let plugin = &instance.plugin;
             let is_checked_later = run.next < self.checked_turns;
             match if is_checked_later { plugin.access_before_checks(exchange) } else { plugin.access(exchange) } {
+                Step::Continue if reads_body && self.needs_pause(exchange, run) => return Self::pause(),
                 Step::Continue => exchange.trace.end(),
                 step => return self.select_rest(step, exchange, run),
             }
