@@ -32,6 +32,7 @@ pub(crate) struct CauseNotes {
     /// Whether only the retry budget has prevented another try.
     is_over_budget: Cell<bool>,
     /// Whether a try has begun to send the request to the upstream, and has not failed. The request can then be charged.
+    /// A client that leaves does not undo that.
     pub is_under_way: Cell<bool>,
     /// Whether a try has failed after it had begun to send the request.
     pub has_failed_under_way: Cell<bool>,

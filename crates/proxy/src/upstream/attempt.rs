@@ -183,7 +183,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 Err(error) => error,
             };
             cold_path();
-            self.is_under_way.set(false);
+            self.is_under_way.set(error.is_abandoned());
             let is_lost =
                 error.progress != TryProgress::ResponseStarted && !error.timeout && error.client_fault.is_none();
             if let Some((spell, pool)) = idle_spell.filter(|_| is_lost).zip(connection.home.upgrade()) {
@@ -282,7 +282,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), now)),
                 Err(error) => error,
             };
-            self.is_under_way.set(false);
+            self.is_under_way.set(error.is_abandoned());
             let is_left_out = error.progress == TryProgress::NothingSent;
             if is_left_out && position > 0 {
                 position_max = position / 2;

@@ -77,6 +77,13 @@ pub(super) struct ExchangeError {
     pub(super) client_fault: Option<ClientFault>,
 }
 
+impl ExchangeError {
+    /// Whether the client has left after the request was sent. The service works on it nonetheless.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.client_fault == Some(ClientFault::Disconnected) && self.progress != TryProgress::NothingSent
+    }
+}
+
 /// Why a response body is incomplete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResponseFault {

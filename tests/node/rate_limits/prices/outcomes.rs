@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::harness::process::free_address;
 use crate::harness::requests;
+use crate::harness::signal::Signal;
 use crate::harness::time_limits::WAIT_MAX;
 use crate::rate_limits::prices::shop::{Shop, monthly};
 
@@ -54,6 +55,24 @@ fn what_never_reached_the_service_is_free_and_shown_as_failed() {
     shop.expect(json!({"units": 81, "failed": 20, "failed_units": 41}));
     let routes = shop.rows("/usage/report?by=route&sort=units");
     assert_eq!(json!([routes[0]["route"], routes[0]["units"]]), json!(["dear", 80]));
+}
+
+#[test]
+fn a_request_that_reaches_the_service_is_charged_even_if_its_client_has_already_left() {
+    let shop = Shop::open();
+    shop.plan(1_000, json!({}));
+    shop.plugin("", "metering", json!({}));
+    // Leaves an idle connection to the service, so the next request is sent without a wait.
+    shop.calls(1, "/free", 200);
+
+    // The node then reads the request and the end of the connection together.
+    shop.node.signal(Signal::STOP);
+    let client = shop.begin("/geo/export/held", 2, "{}");
+    client.shutdown(Shutdown::Write).unwrap();
+    shop.node.signal(Signal::CONT);
+
+    let _service = shop.held();
+    shop.expect(json!({"requests": 2, "units": 40, "failed": 0}));
 }
 
 #[test]
