@@ -39,8 +39,8 @@ pub(super) fn find_new(analysis: &Analysis<'_>) -> Result<(), Harm> {
         }
         match old {
             Some(old) if old.name != new.name => find_left_behind(analysis, &old, &new)?,
-            None if !matches!(new.audience, PluginAudience::Consumer(_)) => find_unmatched(analysis, &new)?,
-            Some(_) | None => {}
+            None => find_unmatched(analysis, &new)?,
+            Some(_) => {}
         }
     }
 
@@ -68,12 +68,21 @@ fn find_left_behind(analysis: &Analysis<'_>, old: &AttachedPlugin, new: &Attache
     ))
 }
 
-/// Checks the narrower instances of the same plugin whose label differs from that of `new`. Stops at the first warning.
+/// Checks the instances of the same plugin with another label that should replace `new`: those of the same consumer or
+/// group, and narrower ones. Stops at the first warning.
 fn find_unmatched(analysis: &Analysis<'_>, new: &AttachedPlugin) -> Result<(), Harm> {
-    let names = analysis.write.after.draft.all_plugin_names();
-    let others = names.iter().filter(|name| **name != new.name && parts_of(name).plugin == parts_of(&new.name).plugin);
-    for narrower in others.flat_map(|name| analysis.plugins.narrower_than(new, name)) {
-        if !narrower.is_foreign && examine(analysis, &narrower)? {
+    let plugins = &analysis.plugins;
+    let mut names = analysis.write.after.draft.all_plugin_names();
+    names.retain(|name| *name != new.name && parts_of(name).plugin == parts_of(&new.name).plugin);
+
+    let mut others = plugins.personal(After, new.audience);
+    others.retain(|it| it.audience == new.audience && names.contains(it.name.as_str()));
+    // The instances that are narrower than that of a consumer have the same consumer.
+    if !matches!(new.audience, PluginAudience::Consumer(_)) {
+        others.extend(names.iter().flat_map(|name| plugins.narrower_than(new, name)));
+    }
+    for other in others.iter().filter(|it| !it.is_foreign) {
+        if examine(analysis, other)? {
             break;
         }
     }
@@ -110,8 +119,7 @@ fn of_exception(analysis: &Analysis<'_>, exception: &AttachedPlugin) -> Result<O
     Ok(Some(text))
 }
 
-/// Returns the reason and the fix if `tier` cannot be used up, because a stricter limit with another label runs on each of
-/// its routes.
+/// Returns the reason and the fix if a stricter limit with another label runs on each route of `tier`.
 fn of_tier(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<String>, Harm> {
     if tier.audience == PluginAudience::All || !is_enforcing_limit(tier) {
         return Ok(None);
@@ -121,19 +129,24 @@ fn of_tier(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<Stri
     // A tier that already replaces an instance must keep its name, or that instance would apply again.
     let keeps_name = wider_than(analysis, tier)?.iter().any(|it| it.name == tier.name);
     let name = &cap.name;
-    let fix = if cap.rank() >= tier.rank() {
+    let fix = if cap.rank() >= tier.rank() && cap.audience == tier.audience {
         "raise or delete that limit".to_owned()
+    } else if cap.rank() >= tier.rank() {
+        format!("to replace that limit, add a copy with name={name} and with the route and service of that limit")
     } else if keeps_name {
         format!("to replace that limit too, add a copy with name={name}")
     } else {
         format!("to replace that limit, set name={name}, which starts new counts")
     };
     let owner = place(analysis.write, &cap);
-    Ok(Some(format!("is never reached, because the stricter {} ({owner}) applies too: {fix}", shown(name))))
+    Ok(Some(format!(
+        "does not lift the stricter {} ({owner}), which has another name and applies too: {fix}",
+        shown(name)
+    )))
 }
 
-/// Returns a stricter limit with another label that runs for the tier's consumer or group on every route in the tier's
-/// scope. Limits of different routes do not combine into one, because together they may admit more than the tier.
+/// Returns a stricter limit with another label, if every route in the tier's scope runs a stricter limit of that name for the
+/// tier's consumer or group. A limit on only some routes is meant to add to the tier.
 fn cap_of(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<Rc<AttachedPlugin>>, Harm> {
     let plugins = &analysis.plugins;
     let mut stricter = [Global, Attached].map(|place| plugins.with_other_labels(After, place, &tier.name)).concat();
@@ -145,14 +158,18 @@ fn cap_of(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<Rc<At
         return Ok(None);
     }
 
-    let mut cap = None;
+    let ids = BTreeSet::from_iter(stricter.iter().map(|it| it.entity.id()));
+    let mut caps: Option<Vec<Rc<AttachedPlugin>>> = None;
     for route in analysis.write.routes_within(tier.attachment) {
-        let selected = plugins.selected(After, route, tier.audience)?;
-        stricter.retain(|it| selected.iter().any(|running| running.entity.id() == it.entity.id()));
-        let Some(first) = stricter.first() else { return Ok(None) };
-        cap = Some(Rc::clone(first));
+        let mut of_route = plugins.selected(After, route, tier.audience)?;
+        of_route.retain(|it| ids.contains(&it.entity.id()));
+        let caps = caps.get_or_insert_with(|| of_route.clone());
+        caps.retain(|cap| of_route.iter().any(|it| it.name == cap.name));
+        if caps.is_empty() {
+            break;
+        }
     }
-    Ok(cap)
+    Ok(caps.into_iter().flatten().next())
 }
 
 fn is_enforcing_limit(plugin: &AttachedPlugin) -> bool {

@@ -146,7 +146,7 @@ async fn a_tier_whose_label_keeps_it_from_admitting_more_is_named_in_either_orde
             let found = notices(&node, second.clone()).await;
             let advice = format!("to replace that limit, set name={default_name}, which starts new counts");
             assert!(
-                found.len() == 1 && found[0].contains("is never reached") && found[0].ends_with(&advice),
+                found.len() == 1 && found[0].contains("does not lift the stricter") && found[0].ends_with(&advice),
                 "{found:?}"
             );
         }
@@ -176,6 +176,10 @@ async fn a_tier_under_the_limit_of_its_group_its_routes_or_its_consumer_is_named
         "POST /routes/site/plugins",
         json!({"name": "rate-limiting.apo", "consumer": {"username": "ann"}, "config": {"hour": 7}}),
     );
+    let of_group_and_service = write(
+        "POST /services/app/plugins",
+        json!({"name": "rate-limiting.api", "consumer_group": {"name": "trial"}, "config": {"hour": 2}}),
+    );
     let renamed = "set name=rate-limiting.api, which starts new counts";
     for (earlier, last, advice) in [
         (vec![&of_group, &joins], &tier, renamed),
@@ -183,6 +187,9 @@ async fn a_tier_under_the_limit_of_its_group_its_routes_or_its_consumer_is_named
         (vec![&tier, &of_group], &joins, renamed),
         (vec![&hourly("/routes/site", "rate-limiting.api", 2)], &on_route, renamed),
         (vec![&hourly("/consumers/ann", "rate-limiting.api", 2)], &tier, "raise or delete that limit"),
+        (vec![&tier], &hourly("/consumers/ann", "rate-limiting.api", 2), "raise or delete that limit"),
+        (vec![&hourly("", "rate-limiting.api", 3), &hourly("/routes/site", "rate-limiting.api", 2)], &tier, renamed),
+        (vec![&of_group_and_service, &joins], &tier, "and with the route and service of that limit"),
     ] {
         let node = site().await;
         for next in [&login(""), &write("POST /consumer_groups", json!({"name": "trial"}))].into_iter().chain(earlier) {
