@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_base::lock::Lock;
@@ -67,7 +68,10 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path, first_search:
             // Permits that wait in the database for a starting node are not missing, nor are those of a restarting peer.
             let is_too_early = code == problem_codes::STRICT_RIGHTS_MISSING
                 && (is_peer_restarting || !first_search.is_waited_out.is_cancelled());
-            let sentence = sentence.filter(|_| !is_too_early);
+            // A stopping node gives its permits away, and does not learn where they arrive.
+            let is_too_late =
+                code == problem_codes::STRICT_RIGHTS_MISSING && context.is_stopping.load(Ordering::Relaxed);
+            let sentence = sentence.filter(|_| !is_too_early && !is_too_late);
             if sentence.is_none() {
                 since.remove(code);
             }
