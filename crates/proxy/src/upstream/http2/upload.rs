@@ -178,6 +178,9 @@ impl Http2Upload {
 
     /// Resets the stream, and drops the data that h2 has not sent.
     pub(super) fn cancel(&mut self) {
+        // If h2 has not written the head yet, it assigns the reserved capacity even after the reset, and never takes it back.
+        // The connection would lose that part of its window for good.
+        self.stream.reserve_capacity(0);
         self.stream.send_reset(Reason::CANCEL);
     }
 
@@ -185,5 +188,39 @@ impl Http2Upload {
     pub(super) fn buffer_bytes(&self) -> usize {
         let in_h2 = if self.state == UploadState::Blocked { 4 * FRAME_BYTES_MAX } else { 0 };
         self.body.unsent.capacity() + self.body.sent.as_ref().map_or(0, Vec::capacity) + in_h2
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::future::poll_fn;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::cache::detached::NoClient;
+
+    const INITIAL_WINDOW_BYTES: usize = 65_535;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_upload_that_is_cancelled_before_its_head_is_written_keeps_nothing_of_the_window() {
+        let (near, _silent_server) = tokio::io::duplex(1 << 20);
+        let (sender, connection) = h2::client::handshake(near).await.unwrap();
+        tokio::spawn(connection);
+        let open = async || {
+            let head = http::Request::post("http://a/").body(()).unwrap();
+            sender.clone().ready().await.unwrap().send_request(head, false).unwrap()
+        };
+
+        let mut upload = Http2Upload::new(open().await.1, OutgoingBody::whole(&[&[0; 4 * FRAME_BYTES_MAX]]));
+        poll_fn(|cx| Poll::Ready(upload.advance(cx, &mut NoClient::default()))).await;
+        upload.cancel();
+        drop(upload);
+
+        let (_response, mut next) = open().await;
+        next.reserve_capacity(INITIAL_WINDOW_BYTES);
+        // The clock is paused, so this ends when the connection is idle.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        assert_eq!(next.capacity(), INITIAL_WINDOW_BYTES - FRAME_BYTES_MAX);
     }
 }
