@@ -78,9 +78,10 @@ pub(super) struct ExchangeError {
 }
 
 impl ExchangeError {
-    /// Whether the client has left after the request was sent. The service works on it nonetheless.
+    /// Whether the client has left after the request, or a part of it, was sent. The service may work on it nonetheless.
     pub(super) fn is_abandoned(&self) -> bool {
-        self.client_fault == Some(ClientFault::Disconnected) && self.progress != TryProgress::NothingSent
+        matches!(self.client_fault, Some(ClientFault::Disconnected | ClientFault::Broken(_)))
+            && self.progress != TryProgress::NothingSent
     }
 }
 

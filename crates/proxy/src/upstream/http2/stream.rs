@@ -46,7 +46,9 @@ pub(in crate::upstream) async fn exchange<B: BodySource>(
 ) -> Result<Answer, StreamError> {
     let Some(head) = (request.head)(host) else {
         let fault = ClientFault::Broken("the host or the path is not valid in HTTP/2".to_owned());
-        return Err(failure(StreamFault::Client(fault), None));
+        let mut unsent = failure(StreamFault::Client(fault), None);
+        unsent.error.progress = TryProgress::NothingSent;
+        return Err(unsent);
     };
     let sender = lease.0.sender().ok_or_else(|| Reason::REFUSED_STREAM.into());
     let (mut response, sending) = match sender.and_then(|mut sender| sender.send_request(head, body.is_ended())) {
