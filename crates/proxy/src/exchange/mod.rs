@@ -13,6 +13,7 @@ mod early_end;
 mod error_body;
 pub mod facts;
 mod fill;
+mod filtering;
 pub mod finish;
 mod forwarding;
 mod grpc_response;

@@ -179,6 +179,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         }
         ResponseBody::new(source_of(download, record), filters, compressor)
     };
+    body.report_to(&facts.connection.worker.turns);
     let is_uploading = !body.is_upload_finished();
     record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: false, is_uploading };
@@ -317,10 +318,11 @@ pub(super) fn start_local_response<C: ClientExchange>(
         || facts.is_last()
         || head.status.is_informational()
         || head.fields().first(&CONNECTION) == Some(b"close");
-    let body = match framing {
+    let mut body = match framing {
         Framing::None => ResponseBody::empty(),
         _ => ResponseBody::new(body, filters, compressor),
     };
+    body.report_to(&worker.turns);
     record.capture.capture_head(needs, LogSource::Kong, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);

@@ -1,8 +1,8 @@
 //! The body of a response to a client: reads it from its source, passes it through the body filters of plugins, and
 //! compresses it.
 
-use std::borrow::Cow;
 use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -11,7 +11,6 @@ use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::log_throttled;
-use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::ResponseStream;
 use tidegate_core::plugin::chain::BodyFilters;
 
@@ -19,18 +18,16 @@ use crate::buffering::download::QueuedDownload;
 use crate::buffering::spool::Spool;
 use crate::cache::body::CachedBody;
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
+use crate::exchange::filtering::{FilterEnding, run_filters};
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use crate::io::deadline::Deadline;
 use crate::representation;
+use crate::shedding::cpu::turns::RequestTurns;
 use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::BodySource;
 use crate::upstream::download::Download;
 use crate::upstream::failure::ResponseFault;
-
-/// Number of buffered bytes from which a filter ends the body in a step of its own. Parsing and writing this much JSON
-/// takes about a millisecond.
-const LONG_BUFFER_BYTES: usize = 128 * 1024;
 
 /// The body of one response.
 pub struct ResponseBody {
@@ -44,8 +41,7 @@ pub struct ResponseBody {
     filtered: Vec<u8>,
     /// Number of bytes of `filtered` that were consumed.
     consumed: usize,
-    /// Number of filters that have received the end of the body ahead of the others; see `end_filters`.
-    ended_filters: u32,
+    ending: FilterEnding,
     /// Whether all filters have received the end of the body.
     is_flushed: bool,
     /// The trailers that have passed the filters.
@@ -73,7 +69,7 @@ impl ResponseBody {
             is_filtered,
             filtered: Vec::new(),
             consumed: 0,
-            ended_filters: 0,
+            ending: FilterEnding::default(),
             is_flushed: !is_filtered,
             trailers: None,
         }
@@ -81,6 +77,14 @@ impl ResponseBody {
 
     pub fn empty() -> Self {
         Self::new(ResponseBodySource::Bytes(Bytes::new()), BodyFilters::new(), None)
+    }
+
+    /// Lets the worker notice when filters keep it busy.
+    #[inline(always)]
+    pub(super) fn report_to(&mut self, turns: &Rc<RequestTurns>) {
+        if rarely(!self.filters.is_empty()) {
+            self.ending.turns = Some(Rc::clone(turns));
+        }
     }
 
     /// Waits until data is ready, or the body has ended.
@@ -114,7 +118,7 @@ impl ResponseBody {
                 }
                 (Poll::Ready(()), None) => self.filter(usize::MAX)?,
             }
-            if self.ended_filters > 0 && !self.is_flushed && self.ready() == 0 {
+            if self.ending.has_begun() && !self.is_flushed && self.ready() == 0 {
                 // Unlike `wake_by_ref`, this lets the runtime look for new requests before it polls the task again.
                 ready!(pin!(tokio::task::yield_now()).poll(cx));
             }
@@ -233,7 +237,7 @@ impl ResponseBody {
         if !self.source.is_ended() {
             return Ok(());
         }
-        if self.ended_filters == 0 {
+        if !self.ending.has_begun() {
             let mut trailers = self.take_trailers();
             self.filters.iter_mut().for_each(|filter| filter.trailers(&mut trailers));
             if let Some(trailers) = &mut trailers
@@ -243,24 +247,8 @@ impl ResponseBody {
             }
             self.trailers = trailers.map(Box::new);
         }
-        self.end_filters()
-    }
-
-    /// Passes the end of the body through the filters, but only up to the first one that has buffered much data. Such a
-    /// filter does all its work now, and labels allow any number of them, so the others follow in later steps.
-    fn end_filters(&mut self) -> Result<(), ResponseFault> {
-        let running = &mut self.filters[self.ended_filters as usize..];
-        let long = running.iter().position(|filter| filter.buffered_bytes() >= LONG_BUFFER_BYTES);
-        let (ending, later) = running.split_at_mut(long.map_or(running.len(), |position| position + 1));
-        if later.is_empty() {
-            run_filters(ending, &[], true, &mut self.filtered)?;
-            self.is_flushed = true;
-            return Ok(());
-        }
-        let mut output = Vec::new();
-        run_filters(ending, &[], true, &mut output)?;
-        self.ended_filters += ending.len() as u32;
-        run_filters(later, &output, false, &mut self.filtered)
+        self.is_flushed = self.ending.step(&mut self.filters, &mut self.filtered)?;
+        Ok(())
     }
 
     /// Returns the number of bytes that are ready.
@@ -357,31 +345,6 @@ impl ResponseBody {
     pub fn into_download(mut self) -> Option<Download> {
         self.source.take_download()
     }
-}
-
-/// Passes one piece of the body through all filters in order. If one withholds the rest of the body, later ones get
-/// nothing, so that none takes the body for complete.
-fn run_filters(
-    filters: &mut [Box<dyn BodyFilter>],
-    piece: &[u8],
-    last: bool,
-    out: &mut Vec<u8>,
-) -> Result<(), ResponseFault> {
-    let run = |filter: &mut dyn BodyFilter, piece: &[u8], out: &mut Vec<u8>| {
-        filter.filter(piece, last, out);
-        filter.failure().map_or(Ok(()), |reason| Err(ResponseFault::Plugin(reason.into())))
-    };
-    let Some((final_filter, earlier)) = filters.split_last_mut() else {
-        out.extend_from_slice(piece);
-        return Ok(());
-    };
-    let mut passed = Cow::Borrowed(piece);
-    for filter in earlier {
-        let mut next = Vec::with_capacity(passed.len());
-        run(&mut **filter, &passed, &mut next)?;
-        passed = next.into();
-    }
-    run(&mut **final_filter, &passed, out)
 }
 
 impl ResponseBodySource {
@@ -491,6 +454,9 @@ impl ResponseBodySource {
 mod tests {
     use std::task::Waker;
 
+    use tidegate_core::plugin::BodyFilter;
+    use tidegate_core::plugin::chain::LONG_BODY_BYTES;
+
     use super::*;
     use crate::cache::detached::NoClient;
 
@@ -513,7 +479,7 @@ mod tests {
 
     #[test]
     fn a_step_ends_one_filter_that_holds_a_long_body() {
-        for (filters, length, steps) in [(3, LONG_BUFFER_BYTES, 3), (1, LONG_BUFFER_BYTES, 1), (3, 100, 1)] {
+        for (filters, length, steps) in [(3, LONG_BODY_BYTES, 3), (1, LONG_BODY_BYTES, 1), (3, 100, 1)] {
             let holding = (0..filters).map(|_| Box::new(Holding(Vec::new())) as Box<dyn BodyFilter>);
             let mut body =
                 ResponseBody::new(ResponseBodySource::Bytes(vec![0; length].into()), holding.collect(), None);

@@ -1,15 +1,16 @@
 //! The steps of an exchange, from the checks of the request's head to the head of the upstream's response.
 
 use std::hint::cold_path;
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderValue, StatusCode, Version};
 use tidegate_core::http1::body::Slices;
 use tidegate_core::log_throttled;
-use tidegate_core::plugin::chain::Selected;
 use tidegate_core::plugin::chain::blocked::BlockRefusal;
 use tidegate_core::plugin::chain::responders::RefusedBy;
+use tidegate_core::plugin::chain::{LONG_BODY_BYTES, Selected};
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
@@ -290,7 +291,12 @@ async fn read_body<C: ClientExchange>(
     if client.read_ahead(bytes_max).await? {
         let mut slices = Slices::new();
         client.slices(&mut slices);
-        record.plugins.set_body(Bytes::from(slices.concat()));
+        let body = Bytes::from(slices.concat());
+        // Parsing it is long work, and many such bodies can be complete in one round.
+        if body.len() >= LONG_BODY_BYTES {
+            record.facts.connection.worker.turns.watch(Instant::now());
+        }
+        record.plugins.set_body(body);
     }
     Ok(())
 }

@@ -44,6 +44,10 @@ use crate::plugin::exchange::body_members::MemberEdits;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::{BodyFilter, Exchange, Phases, Resume, Step};
 
+/// Length in bytes from which a body is long: a worker serves other requests between two plugins that parse it. Parsing and
+/// writing this much JSON takes about a millisecond.
+pub const LONG_BODY_BYTES: usize = 128 * 1024;
+
 /// The plugins of one route, highest priority first, each with its candidate instances.
 #[derive(Default)]
 pub struct PluginChain {

@@ -2,11 +2,8 @@
 //!
 //! With labels, a chain can have any number of such plugins. The pause limits a worker's step to one of them.
 
-use crate::plugin::chain::{ChainRun, PluginChain};
+use crate::plugin::chain::{ChainRun, LONG_BODY_BYTES, PluginChain};
 use crate::plugin::{Exchange, Resume, Step};
-
-/// Length in bytes from which a body is worth a pause. Parsing and writing this much JSON takes about a millisecond.
-const LONG_BODY_BYTES: usize = 128 * 1024;
 
 impl PluginChain {
     /// Whether the body is long, and a later plugin reads it too.

@@ -1,0 +1,78 @@
+//! Passes the pieces and the end of a response body through the body filters of plugins.
+
+use std::borrow::Cow;
+use std::rc::Rc;
+use std::time::Instant;
+
+use tidegate_core::plugin::BodyFilter;
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
+
+use crate::shedding::cpu::turns::RequestTurns;
+use crate::upstream::failure::ResponseFault;
+
+/// Passes the end of a body through its filters in steps, so that the worker can serve other requests in between.
+///
+/// A filter that has buffered a long body does all its work at the end, and labels allow any number of such filters. So
+/// each step ends one of them.
+#[derive(Default)]
+pub(super) struct FilterEnding {
+    /// Number of filters that earlier steps have ended.
+    ended: usize,
+    /// The turns of the worker, which has to notice long steps.
+    pub(super) turns: Option<Rc<RequestTurns>>,
+}
+
+impl FilterEnding {
+    pub(super) fn has_begun(&self) -> bool {
+        self.ended > 0
+    }
+
+    /// Ends the filters up to the next one that holds a long body. Returns whether all filters have ended.
+    pub(super) fn step(
+        &mut self,
+        filters: &mut [Box<dyn BodyFilter>],
+        out: &mut Vec<u8>,
+    ) -> Result<bool, ResponseFault> {
+        let running = &mut filters[self.ended..];
+        let long = running.iter().position(|filter| filter.buffered_bytes() >= LONG_BODY_BYTES);
+        if let Some(turns) = self.turns.as_ref().filter(|_| long.is_some()) {
+            turns.watch(Instant::now());
+        }
+
+        let (ending, later) = running.split_at_mut(long.map_or(running.len(), |position| position + 1));
+        if later.is_empty() {
+            run_filters(ending, &[], true, out)?;
+            return Ok(true);
+        }
+        let mut passed = Vec::new();
+        run_filters(ending, &[], true, &mut passed)?;
+        self.ended += ending.len();
+        run_filters(later, &passed, false, out)?;
+        Ok(false)
+    }
+}
+
+/// Passes one piece of the body through all filters in order. If one withholds the rest of the body, later ones get
+/// nothing, so that none takes the body for complete.
+pub(super) fn run_filters(
+    filters: &mut [Box<dyn BodyFilter>],
+    piece: &[u8],
+    last: bool,
+    out: &mut Vec<u8>,
+) -> Result<(), ResponseFault> {
+    let run = |filter: &mut dyn BodyFilter, piece: &[u8], out: &mut Vec<u8>| {
+        filter.filter(piece, last, out);
+        filter.failure().map_or(Ok(()), |reason| Err(ResponseFault::Plugin(reason.into())))
+    };
+    let Some((final_filter, earlier)) = filters.split_last_mut() else {
+        out.extend_from_slice(piece);
+        return Ok(());
+    };
+    let mut passed = Cow::Borrowed(piece);
+    for filter in earlier {
+        let mut next = Vec::with_capacity(passed.len());
+        run(&mut **filter, &passed, &mut next)?;
+        passed = next.into();
+    }
+    run(&mut **final_filter, &passed, out)
+}
