@@ -141,6 +141,10 @@ impl RequestTurns {
     pub(super) fn charge(&self, client: IpAddr, began: Instant) {
         if let Some(lag) = &mut *self.lag.borrow_mut() {
             let mut cpu = began.elapsed();
+            // Otherwise a step that outlasts `LONG_TIME` would end the lag, and release all steps that wait behind it.
+            if cpu > ROUND_MAX {
+                lag.seen_at = began + cpu;
+            }
             if cpu > UNPAUSED_MAX {
                 cpu = cpu.min(thread_cpu_time().saturating_sub(lag.explained_cpu));
             }
@@ -251,6 +255,16 @@ mod tests {
                 tokio::time::sleep(ROUND_MAX).await;
             }
             assert!(turns.join(CLIENT, late).is_none());
+        });
+    }
+
+    #[test]
+    fn a_long_step_does_not_end_the_lag() {
+        check(true, async |turns, _| {
+            let began = Instant::now().checked_sub(2 * LONG_TIME).unwrap();
+            turns.declare_lag(began);
+            turns.charge(CLIENT, began);
+            assert!(turns.lag.borrow().as_ref().is_some_and(|lag| lag.seen_at >= began + 2 * LONG_TIME));
         });
     }
 
