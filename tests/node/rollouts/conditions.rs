@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::rollouts::{abort, marking, publish, send, try_out, until};
+use crate::rollouts::{abort, marking, publish, send, try_out, try_out_for, until};
 use crate::storage::going_back::{go_back, write};
 
 const READER: &str = "credential.tags != null && 'reader' in credential.tags";
@@ -35,7 +35,8 @@ fn a_rollout_waits_unless_a_condition_provably_skips_no_more() {
         ("narrower", edit("!cidr('10.1.0.0/16').containsIP(net.src.ip)"), false),
         ("harmless", ("PATCH /routes/shop", json!({"name": "store"})), false),
     ] {
-        let warning = try_out(&node, name, &[change], &["untried"]);
+        // A long stage, because a harmless change would otherwise be committed before the abort.
+        let warning = try_out_for(3_600, &node, name, &[change], &["untried"]);
         assert_eq!(warning.contains("may open access"), opens, "{name}: {warning}");
         abort(&node, name);
     }

@@ -53,8 +53,13 @@ fn show(node: &Node, name: &str) -> Value {
 
 /// Creates a rollout, and starts it in one stage that may end at once. Returns the warnings.
 fn try_out(node: &Node, name: &str, writes: &[(&str, Value)], accept: &[&str]) -> String {
+    try_out_for(0, node, name, writes, accept)
+}
+
+/// As `try_out`, with a stage of at least this many seconds.
+fn try_out_for(seconds: u64, node: &Node, name: &str, writes: &[(&str, Value)], accept: &[&str]) -> String {
     fill(node, name, writes);
-    let body = json!({"stages": [{"seconds": 0}], "accept": accept});
+    let body = json!({"stages": [{"seconds": seconds}], "accept": accept});
     let started = node.admin("POST", &format!("/rollouts/{name}/start?wait=all"), &body).unwrap();
     assert_eq!(started.status, 200, "{}", started.text());
     started.header("warning").unwrap_or_default().to_owned()
