@@ -59,19 +59,20 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path, first_search:
             context.escrow.read(|escrow, now| (escrow.donors(), escrow.expects_reconnection(now)));
         let without_weights = why_no_weights(context);
         let around = Surroundings { me: &view.me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
+        // Permits are not missing while they wait in the database for this node to start, while their holder restarts, or
+        // after this node has given its own away to stop.
+        let may_be_in_transit = !first_search.is_waited_out.is_cancelled()
+            || is_peer_restarting
+            || context.is_stopping.load(Ordering::Relaxed);
         // The problem of the disk is reported with those of all other files.
-        for (code, sentence) in condition
+        for (code, mut sentence) in condition
             .problems_among(&around, &running)
             .into_iter()
             .filter(|(code, _)| *code != problem_codes::STRICT_DISK)
         {
-            // Permits that wait in the database for a starting node are not missing, nor are those of a restarting peer.
-            let is_too_early = code == problem_codes::STRICT_RIGHTS_MISSING
-                && (is_peer_restarting || !first_search.is_waited_out.is_cancelled());
-            // A stopping node gives its permits away, and does not learn where they arrive.
-            let is_too_late =
-                code == problem_codes::STRICT_RIGHTS_MISSING && context.is_stopping.load(Ordering::Relaxed);
-            let sentence = sentence.filter(|_| !is_too_early && !is_too_late);
+            if code == problem_codes::STRICT_RIGHTS_MISSING && may_be_in_transit {
+                sentence = None;
+            }
             if sentence.is_none() {
                 since.remove(code);
             }

@@ -5,8 +5,8 @@
 //! functions can also assign groups to the request itself (`AuthenticatedGroups`). These replace the consumer's groups
 //! if the request has no consumer or no credential, or with `always_use_authenticated_groups`.
 //!
-//! Instances with different labels decide separately, but write the same header. An option applies to that header if any
-//! of them has it, so the header does not depend on their order.
+//! Several instances can run for a request, under different labels. Each admits or refuses by its own config, but all write
+//! the same groups header. So an option that affects this header applies if any instance has it, whatever their order.
 
 pub mod facts;
 
@@ -159,8 +159,9 @@ impl GroupSources {
     }
 }
 
-/// Whether this instance or an earlier one has an option. `mark` records the option for later instances; it has no size,
-/// so it needs no allocation.
+/// Whether an option is on in this instance (`is_on`), or in one that has already run for the request.
+///
+/// Leaves `mark` in the request's extensions for later instances. A mark is zero-sized, so that allocates nothing.
 fn is_on_in_any<M: 'static>(exchange: &mut Exchange<'_>, mark: M, is_on: bool) -> bool {
     if is_on {
         exchange.extensions.insert(mark);

@@ -12,13 +12,13 @@ use crate::upstream::failure::ResponseFault;
 
 /// Passes the end of a body through its filters in steps, so that the worker can serve other requests in between.
 ///
-/// A filter that has buffered a long body does all its work at the end, and labels allow any number of such filters. So
-/// each step ends one of them.
+/// A filter that buffers the body, such as a JSON transformer, parses all of it when the body ends. A route can have any
+/// number of these filters, so each step runs at most one that holds a long body.
 #[derive(Default)]
 pub(super) struct FilterEnding {
     /// Number of filters that earlier steps have ended.
     ended: usize,
-    /// The turns of the worker, which has to notice long steps.
+    /// The worker's CPU scheduler. It is told of each long step, so that it detects an overload.
     pub(super) turns: Option<Rc<RequestTurns>>,
 }
 
@@ -35,7 +35,9 @@ impl FilterEnding {
     ) -> Result<bool, ResponseFault> {
         let running = &mut filters[self.ended..];
         let long = running.iter().position(|filter| filter.buffered_bytes() >= LONG_BODY_BYTES);
-        if let Some(turns) = self.turns.as_ref().filter(|_| long.is_some()) {
+        if long.is_some()
+            && let Some(turns) = &self.turns
+        {
             turns.watch(Instant::now());
         }
 

@@ -78,7 +78,8 @@ pub(super) struct ExchangeError {
 }
 
 impl ExchangeError {
-    /// Whether the client has left after the request, or a part of it, was sent. The service may work on it nonetheless.
+    /// Whether the client disconnected or broke off its body after the upstream was sent at least part of the request. The
+    /// upstream may still process that request, so it is charged.
     pub(super) fn is_abandoned(&self) -> bool {
         matches!(self.client_fault, Some(ClientFault::Disconnected | ClientFault::Broken(_)))
             && self.progress != TryProgress::NothingSent

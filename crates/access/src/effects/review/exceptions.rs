@@ -126,7 +126,7 @@ fn of_tier(analysis: &Analysis<'_>, tier: &AttachedPlugin) -> Result<Option<Stri
     }
     let Some(cap) = cap_of(analysis, tier)? else { return Ok(None) };
 
-    // A tier that already replaces an instance must keep its name, or that instance would apply again.
+    // If the tier's present name replaces another limit, a rename would bring that limit back.
     let keeps_name = wider_than(analysis, tier)?.iter().any(|it| it.name == tier.name);
     let name = &cap.name;
     let fix = if cap.rank() >= tier.rank() && cap.audience == tier.audience {
