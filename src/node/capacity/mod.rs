@@ -16,7 +16,6 @@ use tidegate_base::supervisor::Supervisor;
 use tidegate_base::volume::VolumeSpace;
 use tidegate_cluster::core::view::{Cluster, MemberState};
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
-use tidegate_entity::catalog::Catalog;
 use tidegate_limits::counter::Counters;
 use tidegate_store::ledger::Ledger;
 use tokio::task::spawn_blocking;
@@ -109,8 +108,7 @@ impl CapacityWatch {
 
     fn update(&self) {
         let limit_bytes = follow_limit();
-        let configuration_bytes =
-            self.ledger.read(Catalog::memory_bytes) as u64 + memory::CompiledMemory::total_bytes();
+        let configuration_bytes = self.ledger.configuration_bytes();
         memory::set_other_processes_bytes(self.others.used_bytes());
         let used_bytes = memory::node_used_bytes();
         let budget = MemoryBudget::new(limit_bytes, configuration_bytes, used_bytes);

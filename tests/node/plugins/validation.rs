@@ -94,6 +94,7 @@ fn compiled_schemas_take_memory_only_while_a_plugin_has_them() {
     let plugin =
         node.admin_ok("POST", "/plugins", &json!({"name": "oas-validation", "config": {"api_spec": DOCUMENT}}));
     assert!(node.metric("tidegate_compiled_schemas_bytes") > Some(0.0));
+    assert!(node.metric("tidegate_configuration_bytes") > node.metric("tidegate_compiled_schemas_bytes"));
 
     node.admin_ok("DELETE", &format!("/plugins/{}", plugin["id"].as_str().unwrap()), &Value::Null);
     // The node keeps the previous configuration until the next change.

@@ -12,7 +12,7 @@ use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Change, Entity};
 
 use crate::ledger::comparison::in_catalog_order;
-use crate::ledger::smallest_member::SmallestMember;
+use crate::ledger::smallest_member::{SmallestMember, configuration_bytes};
 use crate::ledger::{Ledger, difference};
 
 impl Ledger {
@@ -25,10 +25,15 @@ impl Ledger {
         self.smallest.locked().room
     }
 
+    /// Returns the estimated memory of all entities and their compiled forms, which has to fit into the room.
+    pub fn configuration_bytes(&self) -> u64 {
+        self.read(configuration_bytes)
+    }
+
     /// Checks that there is room for a configuration that is to replace the present one by `replace_all`.
     pub fn check_room_for_all(&self, entities: &[Arc<Entity>]) -> Result<(), Rejection> {
         let new_bytes: usize = entities.iter().map(|entity| entity.memory_bytes()).sum();
-        if (self.read(Catalog::memory_bytes) + new_bytes) as u64 <= self.room().max_bytes {
+        if self.configuration_bytes() + new_bytes as u64 <= self.room().max_bytes {
             return Ok(());
         }
 

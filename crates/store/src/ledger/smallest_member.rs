@@ -41,8 +41,7 @@ impl SmallestMember {
     pub(super) fn check(&self, catalog: &Catalog, earlier: &[Change], changes: &[Change]) -> Result<(), Rejection> {
         let added: i64 = changes.iter().map(|change| added_bytes(catalog, change)).sum();
         // The validation of the write has already compiled its schemas, and every member will compile the same.
-        let present = catalog.memory_bytes() as u64 + memory::CompiledMemory::total_bytes();
-        let needed = present.saturating_add_signed(added);
+        let needed = configuration_bytes(catalog).saturating_add_signed(added);
         if needed <= self.room.max_bytes {
             return Ok(());
         }
@@ -95,6 +94,11 @@ impl Growth {
             revocations: self.revocations.saturating_sub(earlier.revocations),
         }
     }
+}
+
+/// Returns the estimated memory of the entities in `catalog`, and of all that this process has compiled.
+pub(super) fn configuration_bytes(catalog: &Catalog) -> u64 {
+    catalog.memory_bytes() as u64 + memory::CompiledMemory::total_bytes()
 }
 
 /// Returns the memory that a change adds; negative if it frees some.

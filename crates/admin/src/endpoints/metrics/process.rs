@@ -3,7 +3,6 @@
 
 use tidegate_base::memory;
 use tidegate_base::volume::VolumeSpace;
-use tidegate_entity::catalog::Catalog;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
@@ -36,8 +35,8 @@ pub(super) fn capacity(page: &mut MetricsPage, ledger: &Ledger) {
         "The part of the used memory that processes hold which have handed the node over.",
     )
     .value(memory::other_processes_bytes());
-    page.gauge("tidegate_configuration_bytes", "Estimated memory of all entities.")
-        .value(ledger.read(Catalog::memory_bytes));
+    page.gauge("tidegate_configuration_bytes", "Estimated memory of all entities, with their compiled schemas.")
+        .value(ledger.configuration_bytes());
     page.gauge("tidegate_compiled_schemas_bytes", "Estimated memory of the schemas that validate requests.")
         .value(memory::CompiledMemory::total_bytes());
     page.gauge("tidegate_configuration_max_bytes", "Memory for entities on the member that has least of it.")
