@@ -20,6 +20,7 @@ pub mod random;
 pub mod record;
 pub mod sorted_index;
 pub mod supervisor;
+pub mod turns;
 pub mod version;
 pub mod volume;
 pub mod write_watch;

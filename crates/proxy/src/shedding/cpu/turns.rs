@@ -14,11 +14,10 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use tidegate_base::pace::thread_cpu_time;
+use tidegate_base::turns::fair_queue::{FairQueue, TurnVerdict, client_of};
 use tidegate_core::traffic::Traffic;
 use tokio::sync::{Notify, oneshot};
 use uuid::Uuid;
-
-use crate::shedding::cpu::fair_queue::{FairQueue, TurnVerdict, client_of};
 
 /// The longest round, and the longest wait for a turn, of a worker that does not lag. A request on a new connection needs
 /// about seven rounds.

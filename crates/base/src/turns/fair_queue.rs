@@ -31,7 +31,8 @@ pub enum TurnVerdict {
     Refuse,
 }
 
-pub(super) struct FairQueue<T> {
+/// The waiting steps of all clients. `T` wakes a step.
+pub struct FairQueue<T> {
     /// The clients that wait, or that are ahead of `level`.
     clients: HashMap<Ipv6Addr, ClientQueue<T>>,
     /// The `ClientQueue::used` up to which turns were given. A client that was idle begins here, so it saves up nothing.
@@ -65,13 +66,13 @@ impl<T> Default for FairQueue<T> {
 }
 
 impl<T> FairQueue<T> {
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.waiting == 0
     }
 
     /// Adds a new request. If the queue is full, returns one that cannot wait: the client's oldest, which is refused, or the
     /// client's only one, which is served.
-    pub(super) fn push_beginning(&mut self, address: IpAddr, request: T) -> Option<(T, TurnVerdict)> {
+    pub fn push_beginning(&mut self, address: IpAddr, request: T) -> Option<(T, TurnVerdict)> {
         let (now, is_full) = (self.clock, self.waiting >= WAITING_MAX);
         let beginning = &mut self.client(address).beginning;
         beginning.push_back((now, request));
@@ -85,20 +86,20 @@ impl<T> FairQueue<T> {
 
     /// Whether a request in progress has to wait for its next step: its client has used more CPU time than the others, or
     /// has such steps waiting already.
-    pub(super) fn is_ahead(&self, address: IpAddr) -> bool {
+    pub fn is_ahead(&self, address: IpAddr) -> bool {
         let client = self.clients.get(&client_of(address));
         client.is_some_and(|client| client.used > self.level + ROUND_CPU || !client.continuing.is_empty())
     }
 
     /// Adds a later step of a request, which is never refused.
-    pub(super) fn push_continuing(&mut self, address: IpAddr, step: T) {
+    pub fn push_continuing(&mut self, address: IpAddr, step: T) {
         let now = self.clock;
         self.client(address).continuing.push_back((now, step));
         self.waiting += 1;
     }
 
     /// Records the CPU time that a step has taken.
-    pub(super) fn charge(&mut self, address: IpAddr, cpu: Duration) {
+    pub fn charge(&mut self, address: IpAddr, cpu: Duration) {
         let client = self.client(address);
         client.used += cpu;
         client.step_cpu = (client.step_cpu * 3 + cpu) / 4;
@@ -106,7 +107,7 @@ impl<T> FairQueue<T> {
 
     /// Gives the turns of one round, and returns the longest wait so far. `last_round`: the time since the previous call.
     /// `other_cpu`: the CPU time in it that no step has taken. `give` returns false if the step no longer waits.
-    pub(super) fn give_turns(
+    pub fn give_turns(
         &mut self,
         last_round: Duration,
         other_cpu: Duration,
@@ -180,7 +181,7 @@ impl<T> ClientQueue<T> {
 }
 
 /// Returns the address that identifies a client. With IPv6, one subscriber has a whole /64 network.
-pub(super) fn client_of(address: IpAddr) -> Ipv6Addr {
+pub fn client_of(address: IpAddr) -> Ipv6Addr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)),
         IpAddr::V4(address) => address.to_ipv6_mapped(),

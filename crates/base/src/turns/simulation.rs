@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use crate::shedding::cpu::fair_queue::{FairQueue, PATIENCE, TurnVerdict};
+use crate::turns::fair_queue::{FairQueue, PATIENCE, TurnVerdict};
 
 const SECOND: u64 = 1_000_000;
 const PERIOD: u64 = 80_000;

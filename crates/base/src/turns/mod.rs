@@ -1,0 +1,5 @@
+//! Shares scarce CPU time among clients.
+
+pub mod fair_queue;
+#[cfg(test)]
+mod simulation;
