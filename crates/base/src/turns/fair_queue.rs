@@ -3,6 +3,10 @@
 //! The client that has used least CPU time goes first, as in self-clocked fair queueing. So one that needs little hardly
 //! waits, and the heaviest is slowed. Only a request that has waited for `PATIENCE` is refused: a client with a pool of
 //! connections bounds its own queue, and a refusal would only bring its next request.
+//!
+//! *New* clients, which have used no CPU time yet, are equal. They are served in the order of their arrival until one has
+//! waited for `STANDING_WAIT`. Then the queue *stands*, and the newest goes first: the oldest is the closest to its own
+//! timeout, so under lasting overload every turn would go to a request that is abandoned before its response.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -19,6 +23,8 @@ const FIRST_STEP_CPU: Duration = Duration::from_micros(100);
 /// The most that one round adds to the age of requests, so that a pause of the process makes none overdue.
 const AGING_MAX: Duration = Duration::from_millis(100);
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// The wait of a new client from which the queue stands; well below the usual timeouts of clients.
+const STANDING_WAIT: Duration = Duration::from_millis(500);
 /// One of this many turns of a client begins a request in any case, so that its long responses do not lock it out.
 const BEGINNING_PERIOD: u64 = 8;
 /// Maximum number of waiting steps at which a request still joins them. It includes those whose clients have left.
@@ -38,8 +44,10 @@ pub struct FairQueue<T> {
     /// The `ClientQueue::used` up to which turns were given. A client that was idle begins here, so it saves up nothing.
     level: Duration,
     waiting: usize,
-    /// Number of clients that have been added.
+    /// Number of clients and requests that have been added.
     added: u64,
+    /// Whether a new client had waited for `STANDING_WAIT` at the latest round.
+    stands: bool,
     /// Sum of the rounds, each up to `AGING_MAX`.
     clock: Duration,
 }
@@ -55,13 +63,22 @@ struct ClientQueue<T> {
     /// Moving average of the CPU time of a step.
     step_cpu: Duration,
     turns: u64,
-    /// Orders clients that have used the same time.
+    /// Whether no CPU time has been charged since the client was added.
+    is_new: bool,
+    /// Orders clients that have used the same time. It is that of the latest request while the client is new.
     number: u64,
 }
 
 impl<T> Default for FairQueue<T> {
     fn default() -> Self {
-        Self { clients: HashMap::default(), level: Duration::ZERO, waiting: 0, added: 0, clock: Duration::ZERO }
+        Self {
+            clients: HashMap::default(),
+            level: Duration::ZERO,
+            waiting: 0,
+            added: 0,
+            stands: false,
+            clock: Duration::ZERO,
+        }
     }
 }
 
@@ -73,8 +90,17 @@ impl<T> FairQueue<T> {
     /// Adds a new request. If the queue is full, returns one that cannot wait: the client's oldest, which is refused, or the
     /// client's only one, which is served.
     pub fn push_beginning(&mut self, address: IpAddr, request: T) -> Option<(T, TurnVerdict)> {
-        let (now, is_full) = (self.clock, self.waiting >= WAITING_MAX);
-        let beginning = &mut self.client(address).beginning;
+        let now = self.clock;
+        let is_full = self.waiting >= WAITING_MAX;
+        self.added += 1;
+        let number = self.added;
+
+        let client = self.client(address);
+        // Otherwise a client that retries would keep the place of the request that it has abandoned.
+        if client.is_new {
+            client.number = number;
+        }
+        let beginning = &mut client.beginning;
         beginning.push_back((now, request));
         if is_full {
             let verdict = if beginning.len() == 1 { TurnVerdict::Serve } else { TurnVerdict::Refuse };
@@ -100,9 +126,18 @@ impl<T> FairQueue<T> {
 
     /// Records the CPU time that a step has taken.
     pub fn charge(&mut self, address: IpAddr, cpu: Duration) {
+        let level = self.level;
+        let stands = self.stands;
         let client = self.client(address);
+        let was_new = std::mem::replace(&mut client.is_new, false);
         client.used += cpu;
         client.step_cpu = (client.step_cpu * 3 + cpu) / 4;
+
+        // New clients never run out while the queue stands. If the level did not follow their real cost, the later steps
+        // of their requests would wait behind the first steps of all others.
+        if stands && was_new {
+            self.level = level.max(client.used);
+        }
     }
 
     /// Gives the turns of one round, and returns the longest wait so far. `last_round`: the time since the previous call.
@@ -113,40 +148,62 @@ impl<T> FairQueue<T> {
         other_cpu: Duration,
         mut give: impl FnMut(T, TurnVerdict) -> bool,
     ) -> Duration {
-        self.clock += last_round.min(AGING_MAX);
-        let (now, level, is_contended) = (self.clock, self.level, !self.is_empty());
-        self.clients.retain(|_, client| client.oldest().is_some() || (is_contended && client.used > level));
+        self.begin_round(last_round);
 
+        let now = self.clock;
         let mut longest_wait = Duration::ZERO;
-        let mut order = Vec::new();
-        for (key, client) in &mut self.clients {
+        for client in self.clients.values_mut() {
             let Some(oldest) = client.oldest() else { continue };
             longest_wait = longest_wait.max(now - oldest);
             while let Some((_, overdue)) = client.beginning.pop_front_if(|(since, _)| now - *since > PATIENCE) {
                 self.waiting -= 1;
                 give(overdue, TurnVerdict::Refuse);
             }
-            order.push(Reverse((client.used + client.step_cpu, client.number, *key)));
         }
 
         // Requests keep some CPU time during a flood of connections. With a larger part, rounds would grow without end,
         // because each turn causes other work, such as reading the next request.
-        let mut left = ROUND_CPU.max(other_cpu / 8);
+        self.serve(ROUND_CPU.max(other_cpu / 8), |step| give(step, TurnVerdict::Serve));
+        longest_wait
+    }
+
+    fn begin_round(&mut self, last_round: Duration) {
+        self.clock += last_round.min(AGING_MAX);
+        let is_contended = !self.is_empty();
+        self.clients.retain(|_, client| client.oldest().is_some() || (is_contended && client.used > self.level));
+
+        let new_clients = self.clients.values().filter(|client| client.is_new);
+        self.stands = new_clients.filter_map(ClientQueue::oldest).any(|since| self.clock - since > STANDING_WAIT);
+    }
+
+    /// Gives turns until their expected CPU time reaches `cpu`, and at least one if a step waits.
+    fn serve(&mut self, mut cpu: Duration, mut give: impl FnMut(T) -> bool) {
+        let mut order = Vec::new();
+        for (key, client) in self.clients.iter_mut().filter(|(_, client)| client.oldest().is_some()) {
+            if self.stands && client.is_new {
+                // Without the assumed step, so that known clients with shorter steps cannot stay before all new ones.
+                client.used = self.level;
+                order.push(Reverse((client.used, u64::MAX - client.number, *key)));
+            } else {
+                order.push(Reverse((client.used + client.step_cpu, client.number, *key)));
+            }
+        }
+
         let mut order = BinaryHeap::from(order);
-        while !left.is_zero()
-            && let Some(Reverse((mut end, number, key))) = order.pop()
-        {
+        while let Some(Reverse((mut end, number, key))) = order.pop() {
             let Some(client) = self.clients.get_mut(&key) else { continue };
             let Some(step) = client.next_step() else { continue };
             self.waiting -= 1;
-            if give(step, TurnVerdict::Serve) {
+            if give(step) {
                 self.level = self.level.max(end);
-                left = left.saturating_sub(client.step_cpu);
+                if client.step_cpu >= cpu {
+                    return;
+                }
+                cpu -= client.step_cpu;
                 end += client.step_cpu;
             }
             order.push(Reverse((end, number, key)));
         }
-        longest_wait
     }
 
     fn client(&mut self, address: IpAddr) -> &mut ClientQueue<T> {
@@ -158,6 +215,7 @@ impl<T> FairQueue<T> {
                 used: self.level,
                 step_cpu: FIRST_STEP_CPU,
                 turns: 0,
+                is_new: true,
                 number: self.added,
             }
         })
@@ -209,6 +267,24 @@ mod tests {
         }
         assert_eq!(served, [0, 2, 3, 4, 1]);
         assert!(queue.is_empty() && queue.clients.is_empty());
+    }
+
+    #[test]
+    fn the_newest_client_goes_first_only_while_the_queue_stands() {
+        for (wait, expected) in [(STANDING_WAIT, [0, 1, 2]), (STANDING_WAIT + AGING_MAX, [2, 1, 0])] {
+            let mut queue = FairQueue::default();
+            for number in 0..3 {
+                queue.push_beginning([192, 0, 2, number].into(), number);
+            }
+            queue.clock += wait;
+
+            let mut served = Vec::new();
+            queue.give_turns(Duration::ZERO, Duration::ZERO, |number, _| {
+                served.push(number);
+                true
+            });
+            assert_eq!(served, expected);
+        }
     }
 
     #[test]

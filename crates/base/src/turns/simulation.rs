@@ -17,6 +17,7 @@ const REFUSING: u64 = 35;
 /// CPU time of the steps of a request. The service responds after the first.
 const CHEAP: &[u64] = &[135, 100];
 const COMPRESSED: &[u64] = &[135, 2_000, 2_000, 2_000, 2_000, 850];
+const SCRIPTED: &[u64] = &[2_000, 60, 100];
 const SERVICE_TIME: u64 = 20_000;
 const RUN: Range<u64> = 0..40 * SECOND;
 
@@ -25,6 +26,10 @@ struct Client {
     /// The times at which the client wants to send its remaining requests, the last first.
     planned: Vec<u64>,
     free_connections: usize,
+    /// Whether this stands for many clients, each of which sends one request.
+    is_crowd: bool,
+    /// The time after which the client abandons a request.
+    timeout: u64,
     /// How long each answered request took, and its verdict.
     answers: Vec<(u64, TurnVerdict)>,
 }
@@ -32,6 +37,7 @@ struct Client {
 #[derive(Clone, Copy)]
 struct Request {
     client: usize,
+    address: IpAddr,
     sent: u64,
     step: usize,
 }
@@ -56,11 +62,17 @@ fn capacity(steps: &[u64]) -> f64 {
     (SECOND * QUOTA / PERIOD) as f64 / (READING + steps.iter().sum::<u64>()) as f64
 }
 
-fn address(client: usize) -> IpAddr {
-    Ipv4Addr::from_bits(client as u32).into()
-}
-
 impl Client {
+    /// Returns the address of the request that the client with this number sends next.
+    fn address(&self, number: usize) -> IpAddr {
+        let member = if self.is_crowd { self.planned.len() } else { 0 };
+        Ipv4Addr::from_bits((number << 24 | member) as u32).into()
+    }
+
+    fn has_abandoned(&self, request: Request, now: u64) -> bool {
+        now - request.sent > self.timeout
+    }
+
     fn durations(&self, verdict: TurnVerdict) -> impl Iterator<Item = u64> {
         self.answers.iter().filter(move |answer| answer.1 == verdict).map(|answer| answer.0)
     }
@@ -96,7 +108,22 @@ impl World {
             }
         }
         planned.sort_unstable_by(|one, other| other.cmp(one));
-        self.clients.push(Client { steps, planned, free_connections: connections, answers: Vec::new() });
+        self.clients.push(Client {
+            steps,
+            planned,
+            free_connections: connections,
+            is_crowd: false,
+            timeout: u64::MAX,
+            answers: Vec::new(),
+        });
+    }
+
+    /// Adds requests at `load` times the capacity, each from another address.
+    fn add_crowd(&mut self, steps: &'static [u64], load: f64, timeout: u64) {
+        let crowd = self.clients.len();
+        self.add(steps, load, usize::MAX, [RUN]);
+        self.clients[crowd].is_crowd = true;
+        self.clients[crowd].timeout = timeout;
     }
 
     fn work(&mut self, time: u64) {
@@ -120,7 +147,7 @@ impl World {
             self.work(REFUSING);
         } else {
             self.work(steps[request.step]);
-            self.queue.charge(address(request.client), Duration::from_micros(steps[request.step]));
+            self.queue.charge(request.address, Duration::from_micros(steps[request.step]));
             if request.step + 1 < steps.len() {
                 let ready_at = self.now + if request.step == 0 { SERVICE_TIME } else { 0 };
                 return self.begun.push((ready_at, Request { step: request.step + 1, ..request }));
@@ -128,7 +155,9 @@ impl World {
         }
         let client = &mut self.clients[request.client];
         client.free_connections += 1;
-        client.answers.push((self.now - request.sent, verdict));
+        if !client.has_abandoned(request, self.now) {
+            client.answers.push((self.now - request.sent, verdict));
+        }
     }
 
     fn run(mut self) -> Vec<Client> {
@@ -144,13 +173,14 @@ impl World {
                     self.clients[client].free_connections -= 1;
                     self.work(READING);
                     reading += READING;
-                    let request = Request { client, sent: planned.max(round_start), step: 0 };
-                    turns.extend(self.queue.push_beginning(address(client), request));
+                    let address = self.clients[client].address(client);
+                    let request = Request { client, address, sent: planned.max(round_start), step: 0 };
+                    turns.extend(self.queue.push_beginning(address, request));
                 }
             }
             for (_, request) in Vec::from_iter(self.begun.extract_if(.., |(ready_at, _)| *ready_at <= seen_at)) {
-                if self.queue.is_ahead(address(request.client)) {
-                    self.queue.push_continuing(address(request.client), request);
+                if self.queue.is_ahead(request.address) {
+                    self.queue.push_continuing(request.address, request);
                 } else {
                     self.take_turn(request, TurnVerdict::Serve);
                 }
@@ -159,6 +189,9 @@ impl World {
             let round = Duration::from_micros(self.now - round_start);
             round_start = self.now;
             self.queue.give_turns(round, Duration::from_micros(reading), |request, verdict| {
+                if self.clients[request.client].has_abandoned(request, self.now) {
+                    return false;
+                }
                 turns.push((request, verdict));
                 true
             });
@@ -221,6 +254,32 @@ proptest! {
         let clients = world.run();
         prop_assert!(clients[0].refused() > 0 && clients[0].served_part() > 0.6);
         prop_assert!(clients[0].answers.iter().all(|(duration, _)| *duration < PATIENCE.as_micros() as u64 * 3 / 2));
+    }
+
+    #[test]
+    fn a_crowd_that_abandons_its_requests_is_served_at_the_capacity(
+        seed: u64,
+        steps in prop::sample::select(&[CHEAP, SCRIPTED][..]),
+        load in 1.5..3.0,
+    ) {
+        let mut world = World::new(seed);
+        world.add_crowd(steps, load, 3 * SECOND);
+        let served_part = world.run()[0].served_part();
+        prop_assert!(served_part > 0.8, "{} of the capacity", served_part);
+    }
+
+    #[test]
+    fn a_crowd_that_waits_is_answered_and_leaves_a_pool_of_connections_its_turns(seed: u64) {
+        let mut world = World::new(seed);
+        world.add_crowd(SCRIPTED, 2.0, u64::MAX);
+        world.add(CHEAP, 1.0, 20, [RUN]);
+        let sent = world.clients[0].planned.len();
+        let clients = world.run();
+
+        // The requests of the last seconds still wait.
+        prop_assert!(clients[0].refused() > 0 && clients[0].answers.len() * 3 > sent * 2);
+        prop_assert!(clients[0].answers.iter().all(|(duration, _)| *duration < PATIENCE.as_micros() as u64 * 3 / 2));
+        prop_assert!(clients[1].refused() == 0 && clients[1].served_part() > 0.1, "{}", clients[1].served_part());
     }
 
     #[test]
