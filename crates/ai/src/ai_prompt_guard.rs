@@ -4,8 +4,11 @@
 
 use std::sync::Arc;
 
+use http::StatusCode;
 use serde::Deserialize;
+use tidegate_base::turns::request_threads::{LONG_WORK, WorkError};
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -18,7 +21,7 @@ use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
 use tidegate_plugin_kit::fields::{flag, null_as_default};
-use tokio::sync::Semaphore;
+use tidegate_plugin_kit::steps::{OVERLOADED, overload_headers, wait_then};
 
 use crate::client::body::{BodyLimit, Undecorated};
 use crate::client::error::{ClientFormat, Refusal};
@@ -79,9 +82,6 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
 
 static PATTERN: Field = Field::string("")
     .checks(&[Check::LenMax(500), Check::Custom(|pattern| compile(pattern.as_str().unwrap_or_default()).map(drop))]);
-
-/// Searches that are too long for a worker run on one other thread at a time.
-static LONG_SEARCH: Semaphore = Semaphore::const_new(1);
 
 #[derive(Deserialize)]
 struct Config {
@@ -159,14 +159,20 @@ impl Plugin for Guard {
             return conclude(verdict);
         }
         let patterns = Arc::clone(&self.patterns);
-        Step::wait_for(async move {
-            let turn = LONG_SEARCH.acquire().await;
-            let verdict = tokio::task::spawn_blocking(move || {
-                let _turn = turn;
-                patterns.judge_long(&texts)
-            })
-            .await;
-            conclude(verdict.unwrap_or(Err("the search failed")))
+        let search = LONG_WORK.run(exchange.client_ip, move || patterns.judge_long(&texts));
+        wait_then(search, move |exchange, outcome| {
+            let verdict = match outcome {
+                Ok(verdict) => verdict,
+                Err(WorkError::Panicked) => Err("the search failed"),
+                Err(WorkError::Overdue) => {
+                    let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, OVERLOADED);
+                    return Refusal { headers: overload_headers(), ..refusal }.respond(format);
+                }
+            };
+            if verdict.is_err() {
+                HeldCounts::count_costly_refusal(exchange);
+            }
+            conclude(verdict)
         })
     }
 }

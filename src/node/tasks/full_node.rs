@@ -11,6 +11,7 @@ use tidegate_base::clock;
 use tidegate_base::problem_codes::{BUFFERING_FULL, NODE_FULL};
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
+use tidegate_base::turns::request_threads::WAITS;
 use tidegate_core::traffic::Traffic;
 use tidegate_proxy::options::ProxyOptions;
 
@@ -76,12 +77,12 @@ impl Losses {
     fn of(traffic: &Traffic) -> Self {
         let shed = traffic.shed();
         Self {
-            cpu: shed.cpu.load(Relaxed),
+            cpu: shed.cpu.load(Relaxed) + WAITS.overdue.load(Relaxed),
             connections: shed.connections.load(Relaxed),
             sockets: shed.upstreams.load(Relaxed) + traffic.closed_for_upstreams.load(Relaxed),
             memory: shed.memory.load(Relaxed) + traffic.closed_for_memory.load(Relaxed),
             accept_pauses: shed.accept_pauses.load(Relaxed),
-            slow_rounds: shed.slow_rounds.load(Relaxed),
+            slow_rounds: shed.slow_rounds.load(Relaxed) + WAITS.slow.load(Relaxed),
             unbuffered: traffic.unbuffered().requests.load(Relaxed) + traffic.unbuffered().responses.load(Relaxed),
         }
     }
@@ -152,6 +153,13 @@ mod tests {
         let lasts = |counts, has_lasted| lasts(&samples(counts), |it| it.unbuffered, has_lasted);
         assert!(lasts([0, 1, 2, 2, 3, 4, 5], false) && !lasts([0, 900, 1_800, 1_800, 1_800, 1_801, 1_802], false));
         assert!(lasts([4, 5, 5, 5, 5, 5, 5], true) && !lasts([5; 7], true));
+    }
+
+    #[test]
+    fn a_wait_for_a_background_thread_is_a_wait_for_cpu_time() {
+        let before = Losses::of(&Traffic::default());
+        WAITS.slow.fetch_add(1, Relaxed);
+        assert!(Losses::of(&Traffic::default()).slow_rounds > before.slow_rounds);
     }
 
     #[test]

@@ -55,7 +55,7 @@ fn only_valid_requests_arrive_and_only_they_are_charged() {
     let plugins = [
         ("oas-validation", json!({"api_spec": DOCUMENT})),
         ("quota", json!({"limits": [{"period": "year", "limit": 4}]})),
-        ("rate-limiting", json!({"year": 4, "policy": "local"})),
+        ("rate-limiting", json!({"year": 5, "policy": "local"})),
     ];
     let bodies = add_shop(|path, entity| drop(node.admin_ok("POST", path, &entity)), &plugins);
     let long = format!("[{}1]", "1, ".repeat(40_000));
@@ -86,6 +86,19 @@ fn only_valid_requests_arrive_and_only_they_are_charged() {
 
     let failures = node.read("/cluster/failures").to_string();
     assert!(failures.contains("the body at /0 must be an integer"), "{failures}");
+}
+
+#[test]
+fn a_refusal_that_needed_a_background_thread_counts_for_rate_limits() {
+    let node = Node::started([("database", "embedded")]);
+    let plugins = [("oas-validation", json!({"api_spec": DOCUMENT})), ("rate-limiting", json!({"year": 2}))];
+    add_shop(|path, entity| drop(node.admin_ok("POST", path, &entity)), &plugins);
+
+    let short = "[true]".to_owned();
+    let [moderate, long] = [100 << 10, 1 << 20].map(|blanks| format!("[{}true]", " ".repeat(blanks)));
+    for (body, status) in [(&short, "400"), (&moderate, "400"), (&short, "400"), (&long, "400"), (&short, "429")] {
+        assert_eq!(&put(&node, &format!("apikey: ann\r\n{JSON}"), body)[9..12], status, "{} bytes", body.len());
+    }
 }
 
 #[test]

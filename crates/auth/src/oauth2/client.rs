@@ -1,20 +1,18 @@
 //! The authentication of clients at the token endpoint (RFC 6749 §2.3).
 
+use std::net::IpAddr;
+
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use tidegate_base::turns::request_threads::{SHORT_WORK, WorkError};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::decode;
 use tidegate_entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential, verify_secret};
-use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 use crate::login::Login;
 use crate::oauth2::error::{INVALID_CLIENT, OauthError};
 use crate::oauth2::lookup::client_by_id;
 use crate::oauth2::parameters::Parameters;
 use crate::oauth2::server::AuthorizationServer;
-
-/// Limits the number of secrets that are hashed at the same time. Hashing one takes about 10 ms of CPU time.
-static HASHING: Semaphore = Semaphore::const_new(2);
 
 /// The client id and the client secret in a request.
 pub(super) struct ClientLogin {
@@ -73,9 +71,8 @@ fn readings(text: &[u8]) -> impl Iterator<Item = String> {
     [Some(text.into()), decoded].into_iter().flatten().filter_map(|text| String::from_utf8(text.into_owned()).ok())
 }
 
-/// Whether one of `secrets` has this hash. Computes hashes on a blocking thread, because they would delay other
-/// requests.
-pub(super) async fn hash_matches(secrets: Vec<String>, hash: String) -> bool {
-    let Ok(_permit) = HASHING.acquire().await else { return false };
-    spawn_blocking(move || secrets.iter().any(|secret| verify_secret(secret, &hash))).await.unwrap_or(false)
+/// Whether one of `secrets` has this hash. Hashing one takes about 10 ms of CPU time, which would delay the other requests
+/// of a worker.
+pub(super) async fn hash_matches(client: IpAddr, secrets: Vec<String>, hash: String) -> Result<bool, WorkError> {
+    SHORT_WORK.run(client, move || secrets.iter().any(|secret| verify_secret(secret, &hash))).await
 }

@@ -8,13 +8,14 @@ use aws_lc_rs::digest;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::StatusCode;
+use tidegate_base::turns::request_threads::WorkError;
 use tidegate_core::plugin::values::parameter::ParameterValue;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 use tidegate_entity::Kind;
 use tidegate_entity::kinds::credentials::oauth2_authorization_code::Oauth2AuthorizationCode;
 use tidegate_entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential};
 use tidegate_entity::write::random_secret;
-use tidegate_plugin_kit::steps::wait_then;
+use tidegate_plugin_kit::steps::{refuse_overloaded, wait_then};
 
 use crate::oauth2::client::{ClientLogin, hash_matches};
 use crate::oauth2::error::{INVALID_CLIENT, INVALID_CODE, INVALID_REDIRECT_URI, OauthError};
@@ -59,8 +60,10 @@ impl AuthorizationServer {
             return self.respond_with_token(exchange, false);
         };
         let server = Arc::clone(self);
-        wait_then(hash_matches(login.secrets, hash), move |exchange, is_valid| {
-            server.respond_with_token(exchange, is_valid)
+        wait_then(hash_matches(exchange.client_ip, login.secrets, hash), move |exchange, outcome| match outcome {
+            Ok(is_valid) => server.respond_with_token(exchange, is_valid),
+            Err(WorkError::Panicked) => server.respond_with_token(exchange, false),
+            Err(WorkError::Overdue) => refuse_overloaded(),
         })
     }
 

@@ -1,4 +1,4 @@
-//! The steps that wait for the CPU time of a worker, in one queue per client.
+//! The steps that wait for the CPU time of a worker or of a background thread, in one queue per client.
 //!
 //! The client that has used least CPU time goes first, as in self-clocked fair queueing. So one that needs little hardly
 //! waits, and the heaviest is slowed. Only a request that has waited for `PATIENCE` is refused: a client with a pool of
@@ -165,6 +165,26 @@ impl<T> FairQueue<T> {
         // because each turn causes other work, such as reading the next request.
         self.serve(ROUND_CPU.max(other_cpu / 8), |step| give(step, TurnVerdict::Serve));
         longest_wait
+    }
+
+    /// Gives a single turn, and returns whether a step has taken it. Refuses nothing: the caller bounds the waits.
+    pub(crate) fn give_one_turn(&mut self, last_round: Duration, mut give: impl FnMut(T) -> bool) -> bool {
+        self.begin_round(last_round);
+
+        let mut is_taken = false;
+        self.serve(Duration::ZERO, |step| {
+            is_taken = give(step);
+            is_taken
+        });
+        is_taken
+    }
+
+    /// Removes the requests of a client that no longer wait for their first turn.
+    pub(crate) fn withdraw(&mut self, address: IpAddr, has_left: impl Fn(&T) -> bool) {
+        let Some(client) = self.clients.get_mut(&client_of(address)) else { return };
+        let before = client.beginning.len();
+        client.beginning.retain(|(_, request)| !has_left(request));
+        self.waiting -= before - client.beginning.len();
     }
 
     fn begin_round(&mut self, last_round: Duration) {

@@ -1,11 +1,13 @@
 //! Runs the check of a request, and refuses it or only notes that it would.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Method;
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
-use tidegate_base::pace::run_in_background;
+use tidegate_base::turns::request_threads::{LONG_WORK, SHORT_WORK, WorkError};
+use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::exchange::body_members::{MemberUse, MembersRead, RestrictedNames};
 use tidegate_core::plugin::exchange::validation_note::ValidationNote;
@@ -17,8 +19,7 @@ use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_entity::syntax::path_readings::request_path;
 use tidegate_plugin_kit::decode::body::forwarded_body;
 use tidegate_plugin_kit::limiting::subject::{Ipv6Prefix, LimitBy};
-use tidegate_plugin_kit::steps::{refuse, wait_then};
-use tokio::sync::Semaphore;
+use tidegate_plugin_kit::steps::{refuse, refuse_overloaded, wait_then};
 use uuid::Uuid;
 
 use crate::api::reader::{CompiledApi, FoundOperation};
@@ -31,9 +32,6 @@ use crate::schema::work::{CheckEffort, TooCostly};
 /// Maximum number of errors in a rejection, by default and with `collect_all_errors`.
 pub(super) const DETAILS_MAX: usize = 5;
 pub(super) const ALL_DETAILS_MAX: usize = 50;
-
-/// Checks that are too long for a worker run on another thread. One at a time, because each may take 50 MB.
-static THOROUGH_CHECKS: Semaphore = Semaphore::const_new(1);
 
 /// An instance of either plugin.
 pub(super) struct ValidationPlugin(pub Arc<RequestValidation>);
@@ -54,6 +52,9 @@ pub(super) enum RuleSource {
     Document(Arc<CompiledApi>),
     Route(Arc<RequestRules>),
 }
+
+/// A check has found no background thread in time.
+struct Overdue;
 
 impl Plugin for ValidationPlugin {
     fn may_refuse(&self) -> bool {
@@ -117,31 +118,63 @@ impl RequestValidation {
         let operation = Some(input.operation);
         let is_bodiless = || !exchange.details.may_have_body();
         input.body.content = forwarded_body(exchange).cloned().or_else(|| is_bodiless().then(Bytes::new));
-        match check(self.source.rules(), &input, &self.options, CheckEffort::Brief) {
+        match self.verdict(&input, CheckEffort::Brief) {
             Ok(None) => return Step::Continue,
-            Ok(Some(rejection)) if !rejection.details.is_empty() => {
-                return self.conclude(exchange, operation, &rejection);
-            }
-            // Even the first reason may take longer than a worker has.
-            Ok(Some(_)) | Err(TooCostly) => {}
+            Ok(Some(rejection)) => return self.conclude(exchange, operation, &rejection),
+            Err(TooCostly) => {}
         }
 
-        let (checking, concluding) = (Arc::clone(self), Arc::clone(self));
-        let thorough = async move {
-            let turn = THOROUGH_CHECKS.acquire().await;
-            let work = move || {
-                let _turn = turn;
-                check(checking.source.rules(), &input, &checking.options, CheckEffort::Thorough)
-            };
-            run_in_background(work).await.unwrap_or(Err(TooCostly))
-        };
-        wait_then(thorough, move |exchange, outcome| {
-            let too_costly = || Some(Rejection::new(RejectionKind::TooLarge, "its validation would take too long"));
-            match outcome.unwrap_or_else(|TooCostly| too_costly()) {
-                Some(rejection) => concluding.conclude(exchange, operation, &rejection),
-                None => Step::Continue,
+        let validation = Arc::clone(self);
+        let checked = Arc::clone(self).check_in_background(exchange.client_ip, input);
+        wait_then(checked, move |exchange, verdict| match verdict {
+            Ok(None) => Step::Continue,
+            Ok(Some(rejection)) => {
+                if !validation.only_notifies {
+                    HeldCounts::count_costly_refusal(exchange);
+                }
+                validation.conclude(exchange, operation, &rejection)
             }
+            Err(Overdue) => validation.conclude_overdue(exchange),
         })
+    }
+
+    /// Returns why the request is invalid; `None` if it is valid.
+    fn verdict(&self, input: &RequestInput, effort: CheckEffort) -> Result<Option<Rejection>, TooCostly> {
+        match check(self.source.rules(), input, &self.options, effort)? {
+            // Even the first reason has cost too much, but a greater effort may find it.
+            Some(rejection) if rejection.details.is_empty() && effort != CheckEffort::Thorough => Err(TooCostly),
+            verdict => Ok(verdict),
+        }
+    }
+
+    /// Tries a thread for short work first, so that a short check waits for no long one.
+    async fn check_in_background(
+        self: Arc<Self>,
+        client: IpAddr,
+        input: RequestInput,
+    ) -> Result<Option<Rejection>, Overdue> {
+        let input = Arc::new(input);
+        for (threads, effort) in [(&SHORT_WORK, CheckEffort::Moderate), (&LONG_WORK, CheckEffort::Thorough)] {
+            let validation = Arc::clone(&self);
+            let input = Arc::clone(&input);
+            match threads.run(client, move || validation.verdict(&input, effort)).await {
+                Ok(Ok(verdict)) => return Ok(verdict),
+                Ok(Err(TooCostly)) | Err(WorkError::Panicked) => {}
+                Err(WorkError::Overdue) => return Err(Overdue),
+            }
+        }
+        Ok(Some(Rejection::new(RejectionKind::TooLarge, "its validation would take too long")))
+    }
+
+    #[cold]
+    fn conclude_overdue(&self, exchange: &mut Exchange<'_>) -> Step {
+        let reason = format!("{} has not checked the request, because the node lacks CPU time", self.name);
+        if self.only_notifies {
+            exchange.extensions.insert(ValidationNote::Passed(reason));
+            return Step::Continue;
+        }
+        exchange.extensions.insert(ValidationNote::Refused(reason));
+        refuse_overloaded()
     }
 
     /// `operation`: its position, if the request has one.

@@ -18,6 +18,8 @@ use crate::schema::{SchemaEntry, ValueShape};
 
 /// Maximum length in bytes of a body that a worker reads itself. Reading cannot be interrupted.
 const BRIEF_BODY_BYTES_MAX: usize = 64 << 10;
+/// The same for a thread for short work, which reads this much in about 2 ms.
+const MODERATE_BODY_BYTES_MAX: usize = 512 << 10;
 
 struct RequestCheck<'c> {
     rules: &'c RequestRules,
@@ -123,14 +125,17 @@ impl RequestCheck<'_> {
         let media = &rule.media[reading.media];
         let Some(entry) = media.schema else { return Ok(()) };
 
-        let is_brief = work::effort() == CheckEffort::Brief;
-        let bytes_max = if is_brief { BRIEF_BODY_BYTES_MAX } else { BODY_BYTES_MAX };
+        let bytes_max = match work::effort() {
+            CheckEffort::Brief => BRIEF_BODY_BYTES_MAX,
+            CheckEffort::Moderate => MODERATE_BODY_BYTES_MAX,
+            CheckEffort::Thorough => BODY_BYTES_MAX,
+        };
         if content.len() > bytes_max {
             work::give_up();
         }
         let decoded = match reading.coding.decode(content, bytes_max) {
             Ok(decoded) => decoded,
-            Err(DecodingError::TooLong) if is_brief => work::give_up(),
+            Err(DecodingError::TooLong) if bytes_max < BODY_BYTES_MAX => work::give_up(),
             Err(DecodingError::TooLong) => {
                 self.too_long();
                 return Ok(());

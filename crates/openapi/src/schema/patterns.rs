@@ -67,7 +67,7 @@ impl<'i> Keyword<'i, ChargedJson> for SchemaPattern {
     fn is_valid(&self, instance: JsonNode<'i>) -> bool {
         let Some(text) = Node::as_string(&instance) else { return true };
         let budget = match work::effort() {
-            CheckEffort::Brief => SearchBudget::default(),
+            CheckEffort::Brief | CheckEffort::Moderate => SearchBudget::default(),
             CheckEffort::Thorough => SearchBudget::enlarged(THOROUGH_BUDGET_FACTOR),
         };
         let is_match = self.0.1.is_match(text.as_bytes(), &budget);

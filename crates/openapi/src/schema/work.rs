@@ -22,7 +22,9 @@ const ERRORS_MAX: usize = 128;
 pub(crate) enum CheckEffort {
     /// On a worker thread, whose other clients wait meanwhile.
     Brief,
-    /// On a background thread.
+    /// On a background thread for short work.
+    Moderate,
+    /// On a background thread for long work.
     Thorough,
 }
 
@@ -59,6 +61,7 @@ impl CheckEffort {
     fn cpu_time_max(self) -> Duration {
         match self {
             Self::Brief => Duration::from_millis(1),
+            Self::Moderate => Duration::from_millis(10),
             Self::Thorough => Duration::from_secs(2),
         }
     }

@@ -42,6 +42,12 @@ impl HeldCounts {
         Self::settle(exchange, &Step::Continue);
     }
 
+    /// Counts the request although the running plugin is about to refuse it, because the decision was expensive.
+    /// Otherwise no rate limit would stop a client that repeats it.
+    pub fn count_costly_refusal(exchange: &mut Exchange<'_>) {
+        Self::settle(exchange, &Step::Continue);
+    }
+
     /// Counts the request, unless `step` refuses it.
     #[inline]
     pub(crate) fn settle(exchange: &mut Exchange<'_>, step: &Step) {

@@ -1,3 +1,7 @@
+use std::sync::mpsc;
+use std::task::{Context, Waker};
+
+use tidegate_base::turns::request_threads::LONG_WORK;
 use tidegate_plugin_kit::decode::content_coding::gzip;
 
 use crate::plugins::tests::calls::{JSON, TestedPlugin, assert_outcome};
@@ -104,6 +108,27 @@ fn a_refusal_has_few_errors_and_nothing_of_the_request() {
 
     let list = TestedPlugin::of_schema("3.1.0", "{items: {type: string}}", "{}").unwrap();
     assert_eq!(list.post("[1, 2, 3, 4, 5, 6, 7]").matches("must be a string").count(), 5);
+}
+
+#[test]
+fn a_short_check_waits_for_no_long_one() {
+    let plugin = TestedPlugin::of_schema("3.1.0", "{items: {type: integer}}", "{}").unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+
+    // Each long work runs until its sender is dropped.
+    let mut running = Vec::new();
+    for _ in 0..std::thread::available_parallelism().unwrap().get() {
+        let _context = runtime.enter();
+        let (sender, receiver) = mpsc::channel::<()>();
+        let mut work = Box::pin(LONG_WORK.run([192, 0, 2, 1].into(), move || receiver.recv()));
+        assert!(work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        running.push((sender, work));
+    }
+
+    let blanks = " ".repeat(100 << 10);
+    assert_eq!(plugin.post(&format!("[{blanks}1]")), "continue");
+    let compressed = gzip(format!("[{blanks}true]").as_bytes());
+    assert!(plugin.send("POST /", &[JSON, "Content-Encoding: gzip"], compressed).contains("must be an integer"));
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl TestedPlugin {
 
         let mut step = self.0.access(&mut Exchange { path: &path, ..fixture.exchange() });
         while let Step::Wait(wait) = step {
-            let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
             step = runtime.block_on(wait)(&mut fixture.exchange());
         }
         describe(&step)
