@@ -11,9 +11,10 @@ use rustix::process::{Signal, WaitOptions, getpid, kill_process, set_child_subre
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::node::process::other_process::OtherProcess;
+use crate::node::process::other_process::{self, OtherProcess};
 use crate::node::process::pid_file;
 
+const STOPS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 const FORWARDED: [Signal; 5] = [Signal::TERM, Signal::INT, Signal::QUIT, Signal::HUP, Signal::USR1];
 /// A shell reports the end by a signal as this plus its number.
 const SIGNAL_STATUS: i32 = 128;
@@ -27,9 +28,7 @@ pub(in crate::node) fn begin(prefix: PathBuf) -> io::Result<()> {
     tokio::spawn(async move {
         loop {
             let (_, number, _) = select_all(streams.iter_mut().map(|stream| Box::pin(stream.recv()))).await;
-            if let Some(node) = pid_file::running(&prefix).and_then(|id| OtherProcess::open(id).ok()) {
-                node.signal(FORWARDED[number]);
-            }
+            forward(&prefix, FORWARDED[number]);
         }
     });
     Ok(())
@@ -54,12 +53,32 @@ pub(in crate::node) async fn follow(stand_in: u32) {
 
 /// Blocks until the node has ended, and returns its exit status; 0 if it has passed to a process outside this family.
 pub(in crate::node) fn reap(prefix: &Path) -> u8 {
+    let mut worst_status = 0;
     while let Ok(Some((child, status))) = retry_on_intr(|| wait(WaitOptions::empty())) {
-        let was_node = pid_file::recorded(prefix) == Some(child.as_raw_pid().unsigned_abs());
-        if was_node && pid_file::is_free(prefix) {
-            let status = status.exit_status().or(status.terminating_signal().map(|number| SIGNAL_STATUS + number));
-            return status.and_then(|status| u8::try_from(status).ok()).unwrap_or(1);
+        let status = status.exit_status().or(status.terminating_signal().map(|number| SIGNAL_STATUS + number));
+        let status = status.and_then(|status| u8::try_from(status).ok()).unwrap_or(1);
+        match pid_file::recorded(prefix) {
+            Some(node) if node == child.as_raw_pid().unsigned_abs() && pid_file::is_free(prefix) => return status,
+            Some(_) => {}
+            // Without the file, any child may have been the node.
+            None => worst_status = worst_status.max(status),
         }
     }
-    0
+    worst_status
+}
+
+/// Sends a signal to the process that has the node. If the prefix does not name that process, for example because it was
+/// deleted, a stop goes to all processes that descend from this one, as it does from systemd.
+fn forward(prefix: &Path, signal: Signal) {
+    let mut receivers = Vec::from_iter(pid_file::running(prefix));
+    if STOPS.contains(&signal) {
+        let descendants = other_process::descendants();
+        if !receivers.iter().any(|node| descendants.contains(node)) {
+            receivers.extend(descendants);
+        }
+    }
+
+    for process in receivers.into_iter().filter_map(|id| OtherProcess::open(id).ok()) {
+        process.signal(signal);
+    }
 }

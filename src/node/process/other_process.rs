@@ -1,7 +1,7 @@
 //! A handle to another process, which stays valid when its id is used again.
 
-use std::io;
 use std::os::fd::OwnedFd;
+use std::{fs, io};
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tokio::io::Interest;
@@ -29,4 +29,26 @@ impl OtherProcess {
     pub(crate) fn signal(&self, signal: Signal) {
         let _ = pidfd_send_signal(self.handle.get_ref(), signal);
     }
+}
+
+/// Returns the ids of the children of this process, of their children, and so on.
+pub(crate) fn descendants() -> Vec<u32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let mut others: Vec<(u32, u32)> = ids.filter_map(|id| Some((id, parent_of(id)?))).collect();
+
+    let mut found = Vec::new();
+    let mut parents = vec![std::process::id()];
+    while let Some(parent) = parents.pop() {
+        for (child, _) in others.extract_if(.., |(_, other_parent)| *other_parent == parent) {
+            found.push(child);
+            parents.push(child);
+        }
+    }
+    found
+}
+
+fn parent_of(id: u32) -> Option<u32> {
+    let status = fs::read(format!("/proc/{id}/status")).ok()?;
+    String::from_utf8_lossy(&status).lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse().ok())
 }

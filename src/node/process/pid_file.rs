@@ -83,6 +83,18 @@ pub(crate) fn is_free(prefix: &Path) -> bool {
     File::open(pid_file(prefix)).is_ok_and(|file| file.try_lock_shared().is_ok())
 }
 
+/// Returns a function like `is_free` that still works after the prefix has been deleted.
+pub(crate) fn watch_lock(prefix: &Path) -> impl Fn() -> bool + use<> {
+    let file = File::open(pid_file(prefix));
+    move || {
+        let Ok(file) = &file else { return false };
+        let is_free = file.try_lock_shared().is_ok();
+        // The lock would keep the next node from starting.
+        let _ = file.unlock();
+        is_free
+    }
+}
+
 /// Blocks until neither the node's process nor a successor has the prefix. Returns `false` after `limit`.
 pub(crate) fn becomes_free(prefix: &Path, limit: Duration) -> bool {
     let Ok(file) = File::open(pid_file(prefix)) else { return true };

@@ -228,8 +228,9 @@ impl ProcessLife<'_> {
 
     /// Waits for the running requests. They end early with the node, or at a second stop signal that is not forwarded.
     async fn await_drains(&mut self, ending: Ending) {
+        let is_prefix_free = pid_file::watch_lock(&self.settings.node.prefix);
         let node_ended = async {
-            while !pid_file::is_free(&self.settings.node.prefix) {
+            while !is_prefix_free() {
                 sleep(NODE_CHECK_INTERVAL).await;
             }
         };

@@ -46,6 +46,27 @@ fn the_first_process_forwards_a_stop_which_waits_for_all_draining_requests() {
 }
 
 #[test]
+fn a_stop_reaches_a_node_whose_prefix_is_gone() {
+    let mut node = shop();
+    node.change_setting("restart_drain_timeout", "600");
+    let mut node = node.into_ready();
+    let _in_first_process = websocket(&node);
+    reload_with_workers(&mut node, "1");
+    let _in_second_process = websocket(&node);
+    reload_with_workers(&mut node, "2");
+    node.wait_for("a process still hands over", START_LIMIT, |node| {
+        node.log().matches("successor serves").count() == 2
+    });
+
+    // Moved, because the node may be creating a file in it.
+    let elsewhere = tempfile::tempdir_in(node.prefix().parent().unwrap()).unwrap();
+    fs::rename(node.prefix(), elsewhere.path().join("prefix")).unwrap();
+    node.signal(Signal::TERM);
+    assert_eq!(node.wait_for_exit(START_LIMIT), Some(0));
+    assert!(TcpStream::connect(node.proxy).is_err());
+}
+
+#[test]
 fn the_first_process_and_the_node_end_together() {
     let mut node = shop().into_ready();
     let _draining = websocket(&node);
