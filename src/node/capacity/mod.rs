@@ -111,7 +111,9 @@ impl CapacityWatch {
         let configuration_bytes = self.ledger.configuration_bytes();
         memory::set_other_processes_bytes(self.others.used_bytes());
         let used_bytes = memory::node_used_bytes();
-        let budget = MemoryBudget::new(limit_bytes, configuration_bytes, used_bytes);
+        // The tables yield to tombstones as to the configuration.
+        let stored_bytes = configuration_bytes + self.ledger.tombstone_bytes();
+        let budget = MemoryBudget::new(limit_bytes, stored_bytes, used_bytes);
         self.resize_tables(budget);
         if self.others.oldest_age().is_some_and(|age| budget.ends_draining_process(age))
             && let Some(process) = self.others.end_oldest()

@@ -31,6 +31,24 @@ fn problem(fleet: &Fleet, node: usize, code: &str) -> Option<String> {
 }
 
 #[test]
+fn deleted_entities_and_removed_entries_of_the_history_are_counted() {
+    const RECORD_BYTES: f64 = 100.0;
+    let node = Node::started([("database", "embedded"), ("history_max_size", "64k")]);
+    let create_and_delete = |count: usize| {
+        for _ in 0..count {
+            node.admin_ok("POST", "/consumers", &json!({ "username": "ann", "tags": ["x".repeat(2_000)] }));
+            node.admin_ok("DELETE", "/consumers/ann", &Value::Null);
+        }
+        node.metric("tidegate_tombstones_bytes").unwrap() / RECORD_BYTES
+    };
+
+    assert_eq!(create_and_delete(1), 1.0);
+    let with_full_history = create_and_delete(20);
+    let records_per_entity = (create_and_delete(40) - with_full_history) / 40.0;
+    assert!((2.5..3.5).contains(&records_per_entity), "{records_per_entity}");
+}
+
+#[test]
 fn customers_are_refused_after_a_problem_and_before_the_smallest_member_is_full() {
     let mut fleet = Fleet::new(3, |_| vec![("history_max_size".to_owned(), "64k".to_owned())]);
     fleet.nodes[SMALL].limits = memory_limit();

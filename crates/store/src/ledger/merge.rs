@@ -24,6 +24,9 @@ const PURGE_INTERVAL_MS: u64 = 3_600_000;
 /// Time in ms until the next purge when there are too many tombstones. Meanwhile, peers receive the latest deletions.
 const EARLY_PURGE_MS: u64 = 60_000;
 
+/// Memory in bytes of a tombstone: 40 in a node of a B-tree, which is half full if ids ascend as those of the history do.
+const TOMBSTONE_BYTES: u64 = 100;
+
 /// Maximum number of tombstones of each ledger in this process.
 pub(super) static TOMBSTONE_LIMIT: AtomicUsize = AtomicUsize::new(TOMBSTONES_MAX);
 
@@ -73,6 +76,11 @@ impl MergeState {
     /// Returns the origin of this process.
     pub fn origin(&self) -> &str {
         self.writer.origin()
+    }
+
+    /// Returns the estimated memory of the tombstones.
+    pub(super) fn tombstone_bytes(&self) -> u64 {
+        self.registers.tombstones() as u64 * TOMBSTONE_BYTES
     }
 
     /// Compares the transactions of this node with those that a peer has received from it.

@@ -11,6 +11,7 @@ use tidegate_entity::catalog::Catalog;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Change, Entity};
 
+use crate::ledger::catalog_state::WriteMode;
 use crate::ledger::comparison::in_catalog_order;
 use crate::ledger::smallest_member::{SmallestMember, configuration_bytes};
 use crate::ledger::{Ledger, difference};
@@ -28,6 +29,15 @@ impl Ledger {
     /// Returns the estimated memory of all entities and their compiled forms, which has to fit into the room.
     pub fn configuration_bytes(&self) -> u64 {
         self.read(configuration_bytes)
+    }
+
+    /// Returns the estimated memory of the records of deleted entities, which include entries of the history. It takes
+    /// nothing from the room, because no write could free it.
+    pub fn tombstone_bytes(&self) -> u64 {
+        self.state.read(|state| match &state.write_mode {
+            WriteMode::SingleLeader(_) => 0,
+            WriteMode::MultiLeader(merge) => merge.tombstone_bytes(),
+        })
     }
 
     /// Checks that there is room for a configuration that is to replace the present one by `replace_all`.

@@ -41,6 +41,8 @@ pub(super) fn capacity(page: &mut MetricsPage, ledger: &Ledger) {
         .value(memory::CompiledMemory::total_bytes());
     page.gauge("tidegate_configuration_max_bytes", "Memory for entities on the member that has least of it.")
         .value(ledger.room().max_bytes);
+    page.gauge("tidegate_tombstones_bytes", "Estimated memory of the embedded store's records of deleted entities.")
+        .value(ledger.tombstone_bytes());
 
     let volume = VolumeSpace::latest();
     page.gauge("tidegate_volume_size_bytes", "Size of the volume that has the prefix.");

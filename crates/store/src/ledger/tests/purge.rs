@@ -37,6 +37,7 @@ fn tombstones_beyond_their_maximum_are_purged_after_a_minute() {
     }
     let counts = [5_000, 64_000, 65_000].map(|later_ms| tombstones_after_write(&mut merge, NOW_MS + later_ms));
     assert_eq!(counts, [TOMBSTONES_MAX + 10, TOMBSTONES_MAX + 10, TOMBSTONES_MAX]);
+    assert_eq!(merge.tombstone_bytes(), 20_000_000, "the bound that the manual states");
 }
 
 #[tokio::test]
