@@ -12,6 +12,8 @@ mod checked_requests;
 mod conditions;
 mod forward_auth;
 mod identity;
+#[cfg(feature = "lua")]
+mod large_bodies;
 pub mod log_receivers;
 pub mod logins;
 mod mtls;

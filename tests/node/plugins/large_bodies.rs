@@ -1,0 +1,195 @@
+//! A node stays within its memory and serves each request, whichever plugin reads many large bodies at once.
+//!
+//! The plugins come from their examples, and a probe finds those that read bodies. So a new plugin needs no entry here.
+
+use std::io::{Read, Write};
+use std::net::SocketAddr;
+use std::sync::{Arc, Barrier, Condvar, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::chains::plugins::{ABSENT, AUTHORITY};
+use crate::harness::backend::{Backend, response};
+use crate::harness::process::{Node, free_address};
+use crate::harness::time_limits::WAIT_MAX;
+use crate::harness::{gauges, requests};
+use crate::plugins::reference::examples::PluginExample;
+use crate::scenario::client::read_last_response;
+use crate::scenario::http2;
+
+const MEMORY_MIB: usize = 96;
+/// Size in bytes of the bodies of one burst. Two copies of them do not fit.
+const BURST_BYTES: usize = 48_000_000;
+/// Lengths in bytes just below the usual limits of plugins. A burst has the first one that its plugin reads.
+const LENGTHS: [usize; 2] = [4_000_000, 1_000_000];
+/// Time without a new request after which the service answers. Until then, requests pile up as for a slow service.
+const QUIET_TIME: Duration = Duration::from_millis(50);
+const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/chains/shop.proto");
+
+/// The only plugin of the node for a while.
+struct Case {
+    plugin: String,
+    config: Value,
+}
+
+#[test]
+fn many_large_bodies_fit_into_the_memory_with_each_plugin() {
+    let service = slow_service();
+    let http2_address = free_address();
+    let mut node = start(http2_address);
+    node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
+    let authority = json!({"id": AUTHORITY, "cert": include_str!("../../scenarios/pki/ca.pem")});
+    node.admin_ok("POST", "/ca_certificates", &authority);
+    node.admin_ok("POST", "/routes", &json!({"name": "tested", "paths": ["/"]}));
+
+    let mut readers = Vec::new();
+    let mut faults = Vec::new();
+    for Case { plugin, config } in cases(&node, &service) {
+        let instance = node.admin_ok("POST", "/plugins", &json!({"name": plugin, "config": config}));
+        node.admin_ok("PATCH", "/routes/tested", &json!({"service": null, "request_buffering": false}));
+        if let Some(length) = LENGTHS.into_iter().find(|length| asks_for_body(node.proxy, *length)) {
+            node.admin_ok("PATCH", "/routes/tested", &json!({"service": {"name": "app"}, "request_buffering": true}));
+            faults.extend(burst(&mut node, http2_address, length).err().map(|fault| format!("{plugin}: {fault}")));
+            readers.push(plugin);
+        }
+        node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
+    }
+
+    assert!(faults.is_empty(), "{faults:#?}");
+    for known in ["ai-proxy", "key-auth", "oas-validation", "pre-function", "request-validator"] {
+        assert!(readers.iter().any(|reader| reader == known), "the probe has missed {known}: {readers:?}");
+    }
+}
+
+fn start(http2_address: SocketAddr) -> Node {
+    let http1_address = free_address();
+    let mut node = Node::new([
+        ("database", "embedded"),
+        ("nginx_worker_processes", "2"),
+        ("proxy_listen", &format!("{http1_address}, {http2_address} http2")),
+        // No server answers, so the remaining host names of the examples lead nowhere.
+        ("dns_resolver", &free_address().to_string()),
+    ]);
+    node.proxy = http1_address;
+    node.limits = Some(format!("ulimit -m {}", MEMORY_MIB << 10));
+    node.into_ready()
+}
+
+/// Returns the example of each plugin with all its flags about request bodies set, and what no flag makes a plugin read.
+fn cases(node: &Node, service: &Backend) -> Vec<Case> {
+    let mut cases = Vec::new();
+    for plugin in PluginExample::all().into_keys().filter(|name| ABSENT.iter().all(|(absent, _)| absent != name)) {
+        let mut config = Value::Object(PluginExample::config_of(&plugin));
+        let schema = node.read(&format!("/plugins/schema/{plugin}"));
+        for (name, field) in schema["fields"].as_array().unwrap().iter().flat_map(|it| it.as_object().unwrap()) {
+            if name.contains("body") && !name.contains("response") && field["type"] == "boolean" {
+                config[name] = true.into();
+            }
+        }
+        point_at(service, &mut config);
+        cases.push(Case { plugin, config });
+    }
+
+    let content = json!({"application/json": {"schema": {"type": "object"}}});
+    let document = json!({"openapi": "3.1.0", "paths": {"/": {"post": {"requestBody": {"content": content}}}}});
+    let lua = "local body = kong.request.get_raw_body() kong.service.request.set_raw_body(body .. ' ')";
+    let further = [
+        ("oas-validation", json!({"api_spec": document.to_string()})),
+        ("oas-validation", json!({"api_spec": document.to_string(), "notify_only_request_validation_failure": true})),
+        ("pre-function", json!({"access": [lua]})),
+    ];
+    cases.extend(further.map(|(plugin, config)| Case { plugin: plugin.to_owned(), config }));
+    cases
+}
+
+/// Replaces the servers, the secrets and the files that a config names by those of the test.
+fn point_at(service: &Backend, config: &mut Value) {
+    match config {
+        Value::Object(model) if model.contains_key("provider") => {
+            model.insert("options".to_owned(), json!({"upstream_url": service.url()}));
+        }
+        Value::Object(members) => members.values_mut().for_each(|member| point_at(service, member)),
+        Value::Array(items) => items.iter_mut().for_each(|item| point_at(service, item)),
+        Value::String(text) if text.starts_with("http://") || text.starts_with("https://") => *text = service.url(),
+        Value::String(text) if text.starts_with("{vault://") => *text = format!("X-Secret:{}", "0123456789".repeat(4)),
+        Value::String(text) if text.ends_with(".proto") => *text = PROTO.to_owned(),
+        _ => {}
+    }
+}
+
+/// Returns a service that is a language model too.
+fn slow_service() -> Backend {
+    let arrivals = Arc::new((Mutex::new(()), Condvar::new()));
+    let message = json!({"role": "assistant", "content": "{}"});
+    let answer = json!({"choices": [{"index": 0, "message": message, "finish_reason": "stop"}]}).to_string();
+    Backend::answering(move |request| {
+        drop(request);
+        let (lock, arrived) = &*arrivals;
+        arrived.notify_all();
+        while !arrived.wait_timeout(lock.lock().unwrap(), QUIET_TIME).unwrap().1.timed_out() {}
+        response("200 OK", "Content-Type: application/json\r\n", &answer)
+    })
+}
+
+/// Whether a plugin reads a body of this length. The route must neither buffer requests nor have a service.
+fn asks_for_body(proxy: SocketAddr, length: usize) -> bool {
+    let mut status = [0; "HTTP/1.1 100".len()];
+    requests::begin(proxy, head(length, "Expect: 100-continue\r\n")).read_exact(&mut status).unwrap();
+    status.ends_with(b"100")
+}
+
+/// Sends many bodies at once by both versions of HTTP. Each must get the status that it gets alone.
+fn burst(node: &mut Node, http2_address: SocketAddr, length: usize) -> Result<(), String> {
+    let messages = json!([{"role": "user", "content": "a few words ".repeat(length / 12 - 20)}]);
+    let body = json!({"email": "ann@example.com", "user": {"role": "admin"}, "messages": messages}).to_string();
+    let body = body.as_bytes();
+    let proxy = node.proxy;
+    let alone = post_by_http1(proxy, body, &Barrier::new(1));
+    gauges::reset_peak(node.pid());
+
+    let count = BURST_BYTES / length;
+    let almost_sent = Barrier::new(count);
+    let post = |number: usize| match number % 3 {
+        0 => post_by_http2(http2_address, body, &almost_sent),
+        _ => post_by_http1(proxy, body, &almost_sent),
+    };
+    let statuses = thread::scope(|scope| {
+        let clients = Vec::from_iter((0..count).map(|number| scope.spawn(move || post(number))));
+        Vec::from_iter(clients.into_iter().map(|client| client.join().unwrap()))
+    });
+
+    let peak_mb = node.memory().data_peak_mb;
+    let unserved = Vec::from_iter(statuses.iter().filter(|status| status.is_err() || **status != alone));
+    if peak_mb > MEMORY_MIB as f64 || !unserved.is_empty() {
+        return Err(format!("{count} bodies take {peak_mb:.0} MB; alone {alone:?}, but together {unserved:?}"));
+    }
+    Ok(())
+}
+
+fn post_by_http1(proxy: SocketAddr, body: &[u8], almost_sent: &Barrier) -> Result<u16, String> {
+    let (start, end) = body.split_at(body.len() - 1);
+    let mut socket = requests::begin(proxy, head(body.len(), "Connection: close\r\n"));
+    let sent = socket.write_all(start);
+    almost_sent.wait();
+
+    let response =
+        sent.and_then(|()| socket.write_all(end)).and_then(|()| read_last_response(socket, "POST", WAIT_MAX));
+    response.map(|response| response.status).map_err(|error| error.to_string())
+}
+
+fn post_by_http2(proxy: SocketAddr, body: &[u8], others_almost_sent: &Barrier) -> Result<u16, String> {
+    let connection = http2::Connection::open(proxy, WAIT_MAX).unwrap();
+    others_almost_sent.wait();
+
+    let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
+    let response = connection.request("POST", "/", &headers, body, WAIT_MAX);
+    response.map(|response| response.status).map_err(|error| error.to_string())
+}
+
+fn head(length: usize, fields: &str) -> String {
+    format!(
+        "POST / HTTP/1.1\r\nHost: app\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n{fields}\r\n"
+    )
+}
