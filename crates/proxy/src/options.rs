@@ -56,7 +56,7 @@ pub struct ProxyOptions {
 pub struct BodyOptions {
     /// The folder for the temporary file of bodies.
     pub spool_folder: PathBuf,
-    /// Maximum size in bytes of all bodies in the temporary file. One body gets at most a quarter of it.
+    /// Maximum size in bytes of all bodies in the temporary file. One body gets a part of it.
     pub spool_bytes_max: u64,
     /// `None`: responses are not compressed.
     pub gzip: Option<GzipOptions>,

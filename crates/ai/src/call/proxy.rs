@@ -388,6 +388,11 @@ impl Tries {
         }
         exchange.extensions.insert(ProxiedCall { plan, outcome: None });
         self.sent += 1;
+        // Only another target needs the client's body, whose memory is free for other requests once it is dropped.
+        if self.proxy.balancer.is_none() || self.untried.is_empty() {
+            self.received.text = None;
+            self.received.object = None;
+        }
         let clock = (exchange.now_ms, Instant::now());
         let after_try =
             Box::new(move |exchange: &mut Exchange<'_>, outcome| self.after_try(position, clock, outcome, exchange));

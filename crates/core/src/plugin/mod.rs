@@ -387,7 +387,9 @@ pub struct Exchange<'a> {
     /// The normalised path of the request, without the query: unreserved characters are percent-decoded, `.` and `..`
     /// segments are resolved, and repeated slashes are merged.
     pub path: &'a [u8],
-    /// The request body, if a plugin of the chain reads it and it is not longer than `Phases::request_body_max`.
+    /// The request body, if a plugin of the chain reads it and it is not longer than `Phases::request_body_max`. A long
+    /// one is there from the turn of that plugin to the end of `access`, and later only if an instance
+    /// `reads_response_variables`.
     pub body: Option<Bytes>,
     /// `None`: no route matched.
     pub route_id: Option<Uuid>,

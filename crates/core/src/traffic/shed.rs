@@ -26,4 +26,8 @@ pub struct ShedRequests {
 pub struct UnbufferedBodies {
     pub requests: AtomicU64,
     pub responses: AtomicU64,
+    /// Number of request bodies that a plugin which only notifies has not checked.
+    pub unchecked: AtomicU64,
+    /// Time in microseconds for which request bodies have waited for the disk.
+    pub disk_wait_us: AtomicU64,
 }

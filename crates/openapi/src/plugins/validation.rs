@@ -1,6 +1,8 @@
 //! Runs the check of a request, and refuses it or only notes that it would.
 
+use std::cell::RefCell;
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,7 +10,7 @@ use http::Method;
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
 use tidegate_base::turns::request_threads::{LONG_WORK, SHORT_WORK, WorkError};
 use tidegate_core::plugin::chain::held_counts::HeldCounts;
-use tidegate_core::plugin::exchange::body_demand::BodyDemand;
+use tidegate_core::plugin::exchange::body_demand::{BodyDemand, BodyOutcome, BodyPurpose};
 use tidegate_core::plugin::exchange::body_members::{MemberUse, MembersRead, RestrictedNames};
 use tidegate_core::plugin::exchange::validation_note::ValidationNote;
 use tidegate_core::plugin::{BuildContext, Exchange, Plugin, Step};
@@ -23,8 +25,9 @@ use tidegate_plugin_kit::steps::{refuse, refuse_overloaded, wait_then};
 use uuid::Uuid;
 
 use crate::api::reader::{CompiledApi, FoundOperation};
-use crate::request::check::check;
-use crate::request::input::RequestInput;
+use crate::request::check::{check, is_outline_enough};
+use crate::request::form_outline::FormOutline;
+use crate::request::input::{BodyInput, RequestInput};
 use crate::request::rejection::{Rejection, RejectionKind};
 use crate::request::rules::{CheckOptions, ParameterPlace, RequestRules};
 use crate::schema::work::{CheckEffort, TooCostly};
@@ -96,14 +99,60 @@ impl Plugin for ValidationPlugin {
         // The body is asked for only now, so that no client can make the node hold one before its login and limits.
         let input = RequestInput::of(exchange, validation.source.rules(), found, &validation.options);
         let is_unread = forwarded_body(exchange).is_none() && exchange.details.may_have_body();
-        match input.body.wanted_bytes().filter(|_| is_unread) {
-            Some(bytes_max) => {
-                let validation = Arc::clone(validation);
-                let received = BodyDemand::make(exchange.extensions, bytes_max);
-                wait_then(received, move |exchange, ()| validation.check(exchange, input))
-            }
-            None => validation.check(exchange, input),
+        match input.body.wanted_bytes() {
+            Some(bytes_max) if is_unread => match input.body.outline() {
+                Some(outline) => validation.scan_form(exchange, input, bytes_max, outline),
+                None => validation.load_body(exchange, input, bytes_max),
+            },
+            _ => validation.check(exchange, input),
         }
+    }
+}
+
+/// The ways to the body.
+impl RequestValidation {
+    /// Checks a form by its outline if that is enough, and else loads the form.
+    fn scan_form(
+        self: &Arc<Self>,
+        exchange: &mut Exchange<'_>,
+        mut input: RequestInput,
+        bytes_max: usize,
+        outline: FormOutline,
+    ) -> Step {
+        let outline = Rc::new(RefCell::new(outline));
+        let growing = Rc::clone(&outline);
+        let scanner = Box::new(move |piece: &[u8]| growing.borrow_mut().push(piece));
+        let scanned = BodyDemand::make_for(exchange.extensions, bytes_max, BodyPurpose::Scan(scanner));
+
+        let validation = Arc::clone(self);
+        wait_then(scanned, move |exchange, outcome| {
+            if outcome == BodyOutcome::Scanned
+                && let Some((content, gaps)) = outline.borrow_mut().finish()
+                && is_outline_enough(validation.source.rules(), &input, &content, &gaps)
+            {
+                input.body.content = Some(content.into());
+                input.body.gaps = gaps;
+            } else if exchange.body.is_none() {
+                return validation.load_body(exchange, input, bytes_max);
+            }
+            validation.check(exchange, input)
+        })
+    }
+
+    fn load_body(self: &Arc<Self>, exchange: &mut Exchange<'_>, mut input: RequestInput, bytes_max: usize) -> Step {
+        // Watching must not make a request wait for memory.
+        let purpose = if self.only_notifies { BodyPurpose::LoadIfRoom } else { BodyPurpose::Load };
+        let loaded = BodyDemand::make_for(exchange.extensions, bytes_max, purpose);
+
+        let validation = Arc::clone(self);
+        wait_then(loaded, move |exchange, outcome| {
+            if outcome == BodyOutcome::NoRoom {
+                let note = format!("{} has not checked the body, because the node lacks memory", validation.name);
+                exchange.extensions.insert(ValidationNote::Passed(note));
+                input.body = BodyInput::default();
+            }
+            validation.check(exchange, input)
+        })
     }
 }
 
@@ -117,7 +166,9 @@ impl RequestValidation {
     fn check(self: &Arc<Self>, exchange: &mut Exchange<'_>, mut input: RequestInput) -> Step {
         let operation = Some(input.operation);
         let is_bodiless = || !exchange.details.may_have_body();
-        input.body.content = forwarded_body(exchange).cloned().or_else(|| is_bodiless().then(Bytes::new));
+        if input.body.content.is_none() {
+            input.body.content = forwarded_body(exchange).cloned().or_else(|| is_bodiless().then(Bytes::new));
+        }
         match self.verdict(&input, CheckEffort::Brief) {
             Ok(None) => return Step::Continue,
             Ok(Some(rejection)) => return self.conclude(exchange, operation, &rejection),

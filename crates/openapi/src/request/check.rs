@@ -7,6 +7,7 @@ use tidegate_plugin_kit::decode::content_coding::DecodingError;
 
 use crate::json::{self, JsonError, JsonMistake};
 use crate::request::body;
+use crate::request::form_outline::FormGap;
 use crate::request::input::{BODY_BYTES_MAX, BodyReading, RequestInput};
 use crate::request::media::BodyFormat;
 use crate::request::parameters::{self, QueryPairs};
@@ -49,6 +50,17 @@ pub(crate) fn check(
     });
     // One error is enough, however costly the search for further ones is.
     if check.rejection.is_some() { Ok(check.rejection) } else { outcome.map(|()| None) }
+}
+
+/// Whether the outline of a form has all that `check` needs of the body.
+pub(crate) fn is_outline_enough(rules: &RequestRules, input: &RequestInput, outline: &[u8], gaps: &[FormGap]) -> bool {
+    let Some(Ok(reading)) = &input.body.reading else { return false };
+    let Some(rule) = &rules.operations[input.operation].body else { return false };
+    let Some(entry) = rule.media[reading.media].schema else { return false };
+    let is_enough = work::within(CheckEffort::Brief, || {
+        body::has_gaps_only_in_files(outline, gaps, &reading.parameters, &rules.schemas.shape(entry))
+    });
+    is_enough.unwrap_or(false)
 }
 
 impl RequestCheck<'_> {
@@ -151,7 +163,9 @@ impl RequestCheck<'_> {
         let shape = rules.schemas.shape(entry);
         let value = match reading.format {
             BodyFormat::Form => body::urlencoded(content, media, &shape)?,
-            BodyFormat::Multipart => body::multipart(content, &reading.parameters, media, &shape)?,
+            BodyFormat::Multipart => {
+                body::multipart(content, &self.input.body.gaps, &reading.parameters, media, &shape, &rules.schemas)?
+            }
             // A service that accepts any type for an object reads JSON whatever the client calls it.
             _ if shape.expects(JsonType::Object) || shape.expects(JsonType::Array) => {
                 self.json(Subject::Body, entry, content);

@@ -5,10 +5,11 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE, COOKIE};
 use http::{HeaderName, Method};
 use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
-use tidegate_plugin_kit::decode::body::has_foreign_charset;
+use tidegate_plugin_kit::decode::body::{has_foreign_charset, multipart_boundary};
 use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 use tidegate_plugin_kit::decode::request_headers::{is_hop_by_hop, spelled_values};
 
+use crate::request::form_outline::{FormGap, FormOutline};
 use crate::request::media::{BodyFormat, MediaType};
 use crate::request::rejection::{Rejection, RejectionKind};
 use crate::request::rules::{BodyPresence, BodyRule, CheckOptions, ParameterPlace, RequestRules};
@@ -41,6 +42,8 @@ pub(crate) struct BodyInput {
     pub reading: Option<Result<BodyReading, Rejection>>,
     /// `None` if it is longer than `wanted_bytes`, or was not read.
     pub content: Option<Bytes>,
+    /// What `content` lacks, if it is the outline of a form.
+    pub gaps: Vec<FormGap>,
 }
 
 pub(crate) struct BodyReading {
@@ -110,7 +113,7 @@ impl BodyInput {
         };
         let lines = SmallVec::<[_; 2]>::from_iter(forwarded_values(exchange, &CONTENT_TYPE).take(2));
         let reading = reading(exchange, &lines, rule).transpose();
-        Self { is_required, has_type: !lines.is_empty(), reading, content: None }
+        Self { is_required, has_type: !lines.is_empty(), reading, content: None, gaps: Vec::new() }
     }
 
     /// Returns the length in bytes up to which the check needs the content; `None` if it does not.
@@ -120,6 +123,16 @@ impl BodyInput {
             // Only whether it is empty matters.
             Some(Err(_)) => Some(1),
             None => None,
+        }
+    }
+
+    /// Returns an empty outline if the body is a multipart form.
+    pub(crate) fn outline(&self) -> Option<FormOutline> {
+        match &self.reading {
+            Some(Ok(reading)) if reading.format == BodyFormat::Multipart => {
+                FormOutline::new(&multipart_boundary(&reading.parameters)?)
+            }
+            _ => None,
         }
     }
 }

@@ -6,6 +6,7 @@
 
 mod body;
 pub(crate) mod check;
+pub(crate) mod form_outline;
 pub(crate) mod input;
 pub(crate) mod media;
 mod parameters;

@@ -1,6 +1,6 @@
 //! The schemas of a set as a graph of their references. It finds what would make validation endless or too costly.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use referencing::{Draft, Resolver};
 use serde_json::Value;
@@ -98,6 +98,13 @@ impl<'r> SchemaGraph<'r> {
     pub(super) fn property_names(&self) -> impl Iterator<Item = &'r str> {
         let properties = self.schemas.iter().filter_map(|schema| schema.get("properties")?.as_object());
         properties.flat_map(|properties| properties.keys().map(String::as_str))
+    }
+
+    /// Returns the values of all `minLength` and `maxLength`, each once and in ascending order.
+    pub(super) fn length_bounds(&self) -> Box<[usize]> {
+        let keywords = self.schemas.iter().flat_map(|schema| [schema.get("minLength"), schema.get("maxLength")]);
+        let bounds = BTreeSet::from_iter(keywords.filter_map(|bound| Some(bound?.as_f64()? as usize)));
+        bounds.into_iter().collect()
     }
 
     /// Returns the schemas that describe the same value as `schema`.

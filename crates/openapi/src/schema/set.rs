@@ -37,6 +37,8 @@ pub(crate) struct SchemaSet {
     shapes: Vec<StoredShape>,
     /// The names of the properties in the schemas.
     known_names: HashSet<Box<str>>,
+    /// As `SchemaGraph::length_bounds`.
+    length_bounds: Box<[usize]>,
     _memory: CompiledMemory,
 }
 
@@ -46,6 +48,13 @@ struct SchemaSources<'v> {
     files: Vec<(&'v Value, Draft)>,
     /// In the order of their entries.
     schemas: Vec<(&'v Value, Draft)>,
+}
+
+/// The fields of `SchemaSet` that the graph of the schemas gives.
+struct SchemaFacts {
+    shapes: Vec<StoredShape>,
+    known_names: HashSet<Box<str>>,
+    length_bounds: Box<[usize]>,
 }
 
 impl SchemaSet {
@@ -83,6 +92,12 @@ impl SchemaSet {
     pub(crate) fn shape(&self, entry: SchemaEntry) -> ValueShape<'_> {
         ValueShape::new(&self.shapes, [entry.0])
     }
+
+    /// Returns the least length of a text that no schema can tell from `length`.
+    pub(crate) fn shortest_like(&self, length: usize) -> usize {
+        let reached = &self.length_bounds[..self.length_bounds.partition_point(|bound| *bound <= length)];
+        reached.last().map_or(0, |bound| length.min(bound + 1))
+    }
 }
 
 impl SchemaSources<'_> {
@@ -98,22 +113,22 @@ impl SchemaSources<'_> {
                 flaw(at, error.instance_path().to_string(), &format!("correct this schema: {error}"))
             })?;
         }
-        let (shapes, known_names) = self.analyse(&mut compiler, needs_shape)?;
+        let SchemaFacts { shapes, known_names, length_bounds } = self.analyse(&mut compiler, needs_shape)?;
 
         let mut validators = Vec::with_capacity(self.schemas.len());
         for (at, (schema, draft)) in self.schemas.iter().enumerate() {
             let compiled = compiler.compile(&prepared(schema), *draft);
             validators.push(compiled.map_err(|problem| flaw(at, String::new(), &problem))?);
         }
-        Ok(SchemaSet { validators, shapes, known_names, _memory: CompiledMemory::new(compiler.bytes) })
+        Ok(SchemaSet { validators, shapes, known_names, length_bounds, _memory: CompiledMemory::new(compiler.bytes) })
     }
 
-    /// Checks the references, and compiles the patterns. Returns the shapes, and the names of the properties.
+    /// Checks the references, and compiles the patterns.
     fn analyse(
         &self,
         compiler: &mut SchemaCompiler,
         needs_shape: &dyn Fn(SchemaEntry) -> bool,
-    ) -> Result<(Vec<StoredShape>, HashSet<Box<str>>), SourceFlaw> {
+    ) -> Result<SchemaFacts, SourceFlaw> {
         let uri = |file: usize| format!("{FILE_SCHEME}file-{file}");
         let files = self.files.iter().enumerate().map(|(at, (file, draft))| (uri(at), draft.create_resource_ref(file)));
         let registry = Registry::new().extend(files).and_then(|registry| registry.prepare());
@@ -132,7 +147,8 @@ impl SchemaSources<'_> {
         let shapes = shape::collect(&graph, roots.collect());
         compiler.bytes += shapes.len() * 2 * size_of::<StoredShape>();
         let names = HashSet::<&str>::from_iter(graph.property_names());
-        Ok((shapes, names.into_iter().map(Box::from).collect()))
+        let known_names = names.into_iter().map(Box::from).collect();
+        Ok(SchemaFacts { shapes, known_names, length_bounds: graph.length_bounds() })
     }
 
     fn locate(&self, SchemaFlaw(value, problem): SchemaFlaw<'_>) -> SourceFlaw {

@@ -8,6 +8,7 @@ use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 
 use crate::buffering::queue::{BodyQueue, NoRoom};
+use crate::buffering::room::{Appetite, BodyMemoryRoom};
 use crate::buffering::spool::Spool;
 use crate::io::deadline::Deadline;
 use crate::upstream::body_source::BodySource;
@@ -40,7 +41,7 @@ impl QueuedDownload {
             download: Some(download),
             deadline: Deadline::default(),
             piece,
-            queue: BodyQueue::new(spool),
+            queue: BodyQueue::new(spool, Appetite::Part),
             trailers: None,
             fault: None,
         });
@@ -51,10 +52,12 @@ impl QueuedDownload {
     /// Receives as much of the body as has room. Call it while the client takes no data. `spare_bytes`: the unused memory
     /// for bodies. Returns false if the download now has to wait for the client.
     pub fn run_ahead<B: BodySource>(&mut self, cx: &mut Context<'_>, client: &mut B, spare_bytes: usize) -> bool {
-        let memory_part = self.queue.memory_part(spare_bytes);
+        // Borrowing would not help: the client gets its data no later if the service waits for the disk.
+        let unused = BodyMemoryRoom::Shared { plentiful_bytes: spare_bytes, borrowable_bytes: 0 };
+        let memory = self.queue.with_own_memory(unused);
         loop {
             // Also after the end of the download, so that a finished write frees its memory.
-            let room = self.queue.poll_room(cx, memory_part);
+            let room = self.queue.poll_room(cx, memory);
             let Some(download) = &mut self.download else { return true };
             match room {
                 Poll::Ready(Ok(())) => {}

@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::buffering::room::{DiskUse, memory_part};
+use crate::buffering::room::{Appetite, BodyMemoryRoom, DiskUse, KEPT_BYTES_MAX};
 use crate::buffering::slots::PIECE_BYTES;
 use crate::buffering::spool::{Spool, StoredPiece};
 
@@ -45,7 +45,7 @@ struct RunningWrite {
 }
 
 impl BodyQueue {
-    pub(super) fn new(spool: Arc<Spool>) -> Self {
+    pub(super) fn new(spool: Arc<Spool>, appetite: Appetite) -> Self {
         Self {
             spool,
             reading: None,
@@ -54,7 +54,7 @@ impl BodyQueue {
             newest: Vec::new(),
             length: 0,
             writing: None,
-            disk_use: DiskUse::default(),
+            disk_use: DiskUse { appetite, ..DiskUse::default() },
             is_refused: false,
         }
     }
@@ -71,26 +71,30 @@ impl BodyQueue {
         (self.in_memory.len() + usize::from(self.reading.is_some())) * PIECE_BYTES + self.newest.capacity()
     }
 
-    /// Returns the argument for `poll_room`. `spare_bytes`: the memory for bodies that is unused, this one's counted as used.
-    pub(super) fn memory_part(&self, spare_bytes: usize) -> usize {
-        memory_part(spare_bytes + self.in_memory.len() * PIECE_BYTES, self.spool.has_disk)
+    /// Returns the argument for `poll_room`. `unused`: the room in which the memory of this body counts as used.
+    pub(super) fn with_own_memory(&self, unused: BodyMemoryRoom) -> BodyMemoryRoom {
+        unused.with_own(self.in_memory.len() * PIECE_BYTES)
     }
 
-    /// Ready when `push` may be called. Moves data to the file if more than `memory_part` bytes are in memory.
-    pub(super) fn poll_room(&mut self, cx: &mut Context<'_>, memory_part: usize) -> Poll<Result<(), NoRoom>> {
+    /// Ready when `push` may be called. Moves data to the file if more is in memory than the body may keep.
+    pub(super) fn poll_room(&mut self, cx: &mut Context<'_>, room: BodyMemoryRoom) -> Poll<Result<(), NoRoom>> {
         loop {
             self.poll_write(cx);
-            if self.in_memory.len() * PIECE_BYTES <= memory_part {
+            let held_bytes = self.in_memory.len() * PIECE_BYTES;
+            if held_bytes <= room.kept_bytes(self.spool.has_disk) {
                 return Poll::Ready(Ok(()));
             }
             if self.is_refused || !self.spool.takes_writes() {
                 return Poll::Ready(Err(NoRoom));
             }
             if self.writing.is_some() {
-                return Poll::Pending;
+                return if held_bytes <= room.borrowed_bytes() { Poll::Ready(Ok(())) } else { Poll::Pending };
             }
-            let result = self.spool.store(Vec::from_iter(self.in_memory.iter().cloned()), self.disk_use);
-            self.writing = Some(RunningWrite { result, pieces: self.in_memory.len(), taken: 0 });
+
+            let pieces = Vec::from_iter(self.in_memory.iter().take(KEPT_BYTES_MAX / PIECE_BYTES).cloned());
+            let count = pieces.len();
+            self.writing =
+                Some(RunningWrite { result: self.spool.store(pieces, self.disk_use), pieces: count, taken: 0 });
         }
     }
 
@@ -118,7 +122,7 @@ impl BodyQueue {
         match &taken {
             Ok(data) => self.length -= data.len() as u64,
             // A piece is lost, so the later ones are dropped too: the receiver must not get a body with a hole.
-            Err(_) => *self = Self::new(Arc::clone(&self.spool)),
+            Err(_) => *self = Self::new(Arc::clone(&self.spool), self.disk_use.appetite),
         }
         self.is_refused = false;
         Poll::Ready(taken)
@@ -132,7 +136,7 @@ impl BodyQueue {
             newest: self.newest.clone(),
             length: self.length,
             disk_use: self.disk_use,
-            ..Self::new(Arc::clone(&self.spool))
+            ..Self::new(Arc::clone(&self.spool), self.disk_use.appetite)
         }
     }
 
@@ -198,7 +202,8 @@ mod tests {
     }
 
     async fn check(steps: Vec<Step>, bytes_max: u64) {
-        let mut queue = BodyQueue::new(Arc::new(Spool::new(std::env::temp_dir(), bytes_max).unwrap()));
+        let spool = Arc::new(Spool::new(std::env::temp_dir(), bytes_max).unwrap());
+        let mut queue = BodyQueue::new(spool, Appetite::Part);
         let mut pushed = Vec::new();
         let mut taken = Vec::new();
         for (number, (offered, memory_part, waits)) in steps.into_iter().enumerate() {
@@ -206,7 +211,8 @@ mod tests {
                 take(&mut queue, &mut taken).await;
                 continue;
             };
-            let has_room = poll_fn(|cx| match queue.poll_room(cx, memory_part) {
+            let room = BodyMemoryRoom::Shared { plentiful_bytes: memory_part, borrowable_bytes: 2 * memory_part };
+            let has_room = poll_fn(|cx| match queue.poll_room(cx, room) {
                 Poll::Pending if !waits => Poll::Ready(false),
                 polled => polled.map(|room| room.is_ok()),
             });

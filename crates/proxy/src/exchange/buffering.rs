@@ -6,13 +6,16 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Context;
 
+use bytes::Bytes;
 use futures_util::TryFutureExt;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::log_throttled;
 use tidegate_snapshot::plan::RoutePlan;
 
-use crate::buffering::request_body::BufferedBody;
-use crate::buffering::upload::QueuedUpload;
+use crate::buffering::loads::LoadReservation;
+use crate::buffering::request_body::{BufferedBody, SHORT_BODY_BYTES_MAX};
+use crate::buffering::room::{Appetite, BodyMemoryRoom};
+use crate::buffering::upload::{QueuedUpload, UploadProgress};
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::forwarding::plan;
@@ -25,6 +28,8 @@ use crate::upstream::body_source::{BodySource, ClientFault};
 
 const STALLED_BODY: &str = "the request body has stalled; if the client waits for the response within its body, set \
                             request_buffering of the route to false";
+const STREAMED_CHUNKS: &str = "no room to buffer a chunked request body: the service gets it in chunks, which some servers \
+                               read as an empty body; enlarge the disk of prefix, or have the client send Content-Length";
 
 /// Lets the body of one response run ahead of its client.
 #[derive(Default)]
@@ -32,6 +37,11 @@ pub struct RunAhead {
     /// `None` until the client first takes no data.
     is_buffered: Option<bool>,
     has_lacked_room: bool,
+}
+
+/// In the data of plugins: the memory for their copies of a loaded body, until the end of `access`.
+pub(super) struct WorkingMemory {
+    pub _reservation: LoadReservation,
 }
 
 /// Receives the body of a request. Returns `None`, or the start, for a body that will be streamed. A body of at most
@@ -45,43 +55,142 @@ pub(super) async fn buffer_body<C: ClientExchange>(
         cold_path();
         // Plugins can replace only a body that was received whole, so nothing of the original is left to read.
         drop(client.take_body());
-        return Ok(Some(BufferedBody::Bytes(body)));
+        if body.len() <= SHORT_BODY_BYTES_MAX {
+            drop(unload(record));
+            return Ok(Some(BufferedBody::Bytes(body)));
+        }
+        // Boxed, because this future is rarely needed and would enlarge that of every exchange.
+        return Ok(Some(Box::pin(queue_replacement(record, body)).await));
     }
     if client.framing() == Framing::None {
         return Ok(Some(BufferedBody::Empty));
     }
 
-    let plan = plan(record)?;
-    let is_buffered = plan.request_buffering && !is_call(record, plan);
-    let is_short = client.read_ahead(if is_buffered { short_bytes_max } else { 0 }).await;
-    if is_short.map_err(|fault| incomplete(record, fault))? {
-        return Ok(Some(client.take_body()));
+    let is_buffered = buffers_request(record, plan(record)?);
+    if !has_upload(record) {
+        let is_short = client.read_ahead(if is_buffered { short_bytes_max } else { 0 }).await;
+        if is_short.map_err(|fault| incomplete(record, fault))? {
+            return Ok(Some(client.take_body()));
+        }
+        if !is_buffered {
+            return Ok(None);
+        }
     }
-    if !is_buffered {
-        return Ok(None);
-    }
-    // Boxed, because this future is rarely needed and would enlarge that of every exchange.
-    Ok(Some(Box::pin(queue_body(client, record, plan)).await?))
+    // Boxed for the same reason.
+    Ok(Some(Box::pin(queue_body(client, record, is_buffered)).await?))
 }
 
+/// Receives during `access` what `buffer_body` would wait for.
+pub(super) async fn receive_early<C: ClientExchange>(client: &mut C, record: &ExchangeRecord) -> Result<(), EarlyEnd> {
+    if !buffers_request(record, plan(record)?) {
+        return Ok(());
+    }
+    if !has_upload(record) && client.read_ahead(SHORT_BODY_BYTES_MAX).await.map_err(|it| incomplete(record, it))? {
+        return Ok(());
+    }
+
+    let mut upload = upload_of(record, appetite(client.framing()));
+    if upload.progress == UploadProgress::Partial {
+        receive(client, record, &mut upload, u64::MAX, || memory_room(record)).await?;
+    }
+    record.plugins.keep(upload);
+    Ok(())
+}
+
+/// Whether a long body, or its start, was received during the phases of plugins.
+pub(super) fn has_upload(record: &ExchangeRecord) -> bool {
+    record.plugins.state().extensions.find::<QueuedUpload>().is_some()
+}
+
+/// Takes the upload out of the data of plugins, or else begins it.
+pub(super) fn upload_of(record: &ExchangeRecord, appetite: Appetite) -> QueuedUpload {
+    record.plugins.take().unwrap_or_else(|| QueuedUpload::new(&record.facts.connection.worker.spool, appetite))
+}
+
+/// As `QueuedUpload::receive`, and counts the memory of the body.
+pub(super) async fn receive<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    upload: &mut QueuedUpload,
+    bytes_max: u64,
+    room: impl Fn() -> BodyMemoryRoom,
+) -> Result<(), EarlyEnd> {
+    // The request counts for its service, so that a shortage gives it a 503 and does not close its connection.
+    let listed = record.begin_wait(record.plugins.plan(), Awaited::Other, client.park_body());
+    let framing = client.framing();
+    let received = {
+        let receiving = upload.receive(client, framing, bytes_max, room);
+        let receiving = pin!(receiving.map_err(|fault| incomplete(record, fault)));
+        listed.unless_shed(receiving, |shortage| Err(EarlyEnd::Shed(shortage))).await
+    };
+    count(record, upload);
+    received
+}
+
+/// Returns the memory that the worker has free for uploads.
+pub(super) fn memory_room(record: &ExchangeRecord) -> BodyMemoryRoom {
+    let open = &record.facts.connection.open;
+    BodyMemoryRoom::Shared { plentiful_bytes: open.plentiful_bytes(), borrowable_bytes: open.spare_bytes() }
+}
+
+/// Ends the memory that was reserved for plugins, and takes the upload out of their data.
+pub(super) fn unload(record: &ExchangeRecord) -> Option<QueuedUpload> {
+    // Code of later phases may read the body again.
+    if record.plugins.take::<WorkingMemory>().is_some() && !record.plugins.reads_response_variables() {
+        record.plugins.drop_body();
+    }
+    record.plugins.take()
+}
+
+/// Completes the upload, or begins it. Without `is_buffered`, only what plugins have received stays in the queue.
 async fn queue_body<C: ClientExchange>(
     client: &mut C,
     record: &ExchangeRecord,
-    plan: &RoutePlan,
+    is_buffered: bool,
 ) -> Result<BufferedBody, EarlyEnd> {
-    let connection = &record.facts.connection;
-    let worker = &connection.worker;
-    // The request counts for its service, so that a shortage gives it a 503 and does not close its connection.
-    let listed = record.begin_wait(Some(plan), Awaited::Other, client.park_body());
-    let framing = client.framing();
-    let receiving = QueuedUpload::receive(client, framing, &worker.spool, || connection.open.plentiful_bytes());
-    let receiving = pin!(receiving.map_err(|fault| incomplete(record, fault)));
-    let upload = listed.unless_shed(receiving, |shortage| Err(EarlyEnd::Shed(shortage))).await?;
-
-    if upload.has_lacked_room {
-        worker.traffic.unbuffered().requests.fetch_add(1, Relaxed);
+    let worker = &record.facts.connection.worker;
+    let mut upload = unload(record).unwrap_or_else(|| QueuedUpload::new(&worker.spool, appetite(client.framing())));
+    if is_buffered && upload.progress == UploadProgress::Partial {
+        receive(client, record, &mut upload, u64::MAX, || memory_room(record)).await?;
     }
-    Ok(BufferedBody::Queued(Rc::new(upload.counted(|bytes| HeldMemory::new(connection, bytes)))))
+
+    if is_buffered && upload.progress == UploadProgress::LacksRoom {
+        worker.traffic.unbuffered().requests.fetch_add(1, Relaxed);
+        if client.framing() == Framing::Chunked {
+            let route = record.plugins.plan().map(|plan| plan.route_id).unwrap_or_default();
+            let request_id = record.facts.id.as_str();
+            log_throttled!(warn, by: route, %route, request_id, buffered_bytes = upload.length(), "{STREAMED_CHUNKS}");
+        }
+    }
+    Ok(BufferedBody::Queued(Rc::new(upload)))
+}
+
+/// Puts a long body that a plugin has made into the buffer, where it waits for the service like that of a client.
+async fn queue_replacement(record: &ExchangeRecord, body: Bytes) -> BufferedBody {
+    drop(record.plugins.take::<QueuedUpload>());
+    let mut upload = QueuedUpload::new(&record.facts.connection.worker.spool, Appetite::Whole);
+    upload.store(&body, || memory_room(record)).await;
+    drop(body);
+    drop(unload(record));
+    count(record, &mut upload);
+    BufferedBody::Queued(Rc::new(upload))
+}
+
+/// Counts the memory of an upload that has stopped growing, and its wait for the disk.
+fn count(record: &ExchangeRecord, upload: &mut QueuedUpload) {
+    let connection = &record.facts.connection;
+    let waited_us = std::mem::take(&mut upload.disk_wait).as_micros() as u64;
+    connection.worker.traffic.unbuffered().disk_wait_us.fetch_add(waited_us, Relaxed);
+    upload.count_memory(|bytes| HeldMemory::new(connection, bytes));
+}
+
+fn appetite(framing: Framing) -> Appetite {
+    if framing == Framing::Chunked { Appetite::Whole } else { Appetite::Part }
+}
+
+#[inline]
+fn buffers_request(record: &ExchangeRecord, plan: &RoutePlan) -> bool {
+    plan.request_buffering && !is_call(record, plan)
 }
 
 #[cold]

@@ -22,6 +22,7 @@ pub(crate) mod held_memory;
 mod local_response;
 pub mod log_capture;
 pub mod phase_state;
+mod plugin_body;
 mod plugin_run;
 pub mod quiet_response;
 pub mod record;
@@ -35,6 +36,7 @@ mod response_phase;
 pub(crate) mod routing;
 pub mod steps;
 mod turn;
+mod waiting;
 mod whole_response;
 mod writes;
 
@@ -128,6 +130,8 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
 
 #[cold]
 fn end_early<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord, end: EarlyEnd) -> StartedResponse {
+    // The response may take long, and needs neither the buffered body nor its memory.
+    drop(buffering::unload(record));
     match end {
         EarlyEnd::Respond(local) if !local.is_withheld() => {
             return respond::start_local_response(client, record, local);

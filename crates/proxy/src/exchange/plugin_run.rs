@@ -41,11 +41,20 @@ pub struct PluginRun {
     pub(super) snapshot: SnapshotHandle,
     /// The matched route; `None` before a route has matched.
     matched: Option<RouteMatch>,
-    /// Whether the phase `access` has started. If the exchange ends earlier, only global plugins process the response.
-    has_run_access: Cell<bool>,
+    access: Cell<AccessProgress>,
     /// The origin of the response; `None` before there is one.
     response_source: Cell<Option<ResponseSource>>,
     state: PhaseStateCell,
+}
+
+/// How far the phase `access` has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AccessProgress {
+    /// If the exchange ends now, only global plugins process the response.
+    NotBegun,
+    /// A plugin waits. If the exchange ends now, the later plugins are not selected yet.
+    Suspended,
+    Ended,
 }
 
 impl PluginRun {
@@ -54,7 +63,8 @@ impl PluginRun {
         if rarely(snapshot.is_traced) {
             state.borrow_mut().trace.start();
         }
-        Self { snapshot, matched: None, has_run_access: Cell::new(false), response_source: Cell::new(None), state }
+        let access = Cell::new(AccessProgress::NotBegun);
+        Self { snapshot, matched: None, access, response_source: Cell::new(None), state }
     }
 
     pub fn snapshot(&self) -> &SnapshotHandle {
@@ -151,7 +161,7 @@ impl PluginRun {
     /// Runs the phase `access` of the route's plugins. `resume`: continues a plugin that returned `Step::Wait`.
     #[inline(always)]
     pub fn access(&self, request: RequestView<'_>, resume: Option<Resume>) -> Step {
-        self.has_run_access.set(true);
+        self.access.set(AccessProgress::Ended);
         let scope = PhaseScope::new(&self.snapshot, self.matched);
         if scope.chain.is_empty() {
             return Step::Continue;
@@ -175,6 +185,11 @@ impl PluginRun {
             self.state.borrow_mut().trace.stop_unless_kept();
         }
         step
+    }
+
+    /// Call it when `access` has returned `Step::Wait`.
+    pub fn suspend_access(&self) {
+        self.access.set(AccessProgress::Suspended);
     }
 
     /// Returns how the plugins have requested the upstream's response to be buffered.
@@ -260,8 +275,8 @@ impl PluginRun {
             return BodyFilters::new();
         }
         let state = &mut *self.state.borrow_mut();
-        if !self.has_run_access.get() {
-            self.select_globals(state, request);
+        if self.access.get() != AccessProgress::Ended {
+            self.select_remaining(state, request);
         }
         state.extensions.limits.fit_to_response(&mut state.response_headers, head);
         let phases = chain.phases();
@@ -318,8 +333,8 @@ impl PluginRun {
     pub fn trace<'a>(&'a self, request: RequestView<'a>, mut report: TraceReport<'a>) {
         let scope = self.scope();
         let state = &mut *self.state.borrow_mut();
-        if !self.has_run_access.get() {
-            self.select_globals(state, request);
+        if self.access.get() != AccessProgress::Ended {
+            self.select_remaining(state, request);
         }
         let named = state.trace.steps().iter().map(|step| {
             step.named(|phase, position| match phase {
@@ -335,8 +350,8 @@ impl PluginRun {
     pub fn measure<'r>(&self, request: impl FnOnce() -> RequestView<'r>, summary: &ExchangeSummary<'_>) {
         let chain = self.scope().chain;
         let state = &mut *self.state.borrow_mut();
-        if !self.has_run_access.get() {
-            self.select_globals(state, request());
+        if self.access.get() != AccessProgress::Ended {
+            self.select_remaining(state, request());
         }
         chain.measure(&state.run, summary);
     }
@@ -345,15 +360,15 @@ impl PluginRun {
     pub fn log(&self, request: RequestView<'_>, entry: &mut Arc<LogEntry>) {
         let scope = self.scope();
         let state = &mut *self.state.borrow_mut();
-        if !self.has_run_access.get() {
-            self.select_globals(state, request);
+        if self.access.get() != AccessProgress::Ended {
+            self.select_remaining(state, request);
         }
         phase(state, &scope, request, |exchange, run| scope.chain.log(run, exchange, entry));
     }
 
-    /// Selects the global instances for an exchange that has ended before `access`. Further calls change nothing.
+    /// Selects the instances for an exchange that has ended before or during `access`. Further calls change nothing.
     #[cold]
-    fn select_globals(&self, state: &mut PhaseState, request: RequestView<'_>) {
+    fn select_remaining(&self, state: &mut PhaseState, request: RequestView<'_>) {
         let scope = self.scope();
         phase(state, &scope, request, |exchange, run| scope.chain.select_remaining(exchange, run));
     }
@@ -384,7 +399,7 @@ impl PluginRun {
         Self {
             snapshot,
             matched: self.matched,
-            has_run_access: Cell::new(true),
+            access: Cell::new(AccessProgress::Ended),
             response_source: Cell::new(None),
             state,
         }
@@ -399,12 +414,12 @@ impl PluginRun {
 
     /// Ends `access` without a route and with no instance selected, so that not even global plugins run.
     pub(super) fn skip_all(&self) {
-        self.has_run_access.set(true);
+        self.access.set(AccessProgress::Ended);
     }
 
     /// Whether `skip_all` was called.
     pub(super) fn is_skipped(&self) -> bool {
-        self.matched.is_none() && self.has_run_access.get()
+        self.matched.is_none() && self.access.get() == AccessProgress::Ended
     }
 
     /// Returns the instance that has diverted the request.
@@ -430,7 +445,8 @@ impl PluginRun {
     /// Returns the plugins of the phases after `access`.
     #[inline(always)]
     fn scope(&self) -> PhaseScope<'_> {
-        let scope = PhaseScope::new(&self.snapshot, self.matched.filter(|_| self.has_run_access.get()));
+        let matched = if self.access.get() == AccessProgress::NotBegun { None } else { self.matched };
+        let scope = PhaseScope::new(&self.snapshot, matched);
         PhaseScope { response_source: self.response_source.get(), ..scope }
     }
 }

@@ -1,16 +1,13 @@
 //! The steps of an exchange, from the checks of the request's head to the head of the upstream's response.
 
 use std::hint::cold_path;
-use std::time::Instant;
 
-use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use http::{HeaderValue, StatusCode, Version};
-use tidegate_core::http1::body::Slices;
+use http::{StatusCode, Version};
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::chain::Selected;
 use tidegate_core::plugin::chain::blocked::BlockRefusal;
 use tidegate_core::plugin::chain::responders::RefusedBy;
-use tidegate_core::plugin::chain::{LONG_BODY_BYTES, Selected};
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
@@ -30,10 +27,9 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::{InvalidRequest, RequestHost, admit};
 use crate::exchange::request::forwarded;
 use crate::exchange::routing::route_query;
-use crate::exchange::{fill, replay, turn};
+use crate::exchange::{fill, plugin_body, replay, turn, waiting};
 use crate::grpc;
 use crate::hint::rarely;
-use crate::shedding::waiting::Awaited;
 use crate::upstream::tries::UpstreamResponse;
 
 /// Runs the steps in order.
@@ -115,11 +111,15 @@ async fn divert<C: ClientExchange>(
     // What was taken from the client for a long body, and is still needed after a failure.
     let mut queued = None;
     let outcome = loop {
-        let received = match queued.take() {
-            None => buffer_body(client, record, SHORT_BODY_BYTES_MAX).await?,
-            kept => kept,
+        if let Some(body) = diversion.body.take() {
+            // `buffer_body` takes it out of the edits again, so no plugin and no log gets it.
+            record.plugins.edit_request(|edits| edits.body = Some(body));
+        }
+        let is_replaced = record.plugins.request_edits().body.is_some();
+        let body = match queued.take() {
+            Some(kept) if !is_replaced => Some(kept),
+            _ => buffer_body(client, record, SHORT_BODY_BYTES_MAX).await?,
         };
-        let body = diversion.body.take().map(BufferedBody::Bytes).or(received);
         let request = DivertedRequest::new(
             &record.plugins.request_edits(),
             &mut diversion,
@@ -128,7 +128,7 @@ async fn divert<C: ClientExchange>(
         let earlier = capture.tries.len();
         let outcome = forward(client, record, Some(&request), body.as_ref(), Some(&mut capture)).await;
         match body {
-            Some(BufferedBody::Queued(_)) => queued = body,
+            Some(BufferedBody::Queued(_)) if !is_replaced => queued = body,
             Some(body) => client.recycle_body(body),
             None => {}
         }
@@ -271,32 +271,12 @@ async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord)
     }
 }
 
-/// Reads the request's body for the plugins that need it, unless the body is longer than they accept.
+/// Reads a short body for the plugins that need it. A long one is received when the first of them has its turn.
 async fn read_body_for_plugins<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     let chain = &plan(record)?.chain;
     let bytes_max = chain.phases().request_body_max;
     if rarely(bytes_max > 0 && (!grpc::is_native(record.head.header_map()) || chain.reads_raw_body())) {
-        read_body(client, record, bytes_max).await?;
-    }
-    Ok(())
-}
-
-/// Makes the request's body available to plugins if it has at most `bytes_max` bytes.
-async fn read_body<C: ClientExchange>(
-    client: &mut C,
-    record: &ExchangeRecord,
-    bytes_max: usize,
-) -> Result<(), EarlyEnd> {
-    client.hold_body_for_plugins();
-    if client.read_ahead(bytes_max).await? {
-        let mut slices = Slices::new();
-        client.slices(&mut slices);
-        let body = Bytes::from(slices.concat());
-        // Parsing it is long work, and many such bodies can be complete in one round.
-        if body.len() >= LONG_BODY_BYTES {
-            record.facts.connection.worker.turns.watch(Instant::now());
-        }
-        record.plugins.set_body(body);
+        plugin_body::prepare(client, record, bytes_max).await?;
     }
     Ok(())
 }
@@ -308,6 +288,7 @@ async fn access<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) 
         match plugins.access(request, resume) {
             Step::Wait(wait) => {
                 cold_path();
+                record.plugins.suspend_access();
                 resume = Some(wait_for_plugin(client, record, wait).await?);
             }
             step => return phase_result(step, record, || record.plugins.state().run.ended_by()),
@@ -325,19 +306,9 @@ pub(super) async fn wait_for_plugin<C: ClientExchange>(
     let _wait = record.facts.connection.worker.shutdown.begin_plugin_wait();
     if let Some(demand) = record.plugins.take::<BodyDemand>() {
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
-        Box::pin(read_body(client, record, demand.bytes_max)).await?;
+        Box::pin(plugin_body::serve(client, record, demand)).await?;
     }
-    let listed = record.begin_wait(record.plugins.plan(), Awaited::Other, client.park_body());
-    tokio::select! {
-        biased;
-        () = record.facts.connection.worker.drain_end.cancelled() => {
-            let refusal = LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "The gateway is shutting down");
-            Err(refusal.with(http::header::RETRY_AFTER, HeaderValue::from_static("1")).into())
-        }
-        shortage = listed.until_shed() => Err(EarlyEnd::Shed(shortage)),
-        resume = wait => Ok(resume),
-        () = std::future::poll_fn(|cx| client.poll_disconnect(cx)) => Err(EarlyEnd::ClientGone),
-    }
+    waiting::wait(client, record, wait, true).await
 }
 
 /// Returns an error if the result of a plugin phase ends the exchange. `plugin` returns the instance that has run last.

@@ -76,7 +76,7 @@ impl Gateway {
         Self::start(entities, Tools::none(), bodies, |_| {})
     }
 
-    fn start(
+    pub fn start(
         entities: Vec<Arc<Entity>>,
         tools: Tools,
         bodies: BodyOptions,

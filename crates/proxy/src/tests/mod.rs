@@ -11,6 +11,7 @@ mod fly_proxy;
 mod gateway;
 mod http2;
 mod invalid_requests;
+mod plugin_bodies;
 mod plugin_phases;
 mod protocols;
 mod response_cache;

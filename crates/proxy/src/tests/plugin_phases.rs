@@ -338,7 +338,7 @@ fn each_try_is_logged() {
 /// Starts a proxy with `concurrency-limiting`, a queue of two, and the plugin `next`.
 fn with_places(backend: &TestBackend, limit: u32, next: (&str, Value)) -> Gateway {
     let config = json!({
-        "limit": limit, "limit_by": "route", "policy": "local", "queue_size": 2, "queue_timeout": 600_000,
+        "limit": limit, "limit_by": "ip", "policy": "local", "queue_size": 2, "queue_timeout": 600_000,
         "hide_client_headers": false, "error_code": 429, "error_message": "full"
     });
     Gateway::with_entities(entities(backend, &[("concurrency-limiting", config), next]), |_| {})

@@ -33,6 +33,10 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
     page.counter("tidegate_bodies_unbuffered_total", help);
     let bodies = traffic.unbuffered();
     page.by("direction", [("request", bodies.requests.load(Relaxed)), ("response", bodies.responses.load(Relaxed))]);
+    let help = "Request bodies that a validator which only notifies has let pass unchecked, for lack of memory.";
+    page.counter("tidegate_bodies_unchecked_total", help).value(bodies.unchecked.load(Relaxed));
+    let help = "Time for which request bodies have waited for the disk, because no memory was free for them.";
+    page.counter("tidegate_bodies_disk_wait_seconds_total", help).value(bodies.disk_wait_us.load(Relaxed) as f64 / 1e6);
     let help = "Requests and streams that a block has refused, by what the block names.";
     page.counter("tidegate_requests_blocked_total", help);
     let blocked = traffic.blocked();

@@ -219,6 +219,10 @@ impl PluginChain {
                 HeldCounts::settle(exchange, &Step::Continue);
             }
             let Some((position, plugin)) = self.turn(run.next) else { break };
+            let reads_body = plugin.phases.request_body_max > 0;
+            if reads_body && let Some(wait) = self.wait_for_body(position, exchange) {
+                return wait;
+            }
             if !plugin.own_paths.is_empty()
                 && let Some(step) = self.answer_own_path(position, exchange, run)
             {
@@ -243,7 +247,6 @@ impl PluginChain {
                 continue;
             }
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Access, position));
-            let reads_body = plugin.phases.request_body_max > 0;
             let plugin = &instance.plugin;
             let is_checked_later = run.next < self.checked_turns;
             match if is_checked_later { plugin.access_before_checks(exchange) } else { plugin.access(exchange) } {

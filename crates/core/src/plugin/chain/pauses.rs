@@ -1,11 +1,33 @@
-//! Lets the worker serve other requests between two plugins that each parse a long request body.
+//! The waits of a chain for a long request body.
 //!
-//! With labels, a chain can have any number of such plugins. The pause limits a worker's step to one of them.
+//! The body is loaded when the first plugin that reads it has its turn, so a request that an earlier plugin refuses takes
+//! no memory for it. Between two plugins that each parse it, the worker serves other requests. With labels, a chain can
+//! have any number of such plugins, and the pause limits a worker's step to one of them.
 
 use crate::plugin::chain::{ChainRun, LONG_BODY_BYTES, PluginChain};
+use crate::plugin::exchange::body_demand::{BodyDemand, UnreadBody};
+use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::{Exchange, Resume, Step};
 
 impl PluginChain {
+    /// Returns a step that repeats the turn of the plugin at `position` with the body, if that is still unread.
+    #[inline(never)]
+    pub(super) fn wait_for_body(&self, position: usize, exchange: &mut Exchange<'_>) -> Option<Step> {
+        let plugin = &self.plugins[position];
+        if exchange.body.is_some() || (plugin.own_paths.is_empty() && plugin.select_for(exchange).is_none()) {
+            return None;
+        }
+        exchange.extensions.remove::<UnreadBody>()?;
+
+        // `resume` ends the part.
+        exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Access, position));
+        let received = BodyDemand::make(exchange.extensions, self.phases.request_body_max);
+        Some(Step::wait_for(async {
+            received.await;
+            Step::Continue
+        }))
+    }
+
     /// Whether the body is long, and a later plugin reads it too.
     #[inline(never)]
     pub(super) fn needs_pause(&self, exchange: &Exchange<'_>, run: &ChainRun) -> bool {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Deserialize;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::plugin::exchange::body_demand::{BodyDemand, BodyPurpose};
 use tidegate_core::plugin::limit_headers::room::{LimitLabel, LimitRoom};
 use tidegate_core::plugin::limit_headers::state::LimitRefusal;
 use tidegate_core::plugin::limit_reports::{report, report_refusal};
@@ -129,16 +130,16 @@ struct Config {
 struct ConcurrencyLimiting {
     /// Id of the plugin entity. Each entity has slots of its own.
     id: Uuid,
-    limit: SlotLimit,
     limit_by: LimitBy,
     ipv6_prefix: Ipv6Prefix,
-    queue_timeout: Duration,
-    responses: Responses,
+    slots: Slots,
 }
 
-/// What clients receive.
+/// How a request gets a slot, and what its client receives.
 #[derive(Clone)]
-struct Responses {
+struct Slots {
+    limit: SlotLimit,
+    queue_timeout: Duration,
     label: LimitLabel,
     error_code: StatusCode,
     error_message: Cow<'static, str>,
@@ -149,11 +150,11 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let is_shared = CountSharing::ByPolicy.consistency(ConfigView(build.config)) != Consistency::Local;
     Ok(Box::new(ConcurrencyLimiting {
         id: build.id,
-        limit: SlotLimit { places: config.limit, queue_len: config.queue_size, is_shared },
         limit_by: LimitBy::named(&config.limit_by, config.header_name.as_deref(), None)?,
         ipv6_prefix: config.ipv6_prefix,
-        queue_timeout: Duration::from_millis(config.queue_timeout),
-        responses: Responses {
+        slots: Slots {
+            limit: SlotLimit { places: config.limit, queue_len: config.queue_size, is_shared },
+            queue_timeout: Duration::from_millis(config.queue_timeout),
             label: LimitLabel::new(Some(&NAMES), config.limit.into(), !config.hide_client_headers),
             error_code: header_config::final_status(config.error_code)?,
             error_message: config.error_message.into(),
@@ -162,6 +163,13 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 }
 
 impl ConcurrencyLimiting {
+    /// Whether other clients use the slots of this request.
+    fn is_shared_by_clients(&self, exchange: &Exchange<'_>) -> bool {
+        let is_anonymous = exchange.consumer.is_some() && exchange.credential.is_none();
+        matches!(self.limit_by, LimitBy::Route | LimitBy::Service)
+            || (is_anonymous && matches!(self.limit_by, LimitBy::Consumer))
+    }
+
     fn subject(&self, exchange: &Exchange<'_>) -> u64 {
         match &self.limit_by {
             LimitBy::Route => exchange.counters.subject(self.id, exchange.route_id.unwrap_or_default(), &[]),
@@ -174,7 +182,7 @@ impl ConcurrencyLimiting {
 
 impl Plugin for ConcurrencyLimiting {
     fn limits(&self) -> DeclaredLimits {
-        DeclaredLimits::default().with_places(self.limit.is_shared)
+        DeclaredLimits::default().with_places(self.slots.limit.is_shared)
     }
 
     fn may_refuse(&self) -> bool {
@@ -187,27 +195,38 @@ impl Plugin for ConcurrencyLimiting {
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let name = self.limit_by.display_name_with(exchange, self.ipv6_prefix);
-        let consistency = if self.limit.is_shared { Consistency::Cluster } else { Consistency::Local };
-        vec![Meter::new(self.subject(exchange), name, consistency, self.limit.places.into())]
+        let consistency = if self.slots.limit.is_shared { Consistency::Cluster } else { Consistency::Local };
+        vec![Meter::new(self.subject(exchange), name, consistency, self.slots.limit.places.into())]
     }
 
     fn limit_rule(&self, _: &Meter, _: &Entity) -> LimitRule {
-        LimitRule::ONE.with_queue(self.limit.queue_len as u64)
+        LimitRule::ONE.with_queue(self.slots.limit.queue_len as u64)
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         self.limit_by.forward_only_subject(exchange);
-        match exchange.counters.decide_slot(self.subject(exchange), self.limit, self.queue_timeout) {
-            Ok(slot) => self.responses.conclude(exchange, slot),
-            Err(wait) => {
-                let responses = self.responses.clone();
-                wait_then(wait.finish(), move |exchange, slot| responses.conclude(exchange, slot))
-            }
+        let subject = self.subject(exchange);
+        // A slow upload would take a slot from other clients while the service has nothing to do.
+        if self.is_shared_by_clients(exchange) && exchange.details.may_have_body() {
+            let slots = self.slots.clone();
+            let buffered = BodyDemand::make_for(exchange.extensions, usize::MAX, BodyPurpose::Buffer);
+            return wait_then(buffered, move |exchange, _| slots.take(exchange, subject));
         }
+        self.slots.take(exchange, subject)
     }
 }
 
-impl Responses {
+impl Slots {
+    fn take(&self, exchange: &mut Exchange<'_>, subject: u64) -> Step {
+        match exchange.counters.decide_slot(subject, self.limit, self.queue_timeout) {
+            Ok(slot) => self.conclude(exchange, slot),
+            Err(wait) => {
+                let slots = self.clone();
+                wait_then(wait.finish(), move |exchange, slot| slots.conclude(exchange, slot))
+            }
+        }
+    }
+
     /// Lets the request continue with its slot, or refuses it if it has none. The number is that of the free slots.
     fn conclude(&self, exchange: &mut Exchange<'_>, taken: Option<(HeldSlot, u32)>) -> Step {
         let (slot, free) = taken.unzip();

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tidegate_base::memory::MemoryLoan;
 use tidegate_core::listen::log_interval::LogInterval;
 
+use crate::buffering::loads::BodyLoads;
 use crate::io::receive_window::WindowBudget;
 use crate::shedding::borrowing::CommonSockets;
 use crate::shedding::shortage::ShortageLog;
@@ -22,6 +23,8 @@ pub struct ClientMemory {
     pub connections: Arc<CommonSockets>,
     /// Sum of all workers' claims in bytes.
     claimed_bytes: AtomicUsize,
+    /// The bodies that are loaded for plugins. They take what the workers have not claimed.
+    pub loads: Arc<BodyLoads>,
     /// The part of the limit that widened HTTP/2 windows for request bodies may take.
     pub request_windows: Arc<WindowBudget>,
     /// The same for the responses of upstreams.
@@ -45,6 +48,7 @@ impl ClientMemory {
             workers: workers.max(1),
             connections: Arc::default(),
             claimed_bytes: AtomicUsize::new(0),
+            loads: Arc::default(),
             request_windows: WindowBudget::new(limit_bytes / 4),
             response_windows: WindowBudget::new(limit_bytes / 4),
             report_memory: LogInterval::default(),
@@ -62,6 +66,11 @@ impl ClientMemory {
 
     pub fn limit_bytes(&self) -> usize {
         self.loan.map_or(0, |loan| loan.room_bytes.load(Relaxed)).max(self.guaranteed_bytes)
+    }
+
+    /// Returns the part of the limit that no worker has claimed.
+    pub fn unclaimed_bytes(&self) -> usize {
+        self.limit_bytes().saturating_sub(self.claimed_bytes.load(Relaxed))
     }
 
     /// Returns one worker's equal share of the limit.

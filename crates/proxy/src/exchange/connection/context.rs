@@ -89,6 +89,7 @@ pub struct WorkerContext {
     pub deadlines: DeadlinePool,
     pub slow_lane: Rc<SlowLane>,
     pub turns: Rc<RequestTurns>,
+    pub client_memory: Arc<ClientMemory>,
     pub spool: Arc<Spool>,
     /// `None`: responses are not compressed.
     pub gzip: Option<Arc<GzipOptions>>,
@@ -191,6 +192,7 @@ impl WorkerContext {
             phase_states: Rc::default(),
             deadlines: DeadlinePool::default(),
             slow_lane: Rc::default(),
+            client_memory,
             spool,
             gzip,
             error_templates,

@@ -396,6 +396,11 @@ impl OpenConnection {
         self.all.held_bytes.get() + bytes <= self.all.memory.share_bytes() / 2
     }
 
+    /// Returns the number of bytes that the worker `can_spare`.
+    pub fn spare_bytes(&self) -> usize {
+        (self.all.memory.share_bytes() / 2).saturating_sub(self.all.held_bytes.get())
+    }
+
     /// Returns the number of bytes that the worker's connections can take before memory is scarce.
     pub fn plentiful_bytes(&self) -> usize {
         (self.all.memory.share_bytes() / PLENTIFUL_PARTS).saturating_sub(self.all.held_bytes.get())

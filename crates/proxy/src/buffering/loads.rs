@@ -1,0 +1,229 @@
+//! Reserves the memory into which long request bodies are loaded for plugins.
+//!
+//! A body that is small beside the free room gets its memory at once. The other bodies of a service stand in one line,
+//! and the first one gets its memory if at least as much stays free as its service holds already. So small bodies do not
+//! wait for large ones, and a service whose plugins are slow leaves room for other services. A client has one place
+//! in a line, so clients take turns however many bodies each sends.
+
+use std::pin::pin;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, Weak};
+
+use foldhash::HashMap;
+use tidegate_base::lock::Lock;
+use tokio::sync::{Notify, Semaphore};
+use uuid::Uuid;
+
+/// A body is small if it needs at most one of this many parts of the free room.
+const SMALL_PARTS: usize = 16;
+
+/// The reservations of all workers.
+#[derive(Debug, Default)]
+pub struct BodyLoads {
+    reserved_bytes: AtomicUsize,
+    /// The services that have a reservation or a waiting body.
+    lines: SharedById<ServiceLine>,
+    released: Notify,
+}
+
+/// The part of one service in `BodyLoads`.
+#[derive(Debug)]
+pub struct ServiceLine {
+    all: Arc<BodyLoads>,
+    reserved_bytes: AtomicUsize,
+    /// The first body of the line has the only permit, so a release wakes one body of each service.
+    first_place: Semaphore,
+    /// The place of each client that waits.
+    places: SharedById<Semaphore>,
+}
+
+/// Values that exist while they are in use.
+#[derive(Debug)]
+struct SharedById<T>(Mutex<HashMap<Uuid, Weak<T>>>);
+
+/// Memory that stays reserved until the value is dropped, on any thread.
+pub struct LoadReservation {
+    line: Arc<ServiceLine>,
+    bytes: usize,
+}
+
+/// The memory in bytes at the moment of a decision.
+#[derive(Clone, Copy)]
+struct LoadRoom {
+    room: usize,
+    reserved: usize,
+    /// The part of `reserved` that the service of the body holds.
+    own: usize,
+}
+
+impl BodyLoads {
+    pub fn line_of(self: &Arc<Self>, service: Uuid) -> Arc<ServiceLine> {
+        self.lines.find_or_add(service, || ServiceLine {
+            all: Arc::clone(self),
+            reserved_bytes: AtomicUsize::new(0),
+            first_place: Semaphore::new(1),
+            places: SharedById::default(),
+        })
+    }
+}
+
+impl ServiceLine {
+    /// Reserves memory if that needs no wait. `room_bytes`: what all reservations together may take.
+    pub fn try_reserve(self: &Arc<Self>, bytes: usize, room_bytes: usize) -> Option<LoadReservation> {
+        let is_first = self.first_place.available_permits() > 0;
+        self.reserve_now(bytes, room_bytes, is_first)
+    }
+
+    /// Waits until the memory is reserved.
+    pub async fn reserve(
+        self: &Arc<Self>,
+        client: Uuid,
+        bytes: usize,
+        room_bytes: impl Fn() -> usize,
+    ) -> LoadReservation {
+        if let Some(reservation) = self.try_reserve(bytes, room_bytes()) {
+            return reservation;
+        }
+
+        let place = self.places.find_or_add(client, || Semaphore::new(1));
+        let _place = place.acquire().await;
+        let _first_place = self.first_place.acquire().await;
+        loop {
+            // Before the decision, so that no release is missed. One comes, because a body waits only for reservations.
+            let released = pin!(self.all.released.notified());
+            if let Some(reservation) = self.reserve_now(bytes, room_bytes(), true) {
+                return reservation;
+            }
+            released.await;
+        }
+    }
+
+    fn reserve_now(self: &Arc<Self>, bytes: usize, room: usize, is_first: bool) -> Option<LoadReservation> {
+        let add = |reserved| {
+            let state = LoadRoom { room, reserved, own: self.reserved_bytes.load(Relaxed) };
+            state.admits(bytes, is_first).then_some(reserved + bytes)
+        };
+        self.all.reserved_bytes.try_update(Relaxed, Relaxed, add).ok()?;
+        self.reserved_bytes.fetch_add(bytes, Relaxed);
+        Some(LoadReservation { line: Arc::clone(self), bytes })
+    }
+}
+
+impl LoadReservation {
+    /// Moves up to `bytes` into a reservation of their own.
+    pub fn split_off(&mut self, bytes: usize) -> Self {
+        let bytes = bytes.min(self.bytes);
+        self.bytes -= bytes;
+        Self { line: Arc::clone(&self.line), bytes }
+    }
+}
+
+impl Drop for LoadReservation {
+    fn drop(&mut self) {
+        self.line.reserved_bytes.fetch_sub(self.bytes, Relaxed);
+        self.line.all.reserved_bytes.fetch_sub(self.bytes, Relaxed);
+        self.line.all.released.notify_waiters();
+    }
+}
+
+impl<T> SharedById<T> {
+    fn find_or_add(&self, id: Uuid, create: impl FnOnce() -> T) -> Arc<T> {
+        let mut values = self.0.locked();
+        if let Some(value) = values.get(&id).and_then(Weak::upgrade) {
+            return value;
+        }
+
+        values.retain(|_, value| value.strong_count() > 0);
+        let value = Arc::new(create());
+        values.insert(id, Arc::downgrade(&value));
+        value
+    }
+}
+
+impl<T> Default for SharedById<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl LoadRoom {
+    /// `is_first`: whether no other body of the service waits.
+    fn admits(self, bytes: usize, is_first: bool) -> bool {
+        let free = self.room.saturating_sub(self.reserved);
+        if bytes <= free / SMALL_PARTS {
+            return true;
+        }
+        // Connections may hold the whole room with bodies that wait for this one, so one body is always admitted.
+        is_first && (self.reserved == 0 || self.own + bytes <= free)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures_util::FutureExt;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+    const ROOM: usize = 64 * MIB;
+
+    #[test]
+    fn large_bodies_of_one_service_leave_room_for_small_bodies_and_for_other_services() {
+        let loads = Arc::<BodyLoads>::default();
+        let busy = loads.line_of(Uuid::from_u128(1));
+        let held = Vec::from_iter(std::iter::from_fn(|| busy.try_reserve(15 * MIB, ROOM)));
+        assert_eq!(held.len(), 2);
+        let mut waiting = Box::pin(busy.reserve(Uuid::nil(), 15 * MIB, || ROOM));
+        assert!(waiting.as_mut().now_or_never().is_none());
+
+        assert!(busy.try_reserve(MIB, ROOM).is_some());
+        assert!(busy.try_reserve(3 * MIB, ROOM).is_none(), "it would overtake the waiting body");
+        assert!(loads.line_of(Uuid::from_u128(2)).try_reserve(24 * MIB, ROOM).is_some());
+        drop(held);
+        assert!(waiting.now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_client_waits_for_one_body_of_a_client_that_has_sent_many() {
+        let line = Arc::<BodyLoads>::default().line_of(Uuid::nil());
+        let mut _held = line.try_reserve(ROOM, ROOM);
+        let reserve = |client| (client, Box::pin(line.reserve(Uuid::from_u128(client), ROOM, || ROOM)));
+        let mut waiting = Vec::from([1, 1, 1, 2].map(reserve));
+        let mut order = Vec::new();
+        for _ in 0..12 {
+            let mut polled = waiting.iter_mut().enumerate();
+            _held = polled.find_map(|(at, (_, body))| Some((at, body.now_or_never()?))).map(|(at, reservation)| {
+                order.push(waiting.remove(at).0);
+                reservation
+            });
+        }
+        assert_eq!(order, [1, 2, 1, 1]);
+    }
+
+    proptest! {
+        #[test]
+        fn reservations_fit_into_the_room_and_each_body_gets_one(
+            bodies in prop::collection::vec((0..4_u128, 1..ROOM, any::<prop::sample::Index>()), 1..60),
+        ) {
+            let loads = Arc::<BodyLoads>::default();
+            let reserve = |(service, bytes, _): &(u128, usize, _)| {
+                let line = loads.line_of(Uuid::from_u128(*service));
+                let bytes = *bytes;
+                Box::pin(async move { line.reserve(Uuid::from_u128(bytes as u128 % 3), bytes, || ROOM).await })
+            };
+            let mut waiting = Vec::from_iter(bodies.iter().map(reserve));
+            let mut held = Vec::new();
+            for (_, _, released) in &bodies {
+                waiting.retain_mut(|body| body.now_or_never().map(|reservation| held.push(reservation)).is_none());
+                prop_assert!(loads.reserved_bytes.load(Relaxed) <= ROOM);
+                prop_assert!(!held.is_empty());
+                held.swap_remove(released.index(held.len()));
+            }
+            prop_assert!(waiting.is_empty());
+            prop_assert_eq!(loads.reserved_bytes.load(Relaxed), 0);
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Gives plugins the body of the request.
+//!
+//! A short body is copied at once. A long one waits in the buffer of all uploads, and is loaded when a plugin demands it
+//! and its memory is reserved. Plugins get one shared copy, whose part of the reservation ends with its last reference.
+//! After `access` the service is sent the buffered body, so a request that waits for its service holds no reservation.
+
+use std::io;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
+use tidegate_core::plugin::exchange::body_demand::{BodyDemand, BodyOutcome, BodyPurpose, UnreadBody};
+
+use crate::buffering::loads::LoadReservation;
+use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
+use crate::buffering::room::{Appetite, BodyMemoryRoom};
+use crate::buffering::upload::{QueuedUpload, UploadProgress};
+use crate::exchange::buffering::{self, WorkingMemory};
+use crate::exchange::client::ClientExchange;
+use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::held_memory::HeldMemory;
+use crate::exchange::local_response::LocalResponse;
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::waiting;
+use crate::shedding::cpu::turns::id_of_client;
+use crate::shedding::shortage::{Shortage, service_of};
+
+/// Number of copies of a long body for which memory is reserved: the loaded one, and two that plugins keep while they
+/// wait, such as an edited body and the payload of a call.
+const RESERVED_COPIES: usize = 3;
+/// Maximum wait for a reservation; the default timeout of a service.
+const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
+/// Maximum length in bytes of a copy that the estimate for each exchange covers.
+const UNCOUNTED_BYTES_MAX: usize = 4 * 1024;
+
+/// The owner of the bytes that plugins get.
+struct LoadedBody {
+    data: Vec<u8>,
+    _reservation: LoadReservation,
+}
+
+/// In the data of plugins: counts the copy of a short body.
+struct ShortCopy {
+    _memory: HeldMemory,
+}
+
+/// Prepares `access` of a chain whose plugins read bodies of up to `bytes_max`.
+pub(super) async fn prepare<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    bytes_max: usize,
+) -> Result<(), EarlyEnd> {
+    if !copy_if_short(client, record, bytes_max).await? {
+        record.plugins.keep(UnreadBody);
+    }
+    Ok(())
+}
+
+/// Does what a plugin demands, and lets the plugin continue.
+pub(super) async fn serve<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    mut demand: BodyDemand,
+) -> Result<(), EarlyEnd> {
+    // A plugin such as `aws-lambda` sends the body itself, so the limit of an earlier plugin applies from here on.
+    if let Some(bytes_max) = record.plugins.request_edits().body_bytes_max {
+        client.limit_body(bytes_max)?;
+    }
+    if let BodyPurpose::Buffer = demand.purpose {
+        return buffering::receive_early(client, record).await;
+    }
+    if copy_if_short(client, record, demand.bytes_max).await? {
+        return Ok(());
+    }
+    let bytes_max = demand.bytes_max as u64;
+    let is_too_long = matches!(client.framing(), Framing::Length(length) if length > bytes_max);
+    if is_too_long || (demand.bytes_max <= SHORT_BODY_BYTES_MAX && !buffering::has_upload(record)) {
+        return Ok(());
+    }
+
+    let mut upload = buffering::upload_of(record, Appetite::Whole);
+    if upload.progress == UploadProgress::Partial {
+        buffering::receive(client, record, &mut upload, bytes_max, || buffering::memory_room(record)).await?;
+    }
+    let outcome = match &mut demand.purpose {
+        _ if upload.length() > bytes_max => BodyOutcome::Served,
+        BodyPurpose::Scan(scanner) if upload.has_all_data() => {
+            upload.read(scanner).await.map_err(|error| unreadable(record, &error))?;
+            BodyOutcome::Scanned
+        }
+        BodyPurpose::Scan(_) | BodyPurpose::Buffer => BodyOutcome::Served,
+        BodyPurpose::LoadIfRoom => load_if_room(record, &upload).await?,
+        BodyPurpose::Load => {
+            wait_and_load(client, record, &mut upload, bytes_max).await?;
+            BodyOutcome::Served
+        }
+    };
+    record.plugins.keep(upload);
+    demand.conclude(outcome);
+    Ok(())
+}
+
+/// Gives plugins a short body of at most `bytes_max`. Returns whether they have the body.
+async fn copy_if_short<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    bytes_max: usize,
+) -> Result<bool, EarlyEnd> {
+    if record.plugins.state().body.is_some() {
+        return Ok(true);
+    }
+    client.hold_body_for_plugins();
+    // What the client has left of a long body is no body of its own.
+    if buffering::has_upload(record) || !client.read_ahead(bytes_max.min(SHORT_BODY_BYTES_MAX)).await? {
+        return Ok(false);
+    }
+
+    let mut slices = Slices::new();
+    client.slices(&mut slices);
+    let body = Bytes::from(slices.concat());
+    if body.len() > UNCOUNTED_BYTES_MAX {
+        record.plugins.keep(ShortCopy { _memory: HeldMemory::new(&record.facts.connection, body.len()) });
+    }
+    record.plugins.set_body(body);
+    Ok(true)
+}
+
+async fn load_if_room(record: &ExchangeRecord, upload: &QueuedUpload) -> Result<BodyOutcome, EarlyEnd> {
+    let memory = &record.facts.connection.worker.client_memory;
+    let line = memory.loads.line_of(service_of(record.plugins.plan()));
+    if upload.has_all_data()
+        && let Some(reservation) =
+            line.try_reserve(RESERVED_COPIES * upload.length() as usize, memory.unclaimed_bytes())
+    {
+        load(record, upload, reservation).await?;
+        return Ok(BodyOutcome::Served);
+    }
+    record.facts.connection.worker.traffic.unbuffered().unchecked.fetch_add(1, Relaxed);
+    Ok(BodyOutcome::NoRoom)
+}
+
+async fn wait_and_load<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    upload: &mut QueuedUpload,
+    bytes_max: u64,
+) -> Result<(), EarlyEnd> {
+    let length = match client.framing() {
+        _ if upload.has_all_data() => upload.length(),
+        Framing::Length(length) => length,
+        _ => bytes_max,
+    };
+    let memory = &record.facts.connection.worker.client_memory;
+    if upload.length() > memory.limit_bytes() as u64 {
+        return Err(EarlyEnd::Shed(Shortage::Memory));
+    }
+    let line = memory.loads.line_of(service_of(record.plugins.plan()));
+    let bytes = RESERVED_COPIES.saturating_mul(length as usize);
+    let reserving = line.reserve(id_of_client(record.facts.client_ip), bytes, || memory.unclaimed_bytes());
+    let reserving = tokio::time::timeout(RESERVATION_WAIT_MAX, reserving);
+    // Detecting a closed connection would read the rest of the body into memory.
+    let reserved = waiting::wait(client, record, reserving, upload.has_all_data()).await?;
+    let reservation = reserved.map_err(|_| EarlyEnd::Shed(Shortage::Memory))?;
+
+    // The buffer had no room, so the rest goes into the memory that is reserved for the copies of plugins.
+    if !upload.has_all_data() {
+        buffering::receive(client, record, upload, bytes_max, || BodyMemoryRoom::Reserved).await?;
+    }
+    if upload.length() <= bytes_max {
+        load(record, upload, reservation).await?;
+    }
+    Ok(())
+}
+
+async fn load(
+    record: &ExchangeRecord,
+    upload: &QueuedUpload,
+    mut reservation: LoadReservation,
+) -> Result<(), EarlyEnd> {
+    let length = upload.length() as usize;
+    let mut data = Vec::with_capacity(length);
+    upload.read(|piece| data.extend_from_slice(piece)).await.map_err(|error| unreadable(record, &error))?;
+
+    // Parsing it is long work, and many such bodies can be complete in one round.
+    if length >= LONG_BODY_BYTES {
+        record.facts.connection.worker.turns.watch(Instant::now());
+    }
+    record.plugins.set_body(Bytes::from_owner(LoadedBody { data, _reservation: reservation.split_off(length) }));
+    record.plugins.keep(WorkingMemory { _reservation: reservation });
+    Ok(())
+}
+
+#[cold]
+fn unreadable(record: &ExchangeRecord, error: &io::Error) -> EarlyEnd {
+    tracing::error!(%error, request_id = record.facts.id.as_str(), "cannot read the temporary file of a request body");
+    record.cause.gateway_answers(format!("cannot read the temporary file of the request body: {error}"));
+    LocalResponse::unexpected().into()
+}
+
+impl AsRef<[u8]> for LoadedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
