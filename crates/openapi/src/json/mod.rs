@@ -7,5 +7,5 @@ mod reader;
 mod tests;
 mod tree;
 
-pub(crate) use crate::json::reader::{JsonBounds, JsonError, JsonMistake, read};
+pub(crate) use crate::json::reader::{JsonBounds, JsonError, JsonMistake, read, read_own, write_unescaped};
 pub(crate) use crate::json::tree::{JsonElements, JsonKind, JsonMembers, JsonNode, JsonTree, escaped_name};

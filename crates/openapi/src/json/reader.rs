@@ -12,6 +12,8 @@ use crate::json::tree::{JsonKind, JsonToken, JsonTree};
 const PAIRWISE_MEMBERS_MAX: u32 = 64;
 /// Number of characters up to which an integer is surely within the range of a double.
 const FINITE_DIGITS: usize = 300;
+/// Follows the quote of a string that `write_unescaped` has written. JSON allows this character nowhere.
+const UNESCAPED_MARK: char = '\u{1}';
 
 #[derive(Clone, Copy)]
 pub(crate) struct JsonBounds {
@@ -44,6 +46,8 @@ struct Reader<'t> {
     unescaped: String,
     bytes: &'t [u8],
     values_max: usize,
+    /// Whether the text is our own, and may have the strings of `write_unescaped`.
+    is_own: bool,
 }
 
 /// The offset after what was read, or the error.
@@ -52,8 +56,26 @@ type Progress = Result<usize, JsonError>;
 /// Reads a text of less than 2 GiB.
 pub(crate) fn read(bytes: &[u8], bounds: JsonBounds) -> Result<JsonTree<'_>, JsonError> {
     let text = str::from_utf8(bytes).map_err(|error| JsonMistake::Encoding.at(error.valid_up_to()))?;
+    read_text(text, bounds, false)
+}
+
+/// As `read`, for a text that consists of valid JSON and of the strings of `write_unescaped`.
+pub(crate) fn read_own(text: &str, bounds: JsonBounds) -> Result<JsonTree<'_>, JsonError> {
+    read_text(text, bounds, true)
+}
+
+/// Appends a string for `read_own`: its length, and then its content as it is. With escapes, a text could become six times
+/// as long, and reading it would copy it twice more.
+pub(crate) fn write_unescaped(string: &str, out: &mut String) {
+    out.extend(['"', UNESCAPED_MARK]);
+    out.extend([&string.len().to_string(), ":", string]);
+}
+
+#[inline(always)]
+fn read_text(text: &str, bounds: JsonBounds, is_own: bool) -> Result<JsonTree<'_>, JsonError> {
+    let bytes = text.as_bytes();
     let tokens = Vec::with_capacity(1 + (bytes.len() / 8).min(bounds.values_max));
-    let mut reader = Reader { text, tokens, unescaped: String::new(), bytes, values_max: bounds.values_max };
+    let mut reader = Reader { text, tokens, unescaped: String::new(), bytes, values_max: bounds.values_max, is_own };
     let end = reader.value(reader.skip_blanks(0), bounds.depth_max)?;
     let end = reader.skip_blanks(end);
     if end < bytes.len() {
@@ -165,6 +187,10 @@ impl Reader<'_> {
 
     #[inline(never)]
     fn string_with_escapes(&mut self, quote: usize) -> Progress {
+        if self.is_own && self.byte(quote + 1) == UNESCAPED_MARK as u8 {
+            return self.unescaped_string(quote + 2);
+        }
+
         let start = self.unescaped.len();
         let mut at = quote + 1;
         loop {
@@ -178,6 +204,14 @@ impl Reader<'_> {
             self.unescaped.push(character);
             at = end + len;
         }
+    }
+
+    /// Reads what `write_unescaped` has written, from the digits of its length on.
+    fn unescaped_string(&mut self, digits: usize) -> Progress {
+        let colon = self.digits(digits)?;
+        let len: usize = self.text[digits..colon].parse().map_err(|_| JsonMistake::Syntax.at(digits))?;
+        self.push(JsonKind::String, colon + 1, len);
+        Ok(colon + 1 + len)
     }
 
     #[inline(always)]

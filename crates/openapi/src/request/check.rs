@@ -5,7 +5,7 @@ use std::fmt;
 use jsonschema::JsonType;
 use tidegate_plugin_kit::decode::content_coding::DecodingError;
 
-use crate::json::{self, JsonError, JsonMistake};
+use crate::json::{self, JsonError, JsonMistake, JsonTree};
 use crate::request::body;
 use crate::request::form_outline::FormGap;
 use crate::request::input::{BODY_BYTES_MAX, BodyReading, RequestInput};
@@ -184,21 +184,28 @@ impl RequestCheck<'_> {
         shape: &ValueShape<'_>,
         value: &SentValue,
     ) -> Result<(), Unreadable> {
-        let mut written = [String::new(), String::new()];
-        for (reading, text) in [TextReading::Typed, TextReading::Plain].into_iter().zip(&mut written) {
-            value.write(shape, reading, text)?;
-            let tree = json::read(text.as_bytes(), REQUEST_BOUNDS);
+        // One text for all readings, because each may have megabytes.
+        let mut written = String::new();
+        for reading in [TextReading::Typed, TextReading::Plain] {
+            value.write(shape, reading, &mut written)?;
+            let tree = json::read_own(&written, REQUEST_BOUNDS);
             if tree.is_ok_and(|tree| self.rules.schemas.accepts(entry, tree.root())) {
                 return Ok(());
             }
+            written.clear();
         }
-        self.json(subject, entry, written[0].as_bytes());
+        value.write(shape, TextReading::Typed, &mut written)?;
+        self.tree(subject, entry, json::read_own(&written, REQUEST_BOUNDS));
         Ok(())
     }
 
     fn json(&mut self, subject: Subject<'_>, entry: SchemaEntry, text: &[u8]) {
+        self.tree(subject, entry, json::read(text, REQUEST_BOUNDS));
+    }
+
+    fn tree(&mut self, subject: Subject<'_>, entry: SchemaEntry, read: Result<JsonTree<'_>, JsonError>) {
         let schemas = &self.rules.schemas;
-        let tree = match json::read(text, REQUEST_BOUNDS) {
+        let tree = match read {
             Ok(tree) => tree,
             Err(error) => return self.unreadable(subject, error),
         };

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use jsonschema::JsonType;
 use percent_encoding::percent_decode;
-use serde_json::Value;
 use tidegate_base::order::Order;
 
 use crate::json::{self, JsonBounds};
@@ -115,7 +114,7 @@ impl SentValue {
         Ok(())
     }
 
-    /// Appends the value as JSON.
+    /// Appends the value for `json::read_own`.
     pub(super) fn write(
         &self,
         shape: &ValueShape<'_>,
@@ -140,7 +139,8 @@ impl SentValue {
                 write_all(['[', ']'], by_index, out, |(_, item), out| item.write(&items, reading, out))
             }
             Self::Members(members) => write_all(['{', '}'], members, out, |(name, member), out| {
-                out.extend([&Value::from(name.as_str()).to_string(), ":"]);
+                json::write_unescaped(name, out);
+                out.push(':');
                 member.write(&shape.member(name), reading, out)
             }),
         }
@@ -195,7 +195,7 @@ fn write_text(text: &str, shape: &ValueShape<'_>, reading: TextReading, out: &mu
     let stays_text = reading == TextReading::Plain && shape.expects(JsonType::String);
     match typed(text, shape).filter(|_| !stays_text) {
         Some(json) => out.push_str(&json),
-        None => out.push_str(&Value::from(text).to_string()),
+        None => json::write_unescaped(text, out),
     }
     Ok(())
 }
