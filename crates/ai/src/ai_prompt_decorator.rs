@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_core::plugin::exchange::body_demand::UndecoratedBody;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -11,7 +12,7 @@ use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse
 use tidegate_plugin_kit::decode::json_object::{JsonObject, elements};
 use tidegate_plugin_kit::fields::null_as_default;
 
-use crate::client::body::{BodyLimit, Undecorated};
+use crate::client::body::BodyLimit;
 use crate::client::error::{ClientFormat, Refusal};
 use crate::client::model_list;
 use crate::llm;
@@ -96,9 +97,9 @@ impl Plugin for Decorator {
         }
         let format = self.llm_format.or_detected(exchange);
         let decorated = self.max_request_body_size.object(exchange).and_then(|body| {
-            let decorated = self.decorate(body.clone(), format);
-            if exchange.extensions.find::<Undecorated>().is_none() {
-                exchange.extensions.insert(Undecorated(body));
+            let decorated = self.decorate(body, format);
+            if exchange.extensions.find::<UndecoratedBody>().is_none() {
+                exchange.extensions.insert(UndecoratedBody(self.max_request_body_size.text(exchange)?));
             }
             decorated.ok_or_else(|| Refusal::bad_request("this LLM route only supports llm/chat type requests"))
         });

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use tidegate_base::turns::request_threads::{LONG_WORK, WorkError};
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::chain::held_counts::HeldCounts;
+use tidegate_core::plugin::exchange::body_demand::UndecoratedBody;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -20,10 +21,11 @@ use tidegate_entity::kind::plugin_facts::weakening::FieldRule;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_plugin_kit::decode::json_object::JsonObject;
 use tidegate_plugin_kit::fields::{flag, null_as_default};
 use tidegate_plugin_kit::steps::{OVERLOADED, overload_headers, wait_then};
 
-use crate::client::body::{BodyLimit, Undecorated};
+use crate::client::body::BodyLimit;
 use crate::client::error::{ClientFormat, Refusal};
 use crate::client::model_list;
 use crate::client::prompt::{self, PromptText};
@@ -138,8 +140,8 @@ impl Plugin for Guard {
             return Step::Continue;
         }
         let format = self.config.llm_format.or_detected(exchange);
-        let body = match exchange.extensions.find() {
-            Some(Undecorated(body)) => Ok(body.clone()),
+        let body = match exchange.extensions.find().and_then(|UndecoratedBody(text)| JsonObject::parse(text)) {
+            Some(body) => Ok(body),
             None => self.config.max_request_body_size.object(exchange),
         };
         // The message does not tell clients that there is a guard.

@@ -23,9 +23,6 @@ const BYTES_MAX: usize = 64 << 20;
 #[serde(from = "Option<usize>")]
 pub(crate) struct BodyLimit(pub usize);
 
-/// In `Exchange::extensions`: the body before `ai-prompt-decorator` added to it, which `ai-prompt-guard` checks.
-pub(crate) struct Undecorated(pub JsonObject);
-
 impl From<Option<usize>> for BodyLimit {
     fn from(bytes: Option<usize>) -> Self {
         Self(match bytes {

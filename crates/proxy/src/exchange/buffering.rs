@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::TryFutureExt;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::exchange::body_demand::UndecoratedBody;
 use tidegate_snapshot::plan::RoutePlan;
 
 use crate::buffering::loads::LoadReservation;
@@ -135,9 +136,13 @@ pub(super) fn memory_room(record: &ExchangeRecord) -> BodyMemoryRoom {
 
 /// Ends the memory that was reserved for plugins, and takes the upload out of their data.
 pub(super) fn unload(record: &ExchangeRecord) -> Option<QueuedUpload> {
-    // Code of later phases may read the body again.
-    if record.plugins.take::<WorkingMemory>().is_some() && !record.plugins.reads_response_variables() {
-        record.plugins.drop_body();
+    if let Some(working_memory) = record.plugins.take::<WorkingMemory>() {
+        drop(record.plugins.take::<UndecoratedBody>());
+        // Code of later phases may read the body again.
+        if !record.plugins.reads_response_variables() {
+            record.plugins.drop_body();
+        }
+        drop(working_memory);
     }
     record.plugins.take()
 }

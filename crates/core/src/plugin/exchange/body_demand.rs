@@ -1,5 +1,6 @@
 //! Lets a plugin wait for the request's body when it finds that it needs the body.
 
+use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use crate::plugin::exchange::extensions::Extensions;
@@ -45,6 +46,10 @@ pub enum BodyOutcome {
 /// In `Exchange::extensions`: the body is too long to be read before `access`. The chain demands it when the first plugin
 /// with a `Phases::request_body_max` has its turn.
 pub struct UnreadBody;
+
+/// In `Exchange::extensions`: the body before a plugin added text of the operator to it, for plugins that judge what the
+/// client has sent. The proxy drops a long one after `access`.
+pub struct UndecoratedBody(pub Bytes);
 
 impl BodyDemand {
     /// Adds a demand to load the body to an exchange for which `ExchangeDetails::may_have_body` is true. The future
