@@ -20,7 +20,7 @@ use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
 use tidegate_entity::kind::plugin_facts::weakening::FieldRule;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
-use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_entity::syntax::bounded_regex::pcre::{ConfiguredPattern, PcrePattern};
 use tidegate_plugin_kit::decode::json_object::JsonObject;
 use tidegate_plugin_kit::fields::{flag, null_as_default};
 use tidegate_plugin_kit::steps::{OVERLOADED, overload_headers, wait_then};
@@ -104,8 +104,8 @@ struct Guard {
 }
 
 struct Patterns {
-    allow: Vec<PcrePattern>,
-    deny: Vec<PcrePattern>,
+    allow: Vec<ConfiguredPattern>,
+    deny: Vec<ConfiguredPattern>,
 }
 
 /// The texts of a request that are checked.
@@ -122,8 +122,9 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     Ok(Box::new(Guard { config, patterns }))
 }
 
-fn compile(pattern: &str) -> Result<PcrePattern, String> {
-    PcrePattern::anywhere(pattern).map_err(|error| error.message(pattern, format!("'{pattern}' is not a valid regex")))
+fn compile(pattern: &str) -> Result<ConfiguredPattern, String> {
+    ConfiguredPattern::anywhere(pattern)
+        .map_err(|error| error.message(pattern, format!("'{pattern}' is not a valid regex")))
 }
 
 impl Plugin for Guard {
@@ -197,8 +198,10 @@ impl Guard {
 impl Patterns {
     /// Returns the reason if the texts are not allowed.
     fn judge(&self, texts: &Examined, matches: impl Fn(&PcrePattern, &[u8]) -> bool) -> Result<(), &'static str> {
-        let is_found = |pattern| texts.messages.iter().any(|text| matches(pattern, text.as_bytes()));
-        let is_in_asides = |pattern| !texts.asides.is_empty() && matches(pattern, texts.asides.as_bytes());
+        let is_found =
+            |pattern: &ConfiguredPattern| texts.messages.iter().any(|text| matches(pattern, text.as_bytes()));
+        let is_in_asides =
+            |pattern: &ConfiguredPattern| !texts.asides.is_empty() && matches(pattern, texts.asides.as_bytes());
         if self.deny.iter().any(|pattern| is_found(pattern) || is_in_asides(pattern)) {
             return Err("the prompt matches a denied pattern");
         }
@@ -213,7 +216,7 @@ impl Patterns {
     fn judge_long(&self, texts: &Examined) -> Result<(), &'static str> {
         let budget = SearchBudget::default();
         let verdict = self.judge(texts, |pattern, text| match pattern {
-            PcrePattern::Linear(regex) => regex.regex().is_match(text),
+            PcrePattern::Linear(regex) => regex.is_match_unbounded(text),
             PcrePattern::Backtracking(_) => pattern.is_match(text, &budget),
         });
         if budget.is_exceeded() {

@@ -16,6 +16,7 @@ use tidegate_base::supervisor::Supervisor;
 use tidegate_base::volume::VolumeSpace;
 use tidegate_cluster::core::view::{Cluster, MemberState};
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
+use tidegate_entity::syntax::compiled_texts;
 use tidegate_limits::counter::Counters;
 use tidegate_store::ledger::Ledger;
 use tokio::task::spawn_blocking;
@@ -107,6 +108,7 @@ impl CapacityWatch {
     }
 
     fn update(&self) {
+        compiled_texts::release_unused(Instant::now());
         let limit_bytes = follow_limit();
         let configuration_bytes = self.ledger.configuration_bytes();
         memory::set_other_processes_bytes(self.others.used_bytes());

@@ -12,7 +12,7 @@ use tidegate_core::plugin::tools::outbound::{
 };
 use tidegate_core::plugin::{BodyFilter, BuildContext, Exchange, Resume, Step};
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
-use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_entity::syntax::bounded_regex::pcre::{ConfiguredPattern, PcrePattern};
 
 use crate::call::answer::{ANSWER_BYTES_MAX, AnswerFilter, AnswerPlan};
 use crate::call::prepare::{Draft, PreparedCall};
@@ -40,7 +40,7 @@ pub(crate) struct Rewriter {
     caller: Caller,
     target: Arc<ModelTarget>,
     prompt: String,
-    pattern: Option<PcrePattern>,
+    pattern: Option<ConfiguredPattern>,
     timeout: Duration,
     verifies: bool,
     /// For HTTP and for HTTPS.
@@ -56,7 +56,7 @@ impl Rewriter {
             host.zip(port).map(|(host, port)| Arc::new(HttpProxy { host: host.into(), port, authorization: None }))
         };
         let pattern = config.transformation_extract_pattern.map(|pattern| {
-            PcrePattern::anywhere(&format!("(?im){pattern}"))
+            ConfiguredPattern::anywhere(&format!("(?im){pattern}"))
                 .map_err(|error| error.message(&pattern, format!("'{pattern}' is not a valid regex")))
         });
         let target = Arc::new(ModelTarget::new(config.llm, build.tools)?);
@@ -119,11 +119,9 @@ impl Rewriter {
 
     /// Returns the first match of the pattern.
     fn extract(&self, answer: String) -> Result<String, String> {
-        let found = match &self.pattern {
+        let found = match self.pattern.as_deref() {
             None => return Ok(answer),
-            Some(PcrePattern::Linear(regex)) => {
-                regex.find(answer.as_bytes(), &SearchBudget::default()).map(|it| it.range())
-            }
+            Some(PcrePattern::Linear(regex)) => regex.first_match(answer.as_bytes(), &SearchBudget::default()),
             Some(PcrePattern::Backtracking(regexes)) => {
                 regexes.last().and_then(|it| Some(it.find(&answer).ok()??.range()))
             }

@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::Method;
-use regex::bytes::RegexSet;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::{Exchange, Resume, Step};
+use tidegate_entity::syntax::bounded_regex::BoundedRegex;
 use tidegate_entity::syntax::path_readings::other_readings;
 use tidegate_plugin_kit::identity::{accept_token, remove_forged_headers};
 
@@ -64,7 +64,7 @@ pub(crate) fn run(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> St
 pub(super) fn is_exempt(engine: &OpenidEngine, exchange: &Exchange<'_>) -> bool {
     (engine.skips_authenticated && exchange.credential.is_some())
         || (!engine.runs_on_preflight && exchange.request.method == Method::OPTIONS)
-        || engine.exempt_paths.as_ref().is_some_and(|paths| matches_all_readings(paths, exchange.path))
+        || matches_all_readings(&engine.exempt_paths, exchange.path)
 }
 
 /// Returns the session in the cookies of a request, and the position of its client.
@@ -92,8 +92,9 @@ pub(super) fn log_out(
     end_session(engine, sessions, session, context)
 }
 
-fn matches_all_readings(patterns: &RegexSet, path: &[u8]) -> bool {
-    patterns.is_match(path) && other_readings(path).iter().all(|reading| patterns.is_match(reading))
+fn matches_all_readings(patterns: &[BoundedRegex], path: &[u8]) -> bool {
+    let matches = |path: &[u8]| patterns.iter().any(|pattern| pattern.is_match_unbounded(path));
+    matches(path) && other_readings(path).iter().all(|reading| matches(reading))
 }
 
 fn with_return(engine: &Arc<OpenidEngine>, login: LoginReturn, context: CallContext) -> Step {

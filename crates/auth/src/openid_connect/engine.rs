@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use regex::bytes::RegexSet;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::syntax::bounded_regex::BoundedRegex;
 
 use crate::openid_connect::admissions::{Admission, AdmissionScope};
 use crate::openid_connect::browser::login::{BrowserLogin, LoginReturn};
@@ -42,7 +42,7 @@ pub(crate) struct OpenidEngine {
     pub(crate) recovery_uri: Option<String>,
     pub(crate) anonymous: Option<String>,
     /// Paths whose requests pass without authentication.
-    pub(crate) exempt_paths: Option<RegexSet>,
+    pub(crate) exempt_paths: Vec<BoundedRegex>,
     pub(crate) skips_authenticated: bool,
     pub(crate) runs_on_preflight: bool,
     pub(crate) starts_logins: bool,
@@ -65,8 +65,11 @@ impl OpenidEngine {
         let session_methods =
             methods.iter().filter(|it| !without_session.contains(it) && !is_of_program(*it)).copied().collect();
         methods.retain(|method| !endpoints.clients.all.is_empty() || !need_client.contains(method));
-        let exempt_paths =
-            Some(config.texts("exempt_paths")).filter(|patterns| !patterns.is_empty()).map(RegexSet::new);
+        let exempt_paths: Result<_, _> = config
+            .texts("exempt_paths")
+            .iter()
+            .map(|pattern| BoundedRegex::compile_with_any_overlap(pattern))
+            .collect();
         Ok(Self {
             number: INSTANCES.fetch_add(1, Ordering::Relaxed),
             token_methods: AuthMethod::WITH_TOKEN.into_iter().filter(|method| methods.contains(method)).collect(),
@@ -83,7 +86,7 @@ impl OpenidEngine {
             refusals: RefusalOptions::new(config)?,
             recovery_uri: config.text("recovery_uri"),
             anonymous: config.text("anonymous"),
-            exempt_paths: exempt_paths.transpose().map_err(|error| format!("filters: {error}"))?,
+            exempt_paths: exempt_paths.map_err(|error| format!("filters: {error}"))?,
             skips_authenticated: config.flag("skip_authenticated") || config.text("anonymous").is_some(),
             runs_on_preflight: config.flag("run_on_preflight"),
             starts_logins: !config.flag("never_start_login"),

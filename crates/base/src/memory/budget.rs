@@ -38,6 +38,8 @@ pub enum MemoryShare {
     LuaCache,
     /// The series by consumer and status of one worker.
     Metrics,
+    /// The search caches of all regular expressions. They are among the caches of `PROGRAM_BYTES`.
+    Searches,
 }
 
 /// The memory of a node at one moment.
@@ -74,7 +76,7 @@ impl MemoryShare {
             Self::Clients => 8,
             Self::Responses | Self::Sessions | Self::LuaCache => 4,
             Self::Metrics => 3,
-            Self::Tokens => 1,
+            Self::Tokens | Self::Searches => 1,
         };
         limit_bytes / PARTS * parts
     }

@@ -24,10 +24,15 @@ pub static CLIENT_LOAN: MemoryLoan = MemoryLoan::new();
 
 /// The sum of all `CompiledMemory`.
 static COMPILED_BYTES: AtomicUsize = AtomicUsize::new(0);
+/// The part of `COMPILED_BYTES` that is in schemas.
+static SCHEMA_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// Memory that the compiled form of an entity takes beyond the entity. It counts as configuration until it is dropped.
 #[derive(Debug)]
-pub struct CompiledMemory(usize);
+pub struct CompiledMemory {
+    bytes: usize,
+    is_schema: bool,
+}
 
 /// Memory that a part of the node borrows from the budget.
 #[derive(Debug, Default)]
@@ -40,9 +45,21 @@ pub struct MemoryLoan {
 }
 
 impl CompiledMemory {
+    /// Counts compiled schemas.
     pub fn new(bytes: usize) -> Self {
         COMPILED_BYTES.fetch_add(bytes, Relaxed);
-        Self(bytes)
+        SCHEMA_BYTES.fetch_add(bytes, Relaxed);
+        Self { bytes, is_schema: true }
+    }
+
+    /// Counts any other compiled form, such as that of a regex or a condition.
+    pub fn beside_schemas(bytes: usize) -> Self {
+        COMPILED_BYTES.fetch_add(bytes, Relaxed);
+        Self { bytes, is_schema: false }
+    }
+
+    pub fn schema_bytes() -> u64 {
+        SCHEMA_BYTES.load(Relaxed) as u64
     }
 
     pub fn total_bytes() -> u64 {
@@ -52,7 +69,10 @@ impl CompiledMemory {
 
 impl Drop for CompiledMemory {
     fn drop(&mut self) {
-        COMPILED_BYTES.fetch_sub(self.0, Relaxed);
+        COMPILED_BYTES.fetch_sub(self.bytes, Relaxed);
+        if self.is_schema {
+            SCHEMA_BYTES.fetch_sub(self.bytes, Relaxed);
+        }
     }
 }
 

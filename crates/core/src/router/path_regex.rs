@@ -27,7 +27,7 @@ impl PathRegex {
     pub(crate) fn literal(&self) -> Box<[u8]> {
         match self {
             Self::Template(template) => template.literal().into(),
-            Self::Compiled(RouteRegex::Linear(regex)) => leading_literal(regex.regex().as_str()).into(),
+            Self::Compiled(RouteRegex::Linear(regex)) => leading_literal(regex.as_str()).into(),
             Self::Compiled(RouteRegex::Backtracking(regex)) => regex.literal.clone(),
         }
     }

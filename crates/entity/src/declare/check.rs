@@ -8,7 +8,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::declare::{Auto, Check, Field, FieldMatch, FieldType, Literal};
-use crate::syntax::bounded_regex::pcre::PcrePattern;
+use crate::syntax::bounded_regex::pcre::ConfiguredPattern;
 
 /// Largest absolute value, 2^53, up to which a 64-bit float represents every integer. Kong and JavaScript store all
 /// numbers as such floats.
@@ -84,7 +84,7 @@ pub fn one(check: &Check, value: &Value) -> Result<(), String> {
         Check::LenMax(most) => ensure(length(value) <= most, &|| format!("length must be at most {most}")),
         Check::Regex => {
             let text = value.as_str().unwrap_or_default();
-            PcrePattern::anywhere(text)
+            ConfiguredPattern::anywhere(text)
                 .map(drop)
                 .map_err(|error| error.message(text, format!("not a valid regex: {text}")))
         }

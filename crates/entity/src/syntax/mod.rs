@@ -2,6 +2,7 @@
 
 pub mod bounded_regex;
 pub mod bounded_tree;
+pub mod compiled_texts;
 pub mod condition;
 pub mod excerpt;
 pub mod fly_names;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use tidegate_base::lock::Lock;
 use tidegate_base::memory::ConfigurationRoom;
 use tidegate_entity::catalog::Catalog;
+use tidegate_entity::syntax::compiled_texts;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Change, Entity};
 
@@ -77,7 +78,11 @@ impl Ledger {
         changes: &[Change],
     ) -> Result<(), Rejection> {
         let smallest = self.smallest.locked().clone();
-        smallest.check(catalog, earlier, changes)
+        let verdict = smallest.check(catalog, earlier, changes);
+        if verdict.is_err() {
+            compiled_texts::release_waiting();
+        }
+        verdict
     }
 }
 

@@ -35,10 +35,10 @@ pub(super) fn capacity(page: &mut MetricsPage, ledger: &Ledger) {
         "The part of the used memory that processes hold which have handed the node over.",
     )
     .value(memory::other_processes_bytes());
-    page.gauge("tidegate_configuration_bytes", "Estimated memory of all entities, with their compiled schemas.")
+    page.gauge("tidegate_configuration_bytes", "Estimated memory of all entities, with their compiled forms.")
         .value(ledger.configuration_bytes());
     page.gauge("tidegate_compiled_schemas_bytes", "Estimated memory of the schemas that validate requests.")
-        .value(memory::CompiledMemory::total_bytes());
+        .value(memory::CompiledMemory::schema_bytes());
     page.gauge("tidegate_configuration_max_bytes", "Memory for entities on the member that has least of it.")
         .value(ledger.room().max_bytes);
     page.gauge("tidegate_tombstones_bytes", "Estimated memory of the embedded store's records of deleted entities.")

@@ -172,8 +172,8 @@ impl ValueTest {
             ValueTest::EndsWith(text) => value.ends_with(text.as_bytes()),
             ValueTest::Contains(text) => memchr::memmem::find(value, text.as_bytes()).is_some(),
             ValueTest::Matches { regex, number } => {
-                let found = regex.find(value, budget);
-                if let Some(found) = found {
+                let found = regex.first_match(value, budget);
+                if let Some(found) = &found {
                     *hit = PathHit { path: Some(*number), len: found.len() };
                 }
                 found.is_some()

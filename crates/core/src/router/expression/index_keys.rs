@@ -43,7 +43,7 @@ pub(crate) fn paths(condition: &Condition) -> Vec<Box<[u8]>> {
         match (&predicate.field, &predicate.test) {
             (RequestField::Path, ValueTest::Equal(path) | ValueTest::StartsWith(path)) => Some(path.as_bytes().into()),
             (RequestField::Path, ValueTest::Matches { regex, .. }) => {
-                Some(leading_literal(regex.regex().as_str())).filter(|literal| !literal.is_empty()).map(Into::into)
+                Some(leading_literal(regex.as_str())).filter(|literal| !literal.is_empty()).map(Into::into)
             }
             (RequestField::Segments { first: 0, .. }, ValueTest::Equal(segments) | ValueTest::StartsWith(segments)) => {
                 Some([b"/", segments.as_bytes()].concat().into())

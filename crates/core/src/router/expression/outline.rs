@@ -37,7 +37,7 @@ fn path(predicate: &Predicate) -> Option<String> {
         (RequestField::Path, ValueTest::StartsWith(prefix)) => Some(prefix.to_string()),
         (RequestField::Path, ValueTest::Equal(path)) => Some(format!("~{}$", regex_syntax::escape(path))),
         (RequestField::Path, ValueTest::Matches { regex, .. }) => {
-            let pattern = regex.regex().as_str();
+            let pattern = regex.as_str();
             Some(
                 pattern
                     .strip_prefix('^')

@@ -7,22 +7,37 @@
 //!
 //! The bound is not a time limit, because the engine cannot be interrupted, and a busy machine would reject valid
 //! requests. A limit on the compiled size is not enough: `[01]*1[01]{600}` is small when compiled, but slow to search.
+//!
+//! Memory has bounds too. An `alphabet` keeps each `program` small, the programs count as configuration, and the
+//! `search_caches` of all programs share one part of the memory.
 
+mod alphabet;
+mod full_size;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod laws;
 pub mod pcre;
+mod program;
 pub mod route;
+mod search_caches;
 pub mod template;
 
 use std::cell::Cell;
+use std::fmt;
+use std::ops::Range;
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use regex::bytes::{Captures, Match, Regex, RegexBuilder};
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Hir, HirKind, Look};
+use tidegate_base::memory::CompiledMemory;
 
-/// Maximum size of a compiled expression in bytes; the same as in Kong. `\w{100}` needs 5 MB.
+use crate::syntax::bounded_regex::program::{CACHE_BYTES_MAX, Program, SearchGoal};
+use crate::syntax::compiled_texts;
+
+/// Maximum size in bytes of an expression that is compiled as it is written; the same as in Kong. `\w{100}` needs 5 MB.
+/// The program that runs is smaller, but a member with an earlier release compiles that form.
 const COMPILED_BYTES_MAX: usize = 10 << 20;
-/// Maximum size in bytes of the search cache that each thread has per expression. With a full cache, searches are
-/// slower but still correct. A larger cache makes some searches up to 6 ms longer, because the engine fills it first.
-const CACHE_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of positions of an expression that can match at the same byte. With this number, a text of 800 bytes
 /// still fits the budget.
 const OVERLAP_MAX: u32 = 512;
@@ -36,11 +51,20 @@ const COST_FREE: u32 = 16 << 10;
 /// engine's cache does not help.
 const COST_MAX: i32 = 400 << 10;
 
+static NO_MATCH: LazyLock<Result<Regex, String>> = LazyLock::new(|| compile_in_full("[a&&b]", usize::MAX));
+
 /// A compiled expression, and an upper bound of the number of its positions that can match at the same byte.
-#[derive(Clone, Debug)]
-pub struct BoundedRegex {
-    regex: Regex,
+#[derive(Clone)]
+pub struct BoundedRegex(Arc<CompiledRegex>);
+
+struct CompiledRegex {
+    pattern: Box<str>,
+    program: Program,
     overlap: u32,
+    /// Only for `BoundedRegex::regex`, whose released signature has no error.
+    full: OnceLock<Regex>,
+    no_match: &'static Regex,
+    _memory: CompiledMemory,
 }
 
 /// Limits the cost of all searches of one request.
@@ -62,63 +86,131 @@ impl BoundedRegex {
 
     /// As [`BoundedRegex::compile`], but the expression can match anywhere in the text. For header values.
     pub fn compile_unanchored(pattern: &str) -> Result<Self, String> {
-        Self::compile_one_of(1, pattern)
+        Self::compile_shared(pattern, COMPILED_BYTES_MAX, SearchGoal::Positions)
     }
 
-    /// As [`BoundedRegex::compile_unanchored`], for one of `count` expressions that share the maximum compiled size.
+    /// As [`BoundedRegex::compile_unanchored`], for one of `count` expressions that share the maximum compiled size. The
+    /// caller only asks whether the expression matches.
     pub(crate) fn compile_one_of(count: usize, pattern: &str) -> Result<Self, String> {
-        match Self::compile_within(COMPILED_BYTES_MAX / count.max(1), pattern)? {
-            Self { overlap, .. } if overlap > OVERLAP_MAX => {
-                Err(format!("too expensive: {overlap} positions can match at once, at most {OVERLAP_MAX} are allowed"))
-            }
-            compiled => Ok(compiled),
-        }
+        Self::compile_shared(pattern, COMPILED_BYTES_MAX / count.max(1), SearchGoal::Test)
     }
 
     /// As [`BoundedRegex::compile_unanchored`], for a caller that limits each search by its [`BoundedRegex::cost`].
     pub fn compile_with_any_overlap(pattern: &str) -> Result<Self, String> {
-        Self::compile_within(COMPILED_BYTES_MAX, pattern)
+        // Not shared, because Lua code can make a new pattern for each request.
+        Ok(Self(CompiledRegex::new(pattern, COMPILED_BYTES_MAX, SearchGoal::Iteration)?.into()))
     }
 
-    fn compile_within(bytes_max: usize, pattern: &str) -> Result<Self, String> {
-        let regex = RegexBuilder::new(pattern)
-            .size_limit(bytes_max)
-            .dfa_size_limit(CACHE_BYTES_MAX)
-            .build()
-            .map_err(|error| reason(&error))?;
-        let hir = ParserBuilder::new().utf8(false).build().parse(pattern).map_err(|error| error.to_string())?;
-        Ok(Self { regex, overlap: overlap(&hir) })
+    fn compile_shared(pattern: &str, bytes_max: usize, goal: SearchGoal) -> Result<Self, String> {
+        let compile = || match CompiledRegex::new(pattern, bytes_max, goal)? {
+            CompiledRegex { overlap, .. } if overlap > OVERLAP_MAX => {
+                Err(format!("too expensive: {overlap} positions can match at once, at most {OVERLAP_MAX} are allowed"))
+            }
+            compiled => Ok(compiled),
+        };
+        let options = 2 * bytes_max + usize::from(goal == SearchGoal::Test);
+        compiled_texts::shared(pattern.as_bytes(), options, compile).map(Self)
+    }
+
+    /// Returns the text of the expression, with the anchor that [`BoundedRegex::compile`] has added.
+    pub fn as_str(&self) -> &str {
+        &self.0.pattern
+    }
+
+    /// Returns the memory of the compiled expression in bytes.
+    pub fn heap_bytes(&self) -> usize {
+        CompiledRegex::bytes(self.as_str(), &self.0.program)
+    }
+
+    /// Returns the names of all groups, from the whole match on.
+    pub fn group_names(&self) -> impl Iterator<Item = Option<&str>> {
+        self.0.program.group_names()
     }
 
     /// Returns the greatest cost of a search in `len` bytes, in positions times bytes; 0 if every search is fast.
     pub fn cost(&self, len: usize) -> u64 {
-        if self.overlap > OVERLAP_FREE { u64::from(self.overlap).saturating_mul(len as u64) } else { 0 }
+        if self.0.overlap > OVERLAP_FREE { u64::from(self.0.overlap).saturating_mul(len as u64) } else { 0 }
     }
 
     /// Returns the greatest number of positions that can match at the same byte.
     pub(crate) fn overlap(&self) -> usize {
-        self.overlap as usize
+        self.0.overlap as usize
     }
 
-    pub fn regex(&self) -> &Regex {
-        &self.regex
-    }
-
-    /// Returns the first match in `text`. Returns `None` as well if the search exceeds the budget; then
+    /// Returns the position of the first match in `text`. Returns `None` as well if the search exceeds the budget; then
     /// [`SearchBudget::is_exceeded`] is true.
+    pub fn first_match(&self, text: &[u8], budget: &SearchBudget) -> Option<Range<usize>> {
+        if budget.admits(self.0.overlap, text.len()) { self.0.program.find(text) } else { None }
+    }
+
+    /// Whether the expression matches in `text`; see [`BoundedRegex::first_match`].
+    pub fn is_match(&self, text: &[u8], budget: &SearchBudget) -> bool {
+        // Replacing the characters of a body costs about one unit per byte.
+        if text.len() > COST_FREE as usize && self.0.program.substitutes_in(text) {
+            budget.spend(to_u32(text.len()));
+        }
+        budget.admits(self.0.overlap, text.len()) && self.0.program.is_match(text)
+    }
+
+    /// As [`BoundedRegex::is_match`], for a caller that bounds the time itself.
+    pub fn is_match_unbounded(&self, text: &[u8]) -> bool {
+        self.0.program.is_match(text)
+    }
+
+    /// Returns the positions of all groups in the first match from the byte `start` on; `None` for a group that took no
+    /// part in it. The caller bounds the time.
+    pub fn groups_unbounded<T: FromIterator<Option<Range<usize>>>>(&self, text: &[u8], start: usize) -> Option<T> {
+        self.0.program.groups_at(text, start)
+    }
+
+    /// Returns the expression as a type of the crate `regex`. The first call compiles it, into memory that can be a
+    /// thousand times larger and is not counted. So a node does not call this.
+    pub fn regex(&self) -> &Regex {
+        // The pattern was parsed before, and without a limit on the size nothing else can fail.
+        let compile = || compile_in_full(self.as_str(), usize::MAX).unwrap_or_else(|_| self.0.no_match.clone());
+        self.0.full.get_or_init(compile)
+    }
+
+    /// As [`BoundedRegex::first_match`], with the cost of [`BoundedRegex::regex`].
     pub fn find<'t>(&self, text: &'t [u8], budget: &SearchBudget) -> Option<Match<'t>> {
-        if budget.admits(self.overlap, text.len()) { self.regex.find(text) } else { None }
+        if budget.admits(self.0.overlap, text.len()) { self.regex().find(text) } else { None }
     }
 
     /// Returns the first match from the byte `start` on with its groups; see [`BoundedRegex::find`].
     pub fn captures_at<'t>(&self, text: &'t [u8], start: usize, budget: &SearchBudget) -> Option<Captures<'t>> {
-        let is_admitted = budget.admits(self.overlap, text.len().saturating_sub(start));
-        if is_admitted { self.regex.captures_at(text, start) } else { None }
+        let is_admitted = budget.admits(self.0.overlap, text.len().saturating_sub(start));
+        if is_admitted { self.regex().captures_at(text, start) } else { None }
+    }
+}
+
+impl fmt::Debug for BoundedRegex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("BoundedRegex").field(&self.as_str()).finish()
+    }
+}
+
+impl CompiledRegex {
+    fn new(pattern: &str, bytes_max: usize, goal: SearchGoal) -> Result<Self, String> {
+        let hir = ParserBuilder::new().utf8(false).build().parse(pattern).map_err(|error| reason(&error))?;
+        // Only a compilation shows whether a pattern near the limit exceeds it.
+        if full_size::of_linear(&hir) > bytes_max {
+            compile_in_full(pattern, bytes_max)?;
+        }
+
+        let program = Program::new(&hir, goal)?;
+        let memory = CompiledMemory::beside_schemas(Self::bytes(pattern, &program));
+        Ok(Self {
+            pattern: pattern.into(),
+            program,
+            overlap: overlap(&hir),
+            full: OnceLock::new(),
+            no_match: NO_MATCH.as_ref().map_err(String::clone)?,
+            _memory: memory,
+        })
     }
 
-    /// Whether the expression matches in `text`; see [`BoundedRegex::find`].
-    pub fn is_match(&self, text: &[u8], budget: &SearchBudget) -> bool {
-        budget.admits(self.overlap, text.len()) && self.regex.is_match(text)
+    fn bytes(pattern: &str, program: &Program) -> usize {
+        size_of::<Self>() + pattern.len() + program.heap_bytes()
     }
 }
 
@@ -138,9 +230,13 @@ impl SearchBudget {
     fn admits(&self, overlap: u32, len: usize) -> bool {
         let cost = overlap.saturating_mul(u32::try_from(len).unwrap_or(u32::MAX));
         if overlap > OVERLAP_FREE && cost > COST_FREE {
-            self.spent.set(self.spent.get().saturating_add_unsigned(cost));
+            self.spend(cost);
         }
         !self.is_exceeded()
+    }
+
+    fn spend(&self, cost: u32) {
+        self.spent.set(self.spent.get().saturating_add_unsigned(cost));
     }
 }
 
@@ -251,17 +347,20 @@ fn to_u32(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-/// Returns the last line of a compilation error, which has the reason. The lines before it show the position in the
-/// pattern.
-fn reason(error: &regex::Error) -> String {
-    match error {
+/// Compiles a pattern with all characters of its Unicode classes.
+fn compile_in_full(pattern: &str, bytes_max: usize) -> Result<Regex, String> {
+    let compiled = RegexBuilder::new(pattern).size_limit(bytes_max).dfa_size_limit(CACHE_BYTES_MAX).build();
+    compiled.map_err(|error| match error {
         regex::Error::CompiledTooBig(bytes) => format!("compiled regex exceeds {bytes} bytes"),
-        error => {
-            let text = error.to_string();
-            let last = text.lines().last().unwrap_or_default();
-            last.strip_prefix("error: ").unwrap_or(last).to_owned()
-        }
-    }
+        error => reason(&error),
+    })
+}
+
+/// Returns the last line of a syntax error, which has the reason. The lines before it show the position in the pattern.
+fn reason(error: &dyn fmt::Display) -> String {
+    let text = error.to_string();
+    let last = text.lines().last().unwrap_or_default();
+    last.strip_prefix("error: ").unwrap_or(last).to_owned()
 }
 
 #[cfg(test)]
@@ -281,8 +380,7 @@ mod tests {
             ("/a b", "/a b", Some("/a b")),
         ] {
             let regex = BoundedRegex::compile(pattern).unwrap();
-            let found = regex.find(path.as_bytes(), &SearchBudget::default());
-            let found = found.map(|found| std::str::from_utf8(found.as_bytes()).unwrap());
+            let found = regex.first_match(path.as_bytes(), &SearchBudget::default()).map(|found| &path[found]);
             assert_eq!(found, expected, "{pattern} on {path}");
         }
     }
@@ -345,7 +443,7 @@ mod tests {
         let (short, long) = (format!("/{}", "1".repeat(150)), format!("/{}", "1".repeat(8_000)));
         let search = |regex: &BoundedRegex, path: &str, times: usize| {
             let budget = SearchBudget::default();
-            (0..times).for_each(|_| _ = regex.find(path.as_bytes(), &budget));
+            (0..times).for_each(|_| _ = regex.first_match(path.as_bytes(), &budget));
             budget.is_exceeded()
         };
         assert!(!search(&cheap, &long, 100));

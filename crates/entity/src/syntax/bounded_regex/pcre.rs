@@ -3,13 +3,17 @@
 //! A pattern runs in linear time if the `regex` crate can parse it. Only the others, such as those with look-around or
 //! backreferences, run in an engine that backtracks. Its steps count towards the `SearchBudget` of the request.
 
-use std::ops::Range;
+use std::ops::{Deref, Range};
+use std::sync::Arc;
 
 use fancy_regex::{CompileError, Error, ParseError, RegexBuilder};
 use regex_syntax::ParserBuilder;
 use regex_syntax::ast::ErrorKind::{UnsupportedBackreference, UnsupportedLookAround};
+use tidegate_base::memory::CompiledMemory;
 
-use crate::syntax::bounded_regex::{BoundedRegex, CACHE_BYTES_MAX, COMPILED_BYTES_MAX, SearchBudget};
+use crate::syntax::bounded_regex::program::CACHE_BYTES_MAX;
+use crate::syntax::bounded_regex::{BoundedRegex, COMPILED_BYTES_MAX, SearchBudget, full_size};
+use crate::syntax::compiled_texts;
 
 /// Limits on the backtracking steps of a search, which are tried in this order. The engine does not report the steps
 /// that it took, so a search is charged with its limit, and most searches end within the first one.
@@ -23,6 +27,11 @@ pub enum PcrePattern {
     /// The pattern, compiled with each of `STEP_LIMITS`.
     Backtracking(Box<[fancy_regex::Regex]>),
 }
+
+/// A pattern of the configuration. Equal patterns share their memory, which counts as configuration also if they
+/// backtrack.
+#[derive(Clone)]
+pub struct ConfiguredPattern(Arc<(PcrePattern, CompiledMemory)>);
 
 /// Why a pattern cannot be used.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,6 +49,41 @@ impl PatternError {
             Self::Invalid => invalid,
             Self::Unsupported(reason) => format!("the regex '{pattern}' is not supported, simplify it: {reason}"),
         }
+    }
+}
+
+impl ConfiguredPattern {
+    /// As [`PcrePattern::anywhere`].
+    pub fn anywhere(pattern: &str) -> Result<Self, PatternError> {
+        Self::shared(pattern, false)
+    }
+
+    /// As [`PcrePattern::whole`].
+    pub fn whole(pattern: &str) -> Result<Self, PatternError> {
+        Self::shared(pattern, true)
+    }
+
+    fn shared(pattern: &str, is_whole: bool) -> Result<Self, PatternError> {
+        let compile = || {
+            let compiled = if is_whole { PcrePattern::whole(pattern) } else { PcrePattern::anywhere(pattern) }?;
+            let bytes = match &compiled {
+                // It counts itself.
+                PcrePattern::Linear(_) => 0,
+                PcrePattern::Backtracking(limited) => {
+                    full_size::of_backtracking(&translate(pattern)).saturating_mul(limited.len())
+                }
+            };
+            Ok((compiled, CompiledMemory::beside_schemas(bytes)))
+        };
+        compiled_texts::shared(pattern.as_bytes(), usize::from(is_whole), compile).map(Self)
+    }
+}
+
+impl Deref for ConfiguredPattern {
+    type Target = PcrePattern;
+
+    fn deref(&self) -> &PcrePattern {
+        &self.0.0
     }
 }
 
@@ -97,8 +141,8 @@ impl PcrePattern {
     pub fn groups_at(&self, text: &[u8], start: usize, budget: &SearchBudget) -> Option<Vec<Option<Range<usize>>>> {
         let limited = match self {
             Self::Linear(regex) => {
-                let found = regex.captures_at(text, start, budget)?;
-                return Some(found.iter().map(|group| Some(group?.range())).collect());
+                let is_admitted = budget.admits(regex.0.overlap, text.len().saturating_sub(start));
+                return if is_admitted { regex.groups_unbounded(text, start) } else { None };
             }
             Self::Backtracking(limited) => limited,
         };
@@ -110,7 +154,7 @@ impl PcrePattern {
     /// Returns the names of all groups, from the whole match on.
     pub fn group_names(&self) -> Vec<Option<&str>> {
         match self {
-            Self::Linear(regex) => regex.regex().capture_names().collect(),
+            Self::Linear(regex) => regex.group_names().collect(),
             Self::Backtracking(limited) => limited.iter().take(1).flat_map(|regex| regex.capture_names()).collect(),
         }
     }

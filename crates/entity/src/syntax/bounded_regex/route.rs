@@ -4,11 +4,12 @@
 //! only decides whether a node accepts such a route from a client. Every node runs it, because a node that left a route
 //! out would pass its requests to another route, with other plugins.
 
+use std::fmt;
 use std::ops::Range;
 
 use fancy_regex::{Expr, LookAround};
 
-use crate::syntax::bounded_regex::pcre::{self, PatternError, PcrePattern};
+use crate::syntax::bounded_regex::pcre::{self, ConfiguredPattern, PatternError, PcrePattern};
 use crate::syntax::bounded_regex::template::RegexTemplate;
 use crate::syntax::bounded_regex::{BoundedRegex, SearchBudget};
 
@@ -20,10 +21,8 @@ pub enum RouteRegex {
 }
 
 /// A pattern that the linear engine cannot run.
-#[derive(Debug)]
 pub struct BacktrackingRegex {
-    /// The pattern, compiled with each limit on its steps.
-    limited: Box<[fancy_regex::Regex]>,
+    pattern: ConfiguredPattern,
     /// The literal with which every matching text begins; may be empty.
     pub literal: Box<[u8]>,
     /// Overlapping positions of the parts that the linear engine searches.
@@ -56,7 +55,7 @@ impl RouteRegex {
 
     /// Compiles a pattern that can match anywhere in the value of a header.
     pub fn header(pattern: &str) -> Result<Self, RouteRegexError> {
-        let linear = BoundedRegex::compile_unanchored(pattern);
+        let linear = BoundedRegex::compile_one_of(1, pattern);
         linear.map(Self::Linear).or_else(|refusal| Self::pcre(pattern, false, refusal))
     }
 
@@ -84,14 +83,15 @@ impl RouteRegex {
         let translated = pcre::translate(pattern);
         let tree = Expr::parse_tree(&translated).map_err(|error| failed(pcre::classify(&error)))?.expr;
         let anchored = |pattern: &str| if is_anchored { format!("^(?:{pattern})") } else { pattern.to_owned() };
-        Ok(match PcrePattern::anywhere(&anchored(pattern)).map_err(failed)? {
-            PcrePattern::Linear(regex) => Self::Linear(regex),
-            PcrePattern::Backtracking(limited) => {
+        let compiled = ConfiguredPattern::anywhere(&anchored(pattern)).map_err(failed)?;
+        Ok(match &*compiled {
+            PcrePattern::Linear(regex) => Self::Linear(regex.clone()),
+            PcrePattern::Backtracking(_) => {
                 let plain = BoundedRegex::compile_unanchored(&anchored(&pcre::without_look_around(&translated)));
                 Self::Backtracking(Box::new(BacktrackingRegex {
-                    limited,
+                    pattern: compiled,
                     literal: if is_anchored { leading_literal(&tree) } else { Box::default() },
-                    overlap: plain.map_or(0, |plain| plain.overlap),
+                    overlap: plain.map_or(0, |plain| plain.0.overlap),
                     step_degree: step_degree(&tree, false),
                 }))
             }
@@ -102,7 +102,7 @@ impl RouteRegex {
     /// [`SearchBudget::is_exceeded`] is true.
     pub fn matched_len(&self, text: &[u8], budget: &SearchBudget) -> Option<usize> {
         match self {
-            Self::Linear(regex) => regex.find(text, budget).map(|found| found.len()),
+            Self::Linear(regex) => regex.first_match(text, budget).map(|found| found.len()),
             Self::Backtracking(regex) => {
                 regex.search(text, budget, |regex, text| regex.find(text).ok()).map(|found| found.range().len())
             }
@@ -120,7 +120,7 @@ impl RouteRegex {
     /// Returns the positions of all groups, from the whole match on, in a text that has matched within a budget.
     pub fn groups<T: FromIterator<Option<Range<usize>>>>(&self, text: &[u8]) -> Option<T> {
         Some(match self {
-            Self::Linear(regex) => regex.regex().captures(text)?.iter().map(|group| Some(group?.range())).collect(),
+            Self::Linear(regex) => regex.groups_unbounded(text, 0)?,
             Self::Backtracking(regex) => {
                 let found = regex.search(text, &SearchBudget::default(), |regex, text| regex.captures(text).ok())?;
                 found.iter().map(|group| Some(group?.range())).collect()
@@ -131,14 +131,28 @@ impl RouteRegex {
     /// Returns the names of all groups, from the whole match on.
     pub fn group_names(&self) -> impl Iterator<Item = Option<&str>> {
         let (linear, backtracking) = match self {
-            Self::Linear(regex) => (Some(regex.regex().capture_names()), None),
-            Self::Backtracking(regex) => (None, regex.limited.first().map(fancy_regex::Regex::capture_names)),
+            Self::Linear(regex) => (Some(regex.group_names()), None),
+            Self::Backtracking(regex) => (None, regex.limited().first().map(fancy_regex::Regex::capture_names)),
         };
         linear.into_iter().flatten().chain(backtracking.into_iter().flatten())
     }
 }
 
+impl fmt::Debug for BacktrackingRegex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("BacktrackingRegex").field(&self.limited().first()).finish()
+    }
+}
+
 impl BacktrackingRegex {
+    /// Returns the pattern, compiled with each limit on its steps.
+    fn limited(&self) -> &[fancy_regex::Regex] {
+        match &*self.pattern {
+            PcrePattern::Backtracking(limited) => limited,
+            PcrePattern::Linear(_) => &[],
+        }
+    }
+
     /// Runs a search within the budget. `search` returns `None` if it reaches the limit on its steps.
     fn search<'t, T>(
         &self,
@@ -155,7 +169,7 @@ impl BacktrackingRegex {
             return None;
         };
         let step_len = text.len().saturating_pow(self.step_degree);
-        pcre::backtrack(&self.limited, step_len, budget, |regex| search(regex, text))?
+        pcre::backtrack(self.limited(), step_len, budget, |regex| search(regex, text))?
     }
 }
 

@@ -263,7 +263,7 @@ fn apply_unary(operator: &UnaryOperator, value: &ConditionValue<'_>) -> Option<C
         (UnaryOperator::Size, _) => count(String::from_utf8_lossy(&value.as_text()?).chars().count()),
         // `.` matches no invalid UTF-8, so one such byte would otherwise evade a pattern.
         (UnaryOperator::Matches(pattern), _) => {
-            Some(Bool(pattern.regex().is_match(String::from_utf8_lossy(&value.as_text()?).as_bytes())))
+            Some(Bool(pattern.is_match_unbounded(String::from_utf8_lossy(&value.as_text()?).as_bytes())))
         }
         (UnaryOperator::Segments, _) => {
             let path = value.as_text()?;

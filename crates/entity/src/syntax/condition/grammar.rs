@@ -1,9 +1,14 @@
 //! Parses the text of a condition, and says how to mend the usual syntax errors.
 
+use std::panic::catch_unwind;
+use std::sync::Mutex;
+use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::thread;
+use std::time::Duration;
 
 use cel::common::ast::{IdedExpr, SourceInfo};
 use cel::{Env, ParseError};
+use tidegate_base::lock::Lock;
 
 use crate::syntax::condition::mistake::Mistake;
 
@@ -12,6 +17,12 @@ const DEPTH_MAX: u16 = 24;
 
 /// Size of the parser's stack in bytes. Without optimization, one level of brackets takes about 200 kB.
 const STACK_BYTES: usize = 32 << 20;
+
+/// Time without a text after which the parser's thread ends, and so frees its stack.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The queue of the parser's thread, while that thread runs. Each caller waits for its result, which bounds the queue.
+static PARSER: Mutex<Option<Sender<ParseJob>>> = Mutex::new(None);
 
 const ROUTE_SYNTAX: &str = "this is the syntax of route expressions and of Kong 3.14; in CEL, write";
 
@@ -41,13 +52,57 @@ pub(super) struct Parsed {
     pub places: SourceInfo,
 }
 
-/// Parses on a thread of its own, because the parser needs more stack than the caller may have.
+struct ParseJob {
+    text: String,
+    result: SyncSender<Result<Parsed, Mistake>>,
+}
+
+/// Parses on another thread, because the parser needs more stack than the caller may have. One thread serves all texts
+/// of a load: starting it costs more than parsing a text.
 pub(super) fn parse(text: &str) -> Result<Parsed, Mistake> {
-    thread::scope(|scope| {
-        let parser = thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, || run_parser(text));
-        let parser = parser.map_err(|error| Mistake { at: 0, reason: format!("cannot start the parser: {error}") })?;
-        parser.join().unwrap_or_else(|_| Err(syntax_error(text, 0)))
-    })
+    let (result, parsed) = mpsc::sync_channel(1);
+    let submitted = submit(ParseJob { text: text.to_owned(), result });
+    submitted.map_err(|error| Mistake { at: 0, reason: format!("cannot start the parser: {error}") })?;
+    parsed.recv().unwrap_or_else(|_| Err(syntax_error(text, 0)))
+}
+
+fn submit(job: ParseJob) -> std::io::Result<()> {
+    let mut parser = PARSER.locked();
+    let queue = match &mut *parser {
+        Some(queue) => queue,
+        absent => {
+            let (queue, jobs) = mpsc::channel();
+            thread::Builder::new().name("conditions".into()).stack_size(STACK_BYTES).spawn(move || serve(&jobs))?;
+            absent.insert(queue)
+        }
+    };
+    // The thread runs as long as its queue is listed.
+    let _ = queue.send(job);
+    Ok(())
+}
+
+fn serve(jobs: &Receiver<ParseJob>) {
+    while let Some(ParseJob { text, result }) = next_job(jobs) {
+        // After a panic, the caller finds the channel closed.
+        if let Ok(parsed) = catch_unwind(|| run_parser(&text)) {
+            let _ = result.send(parsed);
+        }
+    }
+}
+
+/// Returns `None` if the thread has to end.
+fn next_job(jobs: &Receiver<ParseJob>) -> Option<ParseJob> {
+    if let Ok(job) = jobs.recv_timeout(IDLE_TIME_MAX) {
+        return Some(job);
+    }
+
+    // Callers send under the lock, so no job arrives between this look at the queue and its removal.
+    let mut parser = PARSER.locked();
+    let late = jobs.try_recv().ok();
+    if late.is_none() {
+        *parser = None;
+    }
+    late
 }
 
 fn run_parser(text: &str) -> Result<Parsed, Mistake> {

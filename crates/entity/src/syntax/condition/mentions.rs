@@ -30,7 +30,7 @@ impl FieldMentions {
         match term {
             Term::Constant(ConditionValue::List(values)) => self.texts.extend(values.iter().filter_map(text)),
             Term::Constant(value) => self.texts.extend(text(value)),
-            Term::Unary(UnaryOperator::Matches(pattern), _) => self.patterns.push(pattern.regex().as_str().to_owned()),
+            Term::Unary(UnaryOperator::Matches(pattern), _) => self.patterns.push(pattern.as_str().to_owned()),
             Term::Unary(UnaryOperator::InNetwork(network), _) => {
                 self.texts.extend([network.network().to_string(), network.broadcast().to_string()]);
             }

@@ -22,11 +22,11 @@ mod tree;
 pub mod value;
 pub mod wording;
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
 
-use tidegate_base::lock::Lock;
+use tidegate_base::memory::CompiledMemory;
 
+use crate::syntax::compiled_texts;
 use crate::syntax::condition::field::ConditionField;
 use crate::syntax::condition::mentions::FieldMentions;
 use crate::syntax::condition::source::{ConditionBudget, FieldSource, Undecided};
@@ -35,24 +35,21 @@ use crate::syntax::condition::tree::Tree;
 /// Maximum number of characters of a condition; the same as in Kong.
 const CHARS_MAX: usize = 1024;
 
-/// The conditions that exist in this process, by their text. Many instances can have the same one.
-static IN_USE: Mutex<BTreeMap<Arc<str>, Weak<PluginCondition>>> = Mutex::new(BTreeMap::new());
-
 /// A valid condition.
 #[derive(Debug)]
 pub struct PluginCondition {
     text: Arc<str>,
     tree: Tree,
+    _memory: CompiledMemory,
 }
 
 impl PluginCondition {
     /// Compiles a condition, unless the process already has it. The error names the place and the fix.
     pub fn parse(text: &str) -> Result<Arc<Self>, String> {
-        let existing = IN_USE.locked().get(text).and_then(Weak::upgrade);
-        if let Some(existing) = existing {
-            return Ok(existing);
-        }
+        compiled_texts::shared(text.as_bytes(), 0, || Self::compile(text))
+    }
 
+    fn compile(text: &str) -> Result<Self, String> {
         let length = text.chars().count();
         if length > CHARS_MAX {
             return Err(format!(
@@ -60,9 +57,9 @@ impl PluginCondition {
             ));
         }
         let tree = grammar::parse(text).and_then(|parsed| check::tree(&parsed)).map_err(|it| it.message(text))?;
-        let condition = Arc::new(Self { text: text.into(), tree });
-        IN_USE.locked().insert(Arc::clone(&condition.text), Arc::downgrade(&condition));
-        Ok(condition)
+        // The tree has a copy of the literals in the text.
+        let memory = CompiledMemory::beside_schemas(size_of::<Self>() + 2 * text.len() + tree.heap_bytes());
+        Ok(Self { text: text.into(), tree, _memory: memory })
     }
 
     pub fn text(&self) -> &Arc<str> {
@@ -112,16 +109,6 @@ impl PluginCondition {
     /// Whether the condition does more with a field than to compare it with null.
     pub(crate) fn uses_value_of(&self, field: &ConditionField) -> bool {
         self.fields().iter().position(|other| other == field).is_some_and(|slot| self.tree.root.uses_value_of(slot))
-    }
-}
-
-impl Drop for PluginCondition {
-    fn drop(&mut self) {
-        let mut in_use = IN_USE.locked();
-        // Another thread may have compiled the same text meanwhile.
-        if in_use.get(&self.text).is_some_and(|listed| listed.strong_count() == 0) {
-            in_use.remove(&self.text);
-        }
     }
 }
 

@@ -46,7 +46,7 @@ fn wrong_junction(tree: &Tree, term: &Term) -> Option<String> {
 fn backspace_in_pattern(term: &Term) -> Option<String> {
     const WARNING: &str = r#"in the condition, \b in a pattern is a backspace, not a word boundary: write the pattern as r"…", as in r"bot\b""#;
     let Term::Unary(UnaryOperator::Matches(pattern), _) = term else { return None };
-    pattern.regex().as_str().contains('\u{8}').then(|| WARNING.to_owned())
+    pattern.as_str().contains('\u{8}').then(|| WARNING.to_owned())
 }
 
 /// Returns the fix if no request can give the field this value.

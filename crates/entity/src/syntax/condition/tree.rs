@@ -44,7 +44,7 @@ pub(super) enum UnaryOperator {
     Segments,
     /// Whether a map has this key.
     HasKey(Box<str>),
-    Matches(Box<BoundedRegex>),
+    Matches(BoundedRegex),
     InNetwork(IpNet),
 }
 
@@ -71,6 +71,19 @@ pub(super) enum Comprehension {
     Exists,
     Map,
     Filter,
+}
+
+impl Tree {
+    /// Returns about the bytes that the tree has allocated, without its texts and patterns.
+    pub(super) fn heap_bytes(&self) -> usize {
+        let constants = |term: &Term| match term {
+            Term::Constant(ConditionValue::List(values)) => values.capacity(),
+            _ => 0,
+        };
+        let terms = self.root.descendants();
+        let elements: usize = terms.iter().copied().map(constants).sum();
+        (terms.len() + elements) * size_of::<Term>() + self.fields.capacity() * size_of::<ConditionField>()
+    }
 }
 
 impl Term {

@@ -218,7 +218,7 @@ fn unary(operator: &UnaryOperator, operand: &str) -> String {
         UnaryOperator::Segments => operator.name().to_owned(),
         UnaryOperator::HasKey(key) => format!("has({operand}.{key})"),
         UnaryOperator::Matches(pattern) => {
-            format!("{operand}.matches({})", ConditionValue::text(pattern.regex().as_str()))
+            format!("{operand}.matches({})", ConditionValue::text(pattern.as_str()))
         }
         UnaryOperator::InNetwork(network) => format!("cidr('{network}').containsIP({operand})"),
     }

@@ -25,6 +25,8 @@ use crate::pdk::values::{is_true, optional_string, string};
 
 /// Maximum number of compiled patterns per worker. When it is reached, all are dropped.
 const PATTERNS_MAX: usize = 500;
+/// The cache is also emptied when its linear patterns take this many bytes. Code can build them from a client's input.
+const PATTERN_BYTES_MAX: usize = 16 << 20;
 
 /// The compiled patterns of one worker, by their options and text.
 #[derive(Default)]
@@ -102,7 +104,8 @@ impl PatternCache {
         if let Some(found) = patterns.get(&key) {
             return Ok(Ok(Rc::clone(found)));
         }
-        if patterns.len() >= PATTERNS_MAX {
+        let held_bytes: usize = patterns.values().map(|pattern| pattern.linear_bytes()).sum();
+        if patterns.len() >= PATTERNS_MAX || held_bytes >= PATTERN_BYTES_MAX {
             patterns.clear();
         }
         let compiled = LuaPattern::compile(source, options, end).map(Rc::new);

@@ -67,7 +67,7 @@ impl LuaPattern {
             (SearchEngine::Backtracking(BacktrackingRegex::compile(&rewritten(false)?, is_anchored)?.into()), is_bytes)
         };
         let all: Vec<_> = match &engine {
-            SearchEngine::Linear(regex) => regex.regex().capture_names().collect(),
+            SearchEngine::Linear(regex) => regex.group_names().collect(),
             SearchEngine::Backtracking(regex) => regex.group_names(),
         };
         let is_added = |name: &Option<&str>| name.is_some_and(|name| name.starts_with(FINAL_BREAK_GROUP));
@@ -81,6 +81,14 @@ impl LuaPattern {
             names,
             added_groups,
         })
+    }
+
+    /// Returns the memory of a linear pattern in bytes; 0 for one that backtracks, whose engine does not report it.
+    pub(super) fn linear_bytes(&self) -> usize {
+        match &self.engine {
+            SearchEngine::Linear(regex) => regex.heap_bytes(),
+            SearchEngine::Backtracking(_) => 0,
+        }
     }
 
     /// Returns the first match from the byte `start` on. Fails if the search takes too long.
@@ -108,8 +116,7 @@ impl LuaPattern {
         match &self.engine {
             SearchEngine::Linear(regex) => {
                 let cost = u128::from(regex.cost(len));
-                let search =
-                    || Some(regex.regex().captures_at(text, start)?.iter().map(|group| Some(group?.range())).collect());
+                let search = || regex.groups_unbounded(text, start);
                 if cost.max(len as u128) <= UNTIMED_MAX as u128 {
                     return Ok(search());
                 }

@@ -19,7 +19,7 @@ use tidegate_entity::kind::plugin_facts::stranger::StrangerFate;
 use tidegate_entity::kind::plugin_facts::weakening::FieldRule;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
-use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_entity::syntax::bounded_regex::pcre::ConfiguredPattern;
 use tidegate_plugin_kit::decode::request_headers::spelled_values;
 use tidegate_plugin_kit::steps::refuse;
 
@@ -69,8 +69,8 @@ struct Config {
 
 /// An instance of the plugin.
 struct BotDetection {
-    allow: Vec<PcrePattern>,
-    deny: Vec<PcrePattern>,
+    allow: Vec<ConfiguredPattern>,
+    deny: Vec<ConfiguredPattern>,
     known_bots: &'static Regex,
 }
 
@@ -78,7 +78,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let compile = |patterns: Option<Vec<String>>| -> Result<Vec<_>, _> {
         let compile = |text: &String| {
-            PcrePattern::anywhere(text).map_err(|error| error.message(text, format!("not a valid regex: {text}")))
+            ConfiguredPattern::anywhere(text).map_err(|error| error.message(text, format!("not a valid regex: {text}")))
         };
         patterns.unwrap_or_default().iter().map(compile).collect()
     };
@@ -106,7 +106,7 @@ impl BotDetection {
     /// search.
     fn is_bot(&self, agent: &[u8]) -> bool {
         let budget = SearchBudget::default();
-        let matches = |patterns: &[PcrePattern]| patterns.iter().any(|pattern| pattern.is_match(agent, &budget));
+        let matches = |patterns: &[ConfiguredPattern]| patterns.iter().any(|pattern| pattern.is_match(agent, &budget));
         !matches(&self.allow) && (matches(&self.deny) || budget.is_exceeded() || self.known_bots.is_match(agent))
     }
 }

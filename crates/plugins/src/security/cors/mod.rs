@@ -32,7 +32,7 @@ use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_facts::reach::Reach;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
-use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_entity::syntax::bounded_regex::pcre::ConfiguredPattern;
 use tidegate_plugin_kit::decode::header_config::header_value;
 use tidegate_plugin_kit::fields::{TEXT, flag};
 
@@ -81,7 +81,7 @@ fn check_origin(origin: &Value) -> Result<(), String> {
     if origin == "*" {
         return Ok(());
     }
-    PcrePattern::anywhere(origin).map(drop).map_err(|error| pattern_message(origin, error))
+    ConfiguredPattern::anywhere(origin).map(drop).map_err(|error| pattern_message(origin, error))
 }
 
 static REQUEST_PRIVATE_NETWORK: HeaderName = HeaderName::from_static("access-control-request-private-network");

@@ -3,7 +3,7 @@
 use http::HeaderValue;
 use tidegate_core::plugin::values::short_value::text_of;
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
-use tidegate_entity::syntax::bounded_regex::pcre::{PatternError, PcrePattern};
+use tidegate_entity::syntax::bounded_regex::pcre::{ConfiguredPattern, PatternError};
 use tidegate_plugin_kit::decode::header_config::header_value;
 
 /// The configured origins.
@@ -25,9 +25,9 @@ pub(super) enum OriginPattern {
     Exact(Box<str>),
     /// A regex that must match the whole origin. Departure from Kong: in `a|b`, each alternative must match the whole
     /// origin.
-    Regex(PcrePattern),
+    Regex(ConfiguredPattern),
     /// A regex without a colon. It must match the whole host of the origin.
-    HostRegex(PcrePattern),
+    HostRegex(ConfiguredPattern),
 }
 
 /// The value of `Access-Control-Allow-Origin` for one request.
@@ -88,7 +88,7 @@ impl OriginPattern {
         if is_plain(text) {
             return Ok(Self::Exact(RequestOrigin::parse(text).text.into()));
         }
-        let regex = PcrePattern::whole(text).map_err(|error| pattern_message(text, error))?;
+        let regex = ConfiguredPattern::whole(text).map_err(|error| pattern_message(text, error))?;
         Ok(if text.contains(':') { Self::Regex(regex) } else { Self::HostRegex(regex) })
     }
 

@@ -143,7 +143,7 @@ proptest::proptest! {
         origins in proptest::collection::vec("[*a-c:/.()^$|-]{1,12}", 0..4),
         origin in "[ -~]{0,30}",
     ) {
-        let is_valid = |text: &String| text == "*" || PcrePattern::anywhere(text).is_ok();
+        let is_valid = |text: &String| text == "*" || ConfiguredPattern::anywhere(text).is_ok();
         let origins: Vec<_> = origins.into_iter().filter(is_valid).collect();
         let config = json!({"origins": origins, "credentials": true});
         let Ok(plugin) = build_validated("cors", config) else { return Ok(()) };

@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
-use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_entity::syntax::bounded_regex::pcre::ConfiguredPattern;
 use tidegate_plugin_kit::decode::header_config::{changeable_response_header, header_value, spelled_response_header};
 use tidegate_plugin_kit::fields::split_pair;
 
@@ -27,7 +27,7 @@ pub(super) struct HeaderOperations {
 /// The value in `NAME:VALUE` or `NAME:/PATTERN/` that is removed from a header.
 pub(super) enum RemovedValue {
     Exactly(Box<str>),
-    Matching(PcrePattern),
+    Matching(ConfiguredPattern),
 }
 
 impl HeaderOperations {
@@ -116,7 +116,7 @@ impl RemovedValue {
         let Some(pattern) = text.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')) else {
             return Ok(Self::Exactly(text.trim().into()));
         };
-        let compiled = PcrePattern::anywhere(pattern).map(Self::Matching);
+        let compiled = ConfiguredPattern::anywhere(pattern).map(Self::Matching);
         compiled.map_err(|error| error.message(pattern, format!("not a valid regex: {pattern}")))
     }
 

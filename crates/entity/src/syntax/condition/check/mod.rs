@@ -219,7 +219,7 @@ impl<'p> Checker<'p> {
         let count = self.places.source.matches("matches").count();
         let regex = BoundedRegex::compile_one_of(count, pattern)
             .map_err(|reason| self.mistake(node, format!("invalid pattern: {reason}")))?;
-        Ok((Term::Unary(UnaryOperator::Matches(regex.into()), text.into()), TermType::Bool))
+        Ok((Term::Unary(UnaryOperator::Matches(regex), text.into()), TermType::Bool))
     }
 
     fn size(&mut self, node: &'p IdedExpr) -> Checked {
