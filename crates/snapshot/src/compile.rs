@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use tidegate_base::memory::CompiledMemory;
 use tidegate_core::plugin::chain::conditions::InstanceCondition;
 use tidegate_core::plugin::chain::{Instance, PluginChain};
 use tidegate_core::plugin::directory::groups::ClaimedGroups;
@@ -17,6 +18,7 @@ use tidegate_core::router::stream::StreamRule;
 use tidegate_core::router::{RouteRule, expression};
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
+use tidegate_entity::kind::plugin_facts::PluginCategory;
 use tidegate_entity::kinds::plugin::name::PluginName;
 use tidegate_entity::kinds::plugin::{PluginInstance, is_for_streams_only};
 use tidegate_entity::kinds::route::Route;
@@ -31,7 +33,7 @@ use tidegate_lua::custom::{self, registry};
 use tidegate_plugins::broken;
 use tidegate_plugins::bundled::{config_without_secrets, definition, runs_for_streams};
 use tidegate_plugins::conditional::instance_condition;
-use tidegate_plugins::installed::bundled_definition;
+use tidegate_plugins::installed::{bundled_definition, facts};
 use uuid::Uuid;
 
 use crate::compile_cache::CompileOutput;
@@ -100,6 +102,8 @@ pub(crate) struct RunningPlugin {
     pub(crate) runs_for: PluginTraffic,
     pub(crate) instance: Arc<Instance>,
     pub(crate) condition: Option<Arc<InstanceCondition>>,
+    /// `None` for a placeholder.
+    _memory: Option<Arc<CompiledMemory>>,
 }
 
 /// The traffic that a plugin instance runs for, by its `protocols`.
@@ -252,8 +256,14 @@ pub(crate) fn plugin(
             let placeholder = if needs_consumer { broken::instance_for_consumers } else { broken::instance };
             let instance = Arc::new(placeholder(entity.id(), &name, &reason));
             let condition = placeholder_condition(entity, &instance);
-            let running =
-                RunningPlugin { scope, consumer_group, runs_for: PluginTraffic::of(entity), instance, condition };
+            let running = RunningPlugin {
+                scope,
+                consumer_group,
+                runs_for: PluginTraffic::of(entity),
+                instance,
+                condition,
+                _memory: None,
+            };
             (Some(CompiledPlugin::Running(running)), Some(reason))
         }
     }
@@ -357,7 +367,18 @@ fn build(
         runs_for,
         instance: Arc::new(instance),
         condition,
+        _memory: Some(Arc::new(CompiledMemory::beside_schemas(instance_bytes(&plugin.name)))),
     }))
+}
+
+/// Returns about the bytes that an instance holds beyond `Entity::memory_bytes`. Its patterns and schemas count themselves.
+fn instance_bytes(name: &str) -> usize {
+    use PluginCategory::{Ai, Authentication, Custom, Functions, Limits, Logs, Messages, Monitoring, Security};
+    match facts(name).category {
+        // Most of these have a queue, a client for another server, or their config as a tree.
+        Ai | Custom | Functions | Logs | Monitoring => 8 << 10,
+        Authentication | Limits | Messages | Security => 1 << 10,
+    }
 }
 
 /// Returns the scope and the plugin name of a plugin document that cannot be deserialized. An unreadable part of the

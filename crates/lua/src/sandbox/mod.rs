@@ -8,6 +8,7 @@ use hashbrown::HashMap;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, MultiValue, ObjectLike, RegistryKey, Table};
 use serde_json::Value;
+use tidegate_base::memory::CompiledMemory;
 use tidegate_core::plugin::tools::lua_policy::UntrustedLua;
 use tidegate_core::plugin::{Exchange, Step};
 use uuid::Uuid;
@@ -27,9 +28,20 @@ use crate::{phase, worker};
 /// What errors and log lines call a chunk. Lua's default is its first line, which may have a secret.
 const CHUNK_NAME: &str = "code";
 
-/// The compiled chunks of a state, by the address of their source. The weak reference prevents reuse of the address.
+/// Estimated memory in bytes of a compiled chunk with its own globals, and of the bytecode for each byte of its source.
+const CHUNK_BYTES: usize = 2 << 10;
+const BYTES_PER_SOURCE_BYTE: usize = 7;
+
+/// The compiled chunks of a state, by the address of their source.
 #[derive(Default)]
-struct CompiledChunks(RefCell<HashMap<usize, (Weak<ChunkSource>, RegistryKey), RandomState>>);
+struct CompiledChunks(RefCell<HashMap<usize, CompiledChunk, RandomState>>);
+
+struct CompiledChunk {
+    /// Prevents reuse of the address.
+    source: Weak<ChunkSource>,
+    function: RegistryKey,
+    _memory: CompiledMemory,
+}
 
 pub(super) fn step(chunks: &[LuaChunk], phase: &LuaPhase<'_>, plugin: Uuid, exchange: &mut Exchange<'_>) -> Step {
     match prepare(chunks, exchange) {
@@ -121,8 +133,8 @@ fn compiled(lua: &Lua, LuaChunk(source): &LuaChunk) -> LuaResult<Function> {
     let address = Arc::as_ptr(source).addr();
     let chunks = worker_data::<CompiledChunks>(lua);
     let mut chunks = chunks.0.borrow_mut();
-    if let Some((_, function)) = chunks.get(&address) {
-        return lua.registry_value(function);
+    if let Some(compiled) = chunks.get(&address) {
+        return lua.registry_value(&compiled.function);
     }
     let script = script(lua)?;
     let (policy, is_template) = match &source.globals {
@@ -135,8 +147,13 @@ fn compiled(lua: &Lua, LuaChunk(source): &LuaChunk) -> LuaResult<Function> {
     let chunk = lua.load(&source.code).set_name(CHUNK_NAME).set_mode(ChunkMode::Text).set_environment(globals);
     let function: Function = script.call_function("prepare", chunk.into_function()?)?;
     // Drop the code of plugin instances that no longer exist.
-    chunks.retain(|_, (source, _)| source.strong_count() > 0);
-    chunks.insert(address, (Arc::downgrade(source), lua.create_registry_value(&function)?));
+    chunks.retain(|_, compiled| compiled.source.strong_count() > 0);
+    let compiled = CompiledChunk {
+        source: Arc::downgrade(source),
+        function: lua.create_registry_value(&function)?,
+        _memory: CompiledMemory::beside_schemas(CHUNK_BYTES + BYTES_PER_SOURCE_BYTE * source.code.len()),
+    };
+    chunks.insert(address, compiled);
     Ok(function)
 }
 

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use tidegate_base::memory::CompiledMemory;
 use tidegate_base::pace;
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::listen::tls::stored_certificate::{ParsedCertificates, StoredCertificate};
@@ -110,6 +111,8 @@ pub struct SnapshotBuilder {
     chains: Chains,
     /// The chains of the previous build, while routes are linked after a change of plugins. Empty otherwise.
     previous_chains: Chains,
+    /// The memory of `chains`. It can grow with routes times plugins, so the sizes of the entities do not cover it.
+    chain_memory: Option<Arc<CompiledMemory>>,
     router: Arc<Router>,
     /// The plans of all routes by slot; `router` has the rules at the same positions.
     plans: ChunkedVec<Arc<RoutePlan>>,
@@ -186,6 +189,7 @@ impl SnapshotBuilder {
             destinations: Arc::default(),
             chains: Chains::default(),
             previous_chains: Chains::default(),
+            chain_memory: None,
             router: Arc::default(),
             plans: ChunkedVec::default(),
             route_errors: Vec::new(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidegate_base::memory::CompiledMemory;
 use tidegate_base::pace;
 use tidegate_core::router::compiled::CompiledRule;
 
@@ -56,6 +57,9 @@ impl SnapshotBuilder {
             }
         }
         self.previous_chains = Chains::default();
+        let chain_bytes = self.chains.values().map(|chain| chain.heap_bytes()).sum();
+        self.chain_memory = Some(Arc::new(CompiledMemory::beside_schemas(chain_bytes)));
+
         let mut changes = Changes::new();
         for slot in (0..self.slot_count).filter(|slot| !in_use[*slot] && self.plans.get(*slot).is_some()) {
             pace::yield_point();

@@ -170,7 +170,12 @@ impl Candidates {
 
     /// Returns the instances that can run on this route.
     pub(super) fn unskipped(&self) -> impl Iterator<Item = &Arc<Instance>> {
-        self.instances().filter(|instance| !self.on_route(instance).is_skipped())
+        self.instances().filter(|instance| !self.skips(instance))
+    }
+
+    /// Whether the route decides that one of these instances does not run.
+    pub(super) fn skips(&self, instance: &Instance) -> bool {
+        self.conditions.as_ref().is_some_and(|conditions| conditions.skips(instance.id))
     }
 
     /// Whether no request of this route needs the entry, because conditions skip all its instances.

@@ -52,7 +52,7 @@ impl PluginChain {
 impl Candidates {
     /// Returns the instances that can run on this route, and the skipped logins that still act.
     pub(super) fn acting(&self) -> impl Iterator<Item = &Arc<Instance>> {
-        self.instances().filter(|instance| !self.on_route(instance).is_skipped() || acting_login(instance).is_some())
+        self.instances().filter(|instance| !self.skips(instance) || acting_login(instance).is_some())
     }
 
     /// Collects the names of all logins. A login runs before the consumer is known, so no consumer has an instance of its own.

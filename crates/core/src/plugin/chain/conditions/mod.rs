@@ -2,7 +2,7 @@
 //!
 //! An instance is first selected by its scope. If it is then skipped, no wider instance takes its place, and it has no
 //! later phase. A condition that the route and its service decide is settled when the chain is built. Any other one is
-//! *pending*, and is evaluated just before the turn of its instance.
+//! *pending*, and is evaluated just before the turn of its instance. So is each that reads a field for a single consumer.
 
 pub(super) mod exchange_fields;
 
@@ -121,6 +121,18 @@ impl OnRoute<'_> {
 }
 
 impl ChainConditions {
+    pub(super) fn heap_bytes(&self) -> usize {
+        // The key under which routes find the chain has a second copy of `settled`, and a tree is about half full.
+        let settled_bytes = 4 * self.settled.0.len() * size_of::<(Arc<str>, bool)>();
+        size_of::<Self>() + self.own.allocation_size() + settled_bytes
+    }
+
+    /// Whether the route decides that an instance does not run.
+    pub(super) fn skips(&self, instance: Uuid) -> bool {
+        // A chain is built by asking this for each instance of each consumer, so the usual case needs no lookup.
+        !self.settled.0.is_empty() && self.of(instance).is_skipped()
+    }
+
     pub(super) fn of(&self, instance: Uuid) -> OnRoute<'_> {
         let Some(found) = self.own.get(&instance).or_else(|| self.consumer_only.get(&instance)) else {
             return OnRoute::Runs;

@@ -89,7 +89,8 @@ impl ScopedInstances {
     pub fn with_conditions(mut self, conditions: impl Iterator<Item = (Scope, Uuid, Arc<InstanceCondition>)>) -> Self {
         for (Scope { route, service, consumer }, id, of_instance) in conditions {
             let condition = of_instance.condition();
-            if condition.fields().is_empty() || condition.reads_route() {
+            // That of a single consumer stays pending. Otherwise memory would grow with routes times consumers.
+            if condition.fields().is_empty() || (condition.reads_route() && consumer.is_none()) {
                 let in_scope = self.decidable.entry(RouteScope { route, service }).or_default();
                 in_scope.insert(Arc::clone(condition.text()), Arc::clone(condition));
             }
@@ -169,6 +170,18 @@ impl ScopedInstances {
             }
         }
         PluginChain::new(plugins)
+    }
+}
+
+impl PluginChain {
+    /// Returns about the bytes that the chain holds, without the instances and the tables that it shares with others.
+    pub fn heap_bytes(&self) -> usize {
+        let plugins = || self.plugins.iter().chain(&self.left_out);
+        let own_bytes = |plugin: &Candidates| {
+            size_of::<Candidates>() + size_of_val(&*plugin.route_and_consumer.0) + size_of_val(&*plugin.reaches)
+        };
+        let conditions = plugins().find_map(|plugin| plugin.conditions.as_deref());
+        size_of::<Self>() + plugins().map(own_bytes).sum::<usize>() + conditions.map_or(0, ChainConditions::heap_bytes)
     }
 }
 
