@@ -5,6 +5,7 @@ mod certificates;
 mod conditions;
 mod connections;
 mod count_table;
+mod counted_memory;
 mod crash;
 mod databases;
 mod disks;

@@ -1,0 +1,46 @@
+//! Regexes with Unicode classes are small, and count from their validation to their deletion.
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::Backend;
+use crate::harness::process::Node;
+use crate::harness::requests::get;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::storage::counted_memory::{counted_mb, node_with};
+
+fn routes(count: usize, pattern: &str, url: &str) -> Value {
+    let routes = Value::from_iter((0..count).map(|number| json!({ "paths": [format!("~/a{number}/{pattern}$")] })));
+    json!({ "_format_version": "3.0", "services": [{ "url": url, "routes": routes }] })
+}
+
+#[test]
+fn a_unicode_class_matches_in_little_memory_which_a_deletion_frees() {
+    let backend = Backend::responding_ok();
+    let mut node = node_with(&routes(100, r"[\w-]{1,64}", &backend.url()), "traditional_compatible");
+    let status = |target: &str| get(node.proxy, target, &[]).status;
+    assert_eq!(["/a1/ann", "/a2/größe-中", "/a3/€"].map(status), [200, 200, 404]);
+    assert!((1.0..3.0).contains(&counted_mb(&node)), "{}", counted_mb(&node));
+
+    // A snapshot stays until each worker has had a later request, and another one is published.
+    let mut version = 0;
+    node.wait_for("the regexes still count", WAIT_MAX, |node| {
+        version += 1;
+        node.admin_ok("POST", "/config", &routes(1, &format!("v{version}"), &backend.url()));
+        get(node.proxy, "/", &[]);
+        counted_mb(node) < 0.5
+    });
+}
+
+#[test]
+fn regexes_that_do_not_fit_are_refused_and_leave_their_room() {
+    let mut node = Node::new([("database", "off")]);
+    // The configuration has room for 3 MiB.
+    node.limits = Some("ulimit -m 16384".to_owned());
+    node.start();
+    node.wait_for_log(" serves ");
+
+    let status =
+        |count| node.admin("POST", "/config", &routes(count, r"[\w-]{1,64}", "http://127.0.0.1:1")).unwrap().status;
+    assert_eq!(status(300), 507);
+    assert_eq!(status(1), 201);
+}
