@@ -1,8 +1,9 @@
 //! The entries of the index that `arrivals` searches, and the record of which of them are outdated.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex};
 
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
 use crate::catalog::search::shortened;
@@ -34,15 +35,35 @@ pub struct RouteClass {
     pub plugins: u64,
 }
 
-/// The index of a catalog. `None` before its first use.
+/// The index that a catalog shares with its views. It is at the version of the catalog or view that has used it last.
 #[derive(Debug, Default)]
-pub(super) struct ArrivalCache(pub Mutex<Option<CachedIndex>>);
+pub(super) struct ArrivalCache {
+    /// Number of entries that this catalog has added to the log.
+    pub version: u64,
+    pub shared: Arc<SharedArrivals>,
+    /// A change of a view must not enter the log of its catalog.
+    is_of_view: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SharedArrivals {
+    /// `None` before its first use. Locked while it is brought up to date, so writes never lock it.
+    pub index: Mutex<Option<CachedIndex>>,
+    log: Mutex<OwnerLog>,
+}
 
 #[derive(Debug)]
 pub(super) struct CachedIndex {
     pub index: Arc<ArrivalIndex>,
-    /// The routes and services that were written since the last use, or whose plugins were.
-    pub outdated: BTreeSet<Uuid>,
+    pub version: u64,
+}
+
+/// The routes and services that were written last, or whose plugins were.
+#[derive(Debug, Default)]
+struct OwnerLog {
+    owners: VecDeque<Uuid>,
+    /// Number of earlier entries, which are no longer in `owners`.
+    dropped: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -57,12 +78,31 @@ type EntryKey = (RouteClass, Arc<[u8]>, Uuid);
 impl ArrivalCache {
     /// To be called for each entity that the catalog adds or removes.
     pub(super) fn outdate(&mut self, entity: &Entity) {
-        let cached = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
-        let Some(CachedIndex { outdated, .. }) = cached else { return };
-        outdated.extend(owner(entity));
-        if outdated.len() > OUTDATED_MAX {
-            *cached = None;
+        let Some(owner) = owner(entity) else { return };
+        if self.is_of_view {
+            *self = Self::default();
         }
+
+        let mut log = self.shared.log.locked();
+        if log.owners.len() == OUTDATED_MAX {
+            log.owners.pop_front();
+            log.dropped += 1;
+        }
+        log.owners.push_back(owner);
+        self.version += 1;
+    }
+
+    pub(super) fn for_view(&self) -> Self {
+        Self { version: self.version, shared: Arc::clone(&self.shared), is_of_view: true }
+    }
+
+    /// Returns the routes and services whose entries differ in an index of an earlier or later `version`. `None` if the
+    /// log no longer has them.
+    pub(super) fn outdated_in(&self, version: u64) -> Option<BTreeSet<Uuid>> {
+        let log = self.shared.log.locked();
+        let skipped = usize::try_from(self.version.min(version).checked_sub(log.dropped)?).ok()?;
+        let count = usize::try_from(self.version.abs_diff(version)).ok()?;
+        Some(log.owners.iter().skip(skipped).take(count).copied().collect())
     }
 }
 

@@ -119,16 +119,18 @@ impl Arrivals {
 
 /// Brings the index of a catalog up to date. `draft` has no changes.
 fn committed_index(draft: &Draft<'_>, locator: Locator) -> Arc<ArrivalIndex> {
-    let mut cached = draft.catalog.arrivals.0.locked();
+    let cache = &draft.catalog.arrivals;
+    let mut cached = cache.shared.index.locked();
     // The index is taken out, so that no half-updated one remains if the locator panics.
-    let (mut index, routes) = match cached.take() {
-        Some(CachedIndex { index, outdated }) => (index, concerned_routes(draft, outdated)),
+    let known = cached.take().and_then(|known| Some((known.index, cache.outdated_in(known.version)?)));
+    let (mut index, routes) = match known {
+        Some((index, outdated)) => (index, concerned_routes(draft, outdated)),
         None => (Arc::default(), draft.peek_all(Kind::ROUTES).map(|route| route.id()).collect()),
     };
     if !routes.is_empty() {
         locate(Arc::make_mut(&mut index), draft, &routes, locator);
     }
-    *cached = Some(CachedIndex { index: Arc::clone(&index), outdated: BTreeSet::new() });
+    *cached = Some(CachedIndex { index: Arc::clone(&index), version: cache.version });
     index
 }
 

@@ -14,6 +14,7 @@ pub mod billing_dates;
 mod cascade;
 pub mod conflicts;
 pub mod draft;
+pub mod frozen;
 pub mod journal;
 pub(crate) mod keys;
 pub mod linked;
@@ -22,10 +23,12 @@ mod merge;
 mod neighbours;
 mod pages;
 pub mod search;
+mod shared_set;
 mod stamps;
 mod table;
+mod tag_index;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -35,9 +38,10 @@ use uuid::Uuid;
 
 use crate::catalog::arrival_index::ArrivalCache;
 use crate::catalog::journal::{Journal, JournalPosition};
-use crate::catalog::keys::{index_text, key_text, tags};
+use crate::catalog::keys::{index_text, key_text};
 pub use crate::catalog::keys::{references, unique_keys};
 use crate::catalog::table::KindTable;
+use crate::catalog::tag_index::{TagEntry, TagIndex};
 use crate::kind::Kind;
 use crate::stored::{Change, Entity};
 
@@ -48,8 +52,7 @@ pub struct Catalog {
     /// The entities of each kind, by the kind's name. The name is the key, and not `Kind`, because references can refer
     /// to kinds that this version does not declare.
     tables: BTreeMap<&'static str, KindTable>,
-    /// The entities that have each tag.
-    tags: BTreeMap<Box<str>, BTreeSet<(Kind, Uuid)>>,
+    tags: TagIndex,
     journal: Journal,
     arrivals: ArrivalCache,
 }
@@ -100,11 +103,24 @@ impl Catalog {
             let table = KindTable::of(kind, entities);
             for entity in table.entities.iter() {
                 pace::yield_point();
-                catalog.add_tags(entity);
+                catalog.tags.insert(entity);
             }
             catalog.tables.insert(kind.name, table);
         }
         catalog
+    }
+
+    /// Returns a copy for long reads, which then need no lock. It shares all entities and indexes with this catalog, and
+    /// has an empty journal.
+    #[must_use]
+    pub fn view(&self) -> Self {
+        Self {
+            revision: self.revision,
+            tables: self.tables.clone(),
+            tags: self.tags.clone(),
+            journal: Journal::default(),
+            arrivals: self.arrivals.for_view(),
+        }
     }
 
     pub fn revision(&self) -> Revision {
@@ -198,21 +214,10 @@ impl Catalog {
         after: Option<(&str, Kind, Uuid)>,
         size: usize,
     ) -> Vec<(String, Kind, Uuid)> {
-        let first = tag.or(after.map(|(tag, ..)| tag)).map_or(Bound::Unbounded, Bound::Included);
-        let last = tag.map_or(Bound::Unbounded, Bound::Included);
-        self.tags
-            .range::<str, _>((first, last))
-            .flat_map(|(name, members)| {
-                let from = match after {
-                    Some((tag, kind, id)) if tag == &**name => Bound::Excluded((kind, id)),
-                    _ => Bound::Unbounded,
-                };
-                let is_before_position = after.is_some_and(|(tag, ..)| tag > &**name);
-                let members = (!is_before_position).then(|| members.range((from, Bound::Unbounded)));
-                members.into_iter().flatten().map(move |(kind, id)| (name.to_string(), *kind, *id))
-            })
-            .take(size)
-            .collect()
+        let is_skipped =
+            |entry: TagEntry<'_>| tag.is_some_and(|tag| entry.0 < tag) || after.is_some_and(|after| entry <= after);
+        let entries = self.tags.after(is_skipped).take_while(|(name, ..)| tag.is_none_or(|tag| tag == *name));
+        entries.take(size).map(|(name, kind, id)| (name.to_owned(), kind, id)).collect()
     }
 
     /// Applies changes without checking them, and sets the revision.
@@ -231,7 +236,7 @@ impl Catalog {
         for table in self.tables.into_values() {
             table.release();
         }
-        pace::drop_all(self.tags.into_values().flatten());
+        self.tags.release();
     }
 
     fn table(&self, kind: Kind) -> Option<&KindTable> {
@@ -247,7 +252,7 @@ impl Catalog {
         let id = entity.id();
         self.remove(kind, id);
         self.journal.record(kind, id);
-        self.add_tags(&entity);
+        self.tags.insert(&entity);
         self.arrivals.outdate(&entity);
 
         let table = self.tables.entry(kind.name).or_insert_with(|| KindTable::of(kind, Vec::new()));
@@ -264,25 +269,11 @@ impl Catalog {
         for rival in rivals {
             self.journal.record(kind, rival);
         }
-
-        for tag in tags(&entity) {
-            if let Some(members) = self.tags.get_mut(tag.as_str()) {
-                members.remove(&(kind, id));
-                if members.is_empty() {
-                    self.tags.remove(tag.as_str());
-                }
-            }
-        }
-    }
-
-    fn add_tags(&mut self, entity: &Entity) {
-        for tag in tags(entity) {
-            self.tags.entry(tag.into()).or_default().insert((entity.kind(), entity.id()));
-        }
+        self.tags.remove(&entity);
     }
 
     fn has_tags(&self, kind: Kind, id: Uuid, filter: &TagFilter) -> bool {
-        let has = |tag: &String| self.tags.get(tag.as_str()).is_some_and(|members| members.contains(&(kind, id)));
+        let has = |tag: &String| self.tags.contains((tag.as_str(), kind, id));
         match filter {
             TagFilter::All(tags) => tags.iter().all(has),
             TagFilter::Any(tags) => tags.iter().any(has),
@@ -290,31 +281,15 @@ impl Catalog {
     }
 
     /// Returns the first `size` ids greater than `after` of entities that match the tag filter.
-    fn ids_tagged<'c>(&'c self, kind: Kind, filter: &TagFilter, after: Option<Uuid>, size: usize) -> Vec<Uuid> {
-        let (TagFilter::All(names) | TagFilter::Any(names)) = filter;
-        let sets = names.iter().map(|tag| self.tags.get(tag.as_str()));
-        let from = match after {
-            Some(id) => Bound::Excluded((kind, id)),
-            None => Bound::Included((kind, Uuid::nil())),
-        };
-        let ids_of = |set: &'c BTreeSet<(Kind, Uuid)>| {
-            set.range((from, Bound::Included((kind, Uuid::max())))).map(|(_, id)| *id)
-        };
-        match filter {
-            TagFilter::All(_) => {
-                // Only the entities with the rarest tag are visited, however many have the other tags.
-                let Some(rarest) =
-                    sets.collect::<Option<Vec<_>>>().and_then(|sets| sets.into_iter().min_by_key(|set| set.len()))
-                else {
-                    return Vec::new();
-                };
-                ids_of(rarest).filter(|id| self.has_tags(kind, *id, filter)).take(size).collect()
+    fn ids_tagged(&self, kind: Kind, filter: &TagFilter, after: Option<Uuid>, size: usize) -> Vec<Uuid> {
+        let next = |previous: Option<Uuid>| {
+            let least = Uuid::from_u128(previous.map_or(Some(0), |id| id.as_u128().checked_add(1))?);
+            match filter {
+                TagFilter::All(names) => self.tags.first_with_all(names, kind, least),
+                TagFilter::Any(names) => names.iter().filter_map(|name| self.tags.first_with(name, kind, least)).min(),
             }
-            TagFilter::Any(_) => {
-                let union: BTreeSet<Uuid> = sets.flatten().flat_map(|set| ids_of(set).take(size)).collect();
-                union.into_iter().take(size).collect()
-            }
-        }
+        };
+        std::iter::successors(next(after), |id| next(Some(*id))).take(size).collect()
     }
 }
 

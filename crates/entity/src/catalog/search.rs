@@ -2,14 +2,12 @@
 //!
 //! The review of a write uses this, so that its cost depends on the neighbours of the written entities only.
 
-use std::collections::BTreeSet;
-use std::ops::Bound::{Excluded, Unbounded};
-
 use regex_syntax::ast::Ast;
 use regex_syntax::ast::parse::Parser;
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::catalog::shared_set::SharedSet;
 use crate::declare::rules::value_at;
 use crate::kind::Kind;
 use crate::kinds::plugin::CONDITION;
@@ -30,8 +28,8 @@ pub enum PluginPlace {
 }
 
 /// The keys of the entities of one table. Empty for other kinds than routes, plugins and targets.
-#[derive(Debug, Default)]
-pub(super) struct SearchIndex(BTreeSet<(SearchKey, Uuid)>);
+#[derive(Clone, Debug, Default)]
+pub(super) struct SearchIndex(SharedSet<(SearchKey, Uuid)>);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum SearchKey {
@@ -51,7 +49,9 @@ pub(super) enum SearchKey {
 
 impl SearchIndex {
     pub(super) fn insert(&mut self, entity: &Entity) {
-        self.0.extend(keys(entity).into_iter().map(|key| (key, entity.id())));
+        for key in keys(entity) {
+            self.0.insert(&(key, entity.id()));
+        }
     }
 
     pub(super) fn remove(&mut self, entity: &Entity) {
@@ -61,7 +61,9 @@ impl SearchIndex {
     }
 
     pub(super) fn with(&self, key: SearchKey) -> impl Iterator<Item = Uuid> {
-        self.0.range((key.clone(), Uuid::nil())..=(key, Uuid::max())).map(|(_, id)| *id)
+        let first = key.clone();
+        let later = self.0.after(move |(other, _)| *other < first);
+        later.take_while(move |(other, _)| *other == key).map(|(_, id)| *id)
     }
 
     /// Returns the routes with a key that `path` begins with.
@@ -71,15 +73,16 @@ impl SearchIndex {
 
     /// Returns the routes with a key that begins with `path`.
     pub(super) fn below(&self, path: &[u8]) -> impl Iterator<Item = Uuid> {
-        let later = self.0.range((SearchKey::Path(path.into()), Uuid::nil())..);
+        let first = SearchKey::Path(path.into());
+        let later = self.0.after(move |(other, _)| *other < first);
         let longer = later.take_while(move |(key, _)| matches!(key, SearchKey::Path(own) if own.starts_with(path)));
         longer.map(|(_, id)| *id)
     }
 
     /// Returns the first name of a plugin at this place that comes after `name`.
     pub(super) fn name_after(&self, place: PluginPlace, name: &str) -> Option<&str> {
-        let last = (SearchKey::Plugin(place, name.into()), Uuid::max());
-        match self.0.range((Excluded(last), Unbounded)).next()? {
+        let last = SearchKey::Plugin(place, name.into());
+        match self.0.after(move |(other, _)| *other <= last).next()? {
             (SearchKey::Plugin(own, next), _) if *own == place => Some(&**next),
             _ => None,
         }

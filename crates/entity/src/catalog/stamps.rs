@@ -13,7 +13,7 @@ use crate::stored::index::id_tag;
 type StampSource = Arc<(u64, String)>;
 
 /// The stamp of the last write of each entity.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct EntityStamps {
     /// The id, the time and the source of each stamp.
     by_id: SortedIndex<(Uuid, u64, StampSource)>,

@@ -14,7 +14,7 @@ use crate::stored::Entity;
 use crate::stored::index::{EntitiesByHash, EntitiesById, in_id_order};
 
 /// The argument `key` of a method is the text of a unique key, as `index_text` returns it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct KindTable {
     pub(super) kind: Kind,
     pub(super) entities: EntitiesById,

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -416,7 +418,7 @@ fn indexes(catalog: &Catalog) -> String {
     let tables: Vec<_> = tables
         .map(|table| (table.by_key.entries(), table.by_parent.entries(), &table.contested, table.totals))
         .collect();
-    format!("{tables:?} {:?}", catalog.tags)
+    format!("{tables:?} {:?}", catalog.tagged(None, None, usize::MAX))
 }
 
 #[test]
@@ -480,4 +482,16 @@ proptest! {
         expected.sort_by_key(id);
         prop_assert_eq!(sorted_by_id(items.into_iter(), id).collect::<Vec<_>>(), expected);
     }
+}
+
+#[test]
+fn a_view_keeps_its_entities_and_indexes_while_the_catalog_changes() {
+    let owner = |name: &str, tag: &str| checked(OWNERS, 1, json!({"name": name, "tags": [tag]})).into_entity();
+    let mut catalog = Catalog::of([owner("ada", "x")], Revision::default());
+    let view = catalog.view();
+    let before = indexes(&catalog);
+
+    catalog.apply(&[Change { kind: OWNERS, id: id(1), entity: Some(owner("bob", "y")) }], Revision::new(1, 1));
+    assert_eq!(indexes(&view), before);
+    assert!(view.by_key(OWNERS, "name", "ada").is_some() && catalog.by_key(OWNERS, "name", "ada").is_none());
 }

@@ -45,9 +45,11 @@ impl EntityBatch {
 
 impl BatchChunk {
     fn pack(entities: &[Arc<Entity>]) -> Self {
-        let headers = entities.iter().map(|entity| (entity.kind, entity.id, entity.packed.len())).collect();
-        let mut packed = Vec::with_capacity(entities.iter().map(|entity| entity.packed.len()).sum());
-        entities.iter().for_each(|entity| packed.extend_from_slice(&entity.packed));
+        let headers = entities.iter().map(|entity| (entity.kind, entity.id, entity.packed().bytes.len())).collect();
+        let mut packed = Vec::with_capacity(entities.iter().map(|entity| entity.packed().bytes.len()).sum());
+        for entity in entities {
+            packed.extend_from_slice(entity.packed().bytes);
+        }
         Self { headers, packed }
     }
 
@@ -75,5 +77,15 @@ mod tests {
         assert!(entities.len() > 2 * CHUNK_LEN);
         assert_eq!(EntityBatch::pack(&entities).unpack(), entities);
         assert_eq!(EntityBatch::pack(&[]).unpack(), []);
+    }
+
+    #[test]
+    fn a_long_entity_keeps_its_text_and_its_digest() {
+        for len in 4_050..4_120 {
+            let text = format!(r#"{{"id":"{}","path":"{}"}}"#, Uuid::from_u128(1), "a".repeat(len));
+            let entity = Arc::new(Entity::from_text(Kind::SERVICES, &text).unwrap());
+            assert_eq!((entity.text(), entity.digest()), (text, entity.packed().digest()));
+            assert_eq!(BatchChunk::pack(std::slice::from_ref(&entity)).entities().next(), Some(entity));
+        }
     }
 }

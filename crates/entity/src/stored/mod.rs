@@ -31,19 +31,28 @@ const OVERHEAD_BYTES: usize = 256;
 const ROW_BYTES: usize = 140;
 /// Resident bytes of a compiled entity beside those of a row, and beside a second copy of its document.
 const COMPILED_BYTES: usize = 1_500;
+/// Length in bytes of a packed document above which its digest is stored behind it. Computing the digest parses the
+/// document, and the catalog needs it under its lock.
+const UNDIGESTED_LEN_MAX: usize = 4_096;
+const DIGEST_LEN: usize = size_of::<u128>();
 
 /// An immutable entity. The document is kept in a packed encoding, since a JSON tree takes 50 times the memory.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Entity {
     pub(super) kind: Kind,
     pub(super) id: Uuid,
-    pub(super) packed: Box<[u8]>,
+    /// The packed document. That of more than `UNDIGESTED_LEN_MAX` bytes is followed by its digest.
+    packed: Box<[u8]>,
     /// From the tags, because each metered request reads that of its route.
     cost: Option<u32>,
 }
 
 impl Entity {
-    fn new(kind: Kind, id: Uuid, packed: Box<[u8]>) -> Self {
+    fn new(kind: Kind, id: Uuid, mut packed: Box<[u8]>) -> Self {
+        if packed.len() > UNDIGESTED_LEN_MAX {
+            let digest = Packed { kind, id, bytes: &packed }.digest();
+            packed = [&packed[..], &digest.to_le_bytes()[..]].concat().into();
+        }
         let entity = Self { kind, id, packed, cost: None };
         let tag = entity.tag_value(setting_tags::COST.prefix);
         Self { cost: tag.and_then(billing_tags::parse_cost).and_then(|units| units.try_into().ok()), ..entity }
@@ -169,7 +178,10 @@ impl Entity {
 
     /// Returns a hash of the document. It is the same on all nodes with this version.
     pub fn digest(&self) -> u128 {
-        self.packed().digest()
+        match self.packed.last_chunk() {
+            Some(digest) if self.packed.len() > UNDIGESTED_LEN_MAX => u128::from_le_bytes(*digest),
+            _ => self.packed().digest(),
+        }
     }
 
     /// Adds the values of some declared members to a hash. Decodes none of them.
@@ -181,7 +193,7 @@ impl Entity {
 
     /// Returns the number of bytes that the entity counts for in the limits of the history and of rollouts.
     pub(crate) fn size(&self) -> usize {
-        self.packed.len() + OVERHEAD_BYTES
+        self.packed().bytes.len() + OVERHEAD_BYTES
     }
 
     /// Returns about the resident bytes that the entity causes in a node, with its indexes and its compiled form.
@@ -197,7 +209,11 @@ impl Entity {
     }
 
     pub(crate) fn packed(&self) -> Packed<'_> {
-        Packed { kind: self.kind, id: self.id, bytes: &self.packed }
+        let mut bytes = &*self.packed;
+        if bytes.len() > UNDIGESTED_LEN_MAX {
+            bytes = &bytes[..bytes.len() - DIGEST_LEN];
+        }
+        Packed { kind: self.kind, id: self.id, bytes }
     }
 
     /// Returns the document as a JSON tree. A document that cannot be parsed is logged, and returned as an empty one.
