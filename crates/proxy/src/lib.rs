@@ -343,6 +343,7 @@ async fn run_worker(
         arguments;
     let worker = WorkerContext::new(options, names, &live, counters, traffic, shared).and_then(|context| {
         let worker = Rc::new(Worker::new(context));
+        worker.follow_snapshots(&live);
         custom_plugins::start(&live);
         streams.map_or(Ok(()), |streams| worker.serve_streams(streams, sockets.streams))?;
         Ok(worker)

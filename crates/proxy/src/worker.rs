@@ -115,6 +115,19 @@ impl Worker {
         self.context.shutdown.announce_successor();
     }
 
+    /// Loads each new snapshot at once, so that a worker without requests does not keep the previous one in memory.
+    pub(super) fn follow_snapshots(&self, live: &LiveSnapshot) {
+        let mut publications = live.publications();
+        let context = Rc::downgrade(&self.context);
+        tokio::task::spawn_local(async move {
+            while publications.changed().await.is_ok()
+                && let Some(context) = context.upgrade()
+            {
+                drop(context.snapshot());
+            }
+        });
+    }
+
     /// Follows a hand-over. Drops `has_successor` when the worker no longer accepts anything, and its requests have had
     /// time to pass their plugins. Then gives up what running requests do not need.
     pub(super) async fn hand_over(self: Rc<Self>, mut has_successor: watch::Receiver<bool>, live: Arc<LiveSnapshot>) {

@@ -42,6 +42,11 @@ impl BlockLinks {
     /// Updates the derived targets after a refresh. Returns whether `index` has another result now.
     pub(crate) fn link(&mut self, plugins: &CompiledKind<CompiledPlugin>) -> bool {
         let providers = plugins.changed().then(|| providers(plugins)).filter(|new| *new != self.providers);
+        self.link_with(providers)
+    }
+
+    /// As `link`. `providers` is `None` if they have not changed.
+    pub(crate) fn link_with(&mut self, providers: Option<Vec<Value>>) -> bool {
         let are_outdated = providers.is_some();
         if !are_outdated && !self.blocks.changed() {
             return false;

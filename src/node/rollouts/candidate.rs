@@ -13,6 +13,7 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::rollout::changes;
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::build::candidate::CandidateBuilder;
+use tidegate_snapshot::build::revocations::RevocationBuilder;
 use tidegate_snapshot::compiled::Snapshot;
 use uuid::Uuid;
 
@@ -77,6 +78,11 @@ impl Candidates {
             (Some(trial), Ok(new)) => old.with_trial(new, trial, stage.percent),
             _ => old,
         }
+    }
+
+    /// Returns the builder that applies revocations to the last snapshot with changes.
+    pub(in crate::node) fn revocations(&self) -> Option<RevocationBuilder> {
+        self.builder.locked().as_ref().map(|(_, builder)| builder.revocations())
     }
 
     /// Returns the changes of a stage, and passes their plan to the runner.

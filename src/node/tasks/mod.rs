@@ -12,6 +12,7 @@ mod lost_purges;
 pub(super) mod publisher;
 pub(super) mod purge_map;
 pub(super) mod retire;
+mod revocations;
 pub(super) mod session_tickets;
 pub(super) mod sessions;
 pub(super) mod snapshot_writer;

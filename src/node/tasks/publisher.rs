@@ -2,13 +2,14 @@
 //!
 //! Only one task publishes snapshots. Revisions that arrive during a build are combined in the next one. Builds run on
 //! a background thread, so they delay neither requests nor the Admin API. If a build fails, the previous snapshot stays
-//! in use.
+//! in use. Revocations do not wait for a long build (`revocations`).
 //!
 //! Even small changes are not built in the task itself, because compiling a large regex would delay heartbeats and
 //! counts.
 
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use tidegate_base::pace;
 use tidegate_base::problem_codes::BUILD_FAILED;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::router::flavor::{RouteOrder, RouterFlavor};
+use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_entity::catalog::journal::JournalPosition;
 use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
 use tidegate_lua::node::LuaNode;
@@ -25,14 +27,19 @@ use tidegate_snapshot::build::candidate::CandidateBuilder;
 use tidegate_snapshot::compiled::{BuildError, Snapshot};
 use tidegate_snapshot::live::{LiveSnapshot, PreviewRequest};
 use tidegate_store::ledger::Ledger;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::node::limits::anchors::NodeAnchors;
 use crate::node::rollouts::candidate::Candidates;
 use crate::node::tasks::build_problem;
+use crate::node::tasks::revocations::{self, LaterChanges, RevocationBase};
 
 /// Maximum number of problems per build that are logged individually.
 const LOGGED_MAX: usize = 20;
+
+/// Shortest and longest time between two looks for replaced snapshots whose requests have ended.
+const FREEING_PAUSE_MIN: Duration = Duration::from_millis(10);
+const FREEING_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Publishes snapshots of the catalog.
 pub struct Publisher {
@@ -73,17 +80,26 @@ struct FinishedBuild {
 }
 
 impl FinishedBuild {
+    /// `base` gets the previous build before this one begins, if this one can take long.
     fn build(
         ledger: &Ledger,
         (lua, candidates, anchors): (Option<&LuaNode>, Option<&Candidates>, Option<&NodeAnchors>),
         mut builder: SnapshotBuilder,
-        position: Option<JournalPosition>,
+        previous: Option<JournalPosition>,
+        base: Option<oneshot::Sender<RevocationBase>>,
     ) -> Self {
         let before = pace::thread_cpu_time();
-        let (plan, entities, position, revision) = ledger.read(|catalog| {
-            let (entities, position) = catalog.in_force_since(position.as_ref());
-            (candidates.and_then(|it| it.plan(catalog, &entities)), entities, position, catalog.revision())
+        let (entities, position, revision, view) = ledger.read(|catalog| {
+            let (entities, position) = catalog.in_force_since(previous.as_ref());
+            (entities, position, catalog.revision(), catalog.view())
         });
+        if let Some((base, previous)) = base.zip(previous)
+            && compiles(&entities)
+        {
+            drop(base.send(RevocationBase::new(&builder, candidates, previous)));
+        }
+        let plan = candidates.and_then(|it| it.plan(&view, &entities));
+        drop(view);
         let (mut snapshot, problems) = builder.update(entities, revision);
         if let Some(candidates) = candidates {
             snapshot = candidates.add(plan, &builder, snapshot);
@@ -172,13 +188,21 @@ impl Publisher {
     /// Compiles the catalog on the calling thread, and publishes nothing. The next build then costs only the changes.
     pub(in crate::node) fn compile_ahead(&mut self) {
         let (ledger, builder, position) = self.take_builder();
-        let built = FinishedBuild::build(&ledger, (self.lua.as_deref(), None, None), builder, position);
+        let built = FinishedBuild::build(&ledger, (self.lua.as_deref(), None, None), builder, position, None);
         self.builder = built.builder;
         self.position = Some(built.position);
     }
 
     /// Publishes the current revision if it is not live yet, and then every new one, until the ledger is dropped.
     pub async fn run(&mut self) {
+        let live = Arc::clone(&self.live);
+        tokio::select! {
+            () = self.follow() => {}
+            () = free_replaced(&live) => {}
+        }
+    }
+
+    async fn follow(&mut self) {
         let mut revisions = self.ledger.revisions();
         let mut published_rollbacks = 0;
         loop {
@@ -208,7 +232,7 @@ impl Publisher {
     fn publish_blocking(&mut self) {
         let (ledger, builder, position) = self.take_builder();
         let followers = (self.lua.as_deref(), self.candidates.as_deref(), self.anchors.as_deref());
-        match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, followers, builder, position))) {
+        match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, followers, builder, position, None))) {
             Ok(built) => self.publish_built(built),
             Err(_) => {
                 tracing::error!("cannot build the configuration: the build panicked");
@@ -222,12 +246,28 @@ impl Publisher {
         let lua = self.lua.clone();
         let candidates = self.candidates.clone();
         let anchors = self.anchors.clone();
+        let (base_sender, base) = oneshot::channel();
         let build = move || {
             let followers = (lua.as_deref(), candidates.as_deref(), anchors.as_deref());
-            FinishedBuild::build(&ledger, followers, builder, position)
+            FinishedBuild::build(&ledger, followers, builder, position, Some(base_sender))
         };
-        match pace::run_in_background(build).await {
-            Ok(built) => self.publish_built(built),
+
+        let mut building = pin!(pace::run_in_background(build));
+        let mut revoked = None;
+        let built = tokio::select! {
+            biased;
+            built = &mut building => Some(built),
+            () = revocations::publish_during_build(base, &self.ledger, &self.live, &mut revoked) => None,
+        };
+        let built = match built {
+            Some(built) => built,
+            None => building.await,
+        };
+        match built {
+            Ok(built) => match revoked {
+                Some(revoked) => self.publish_with_revocations(built, revoked),
+                None => self.publish_built(built),
+            },
             Err(error) => {
                 tracing::error!(%error, "cannot build the configuration, keeping the previous one");
                 self.ledger.problems().set(BUILD_FAILED, build_problem::PANICKED);
@@ -243,6 +283,17 @@ impl Publisher {
             .with_route_order(self.route_order)
             .with_region(self.region.clone());
         (self.ledger.clone(), std::mem::replace(&mut self.builder, next), self.position.take())
+    }
+
+    /// As `publish_built`, after the revocations among `revoked` were published during the build.
+    fn publish_with_revocations(&mut self, mut built: FinishedBuild, revoked: LaterChanges) {
+        let base = RevocationBase::new(&built.builder, self.candidates.as_deref(), built.position.clone());
+        let later = base.later_changes(&self.ledger).unwrap_or(revoked);
+        if let Some(snapshot) = base.apply(&built.snapshot, &later) {
+            built.snapshot = snapshot;
+        }
+        self.publish_built(built);
+        self.live.publish_revocations(None, later.revision);
     }
 
     /// Makes a finished snapshot the current one, and reports the entities that could not be built.
@@ -274,11 +325,43 @@ impl Publisher {
     }
 }
 
+/// Whether a build gets other changes than those of customers, whose builds are quick.
+fn compiles(entities: &EntitiesInForce) -> bool {
+    match entities {
+        EntitiesInForce::All(_) => true,
+        EntitiesInForce::Changes(changes) => {
+            changes.iter().any(|it| !it.kind.decides_access() && !it.kind.is_history())
+        }
+    }
+}
+
+/// Frees each replaced snapshot soon after its last request has ended.
+async fn free_replaced(live: &LiveSnapshot) {
+    let mut publications = live.publications();
+    while publications.changed().await.is_ok() {
+        let mut pause = FREEING_PAUSE_MIN;
+        while live.has_previous() {
+            if tokio::time::timeout(pause, publications.changed()).await.is_ok() {
+                pause = FREEING_PAUSE_MIN;
+                continue;
+            }
+            let unused = live.take_unused();
+            if !unused.is_empty() {
+                let _ = pace::run_in_background(move || drop(unused)).await;
+            }
+            pause = FREEING_PAUSE_MAX.min(pause * 2);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use tidegate_entity::{Entity, Kind};
+    use serde_json::{Value, json};
+    use tidegate_base::memory::compilation;
+    use tidegate_entity::{Change, Entity, Kind};
     use tidegate_store::declarative::DeclarativeStore;
     use tidegate_store::{StoreContents, StoreUpdates};
+    use uuid::Uuid;
 
     use super::*;
 
@@ -304,5 +387,60 @@ mod tests {
         }
         published.wait_for(|revision| *revision == Some(Revision::new(1, 19))).await.unwrap();
         assert_eq!(live.load().unwrap().revision, Revision::new(1, 19));
+    }
+
+    #[tokio::test]
+    async fn a_revocation_is_in_effect_during_a_compilation_and_stays_so() {
+        let folder = tempfile::tempdir().unwrap();
+        let ledger = Arc::new(Ledger::new(Arc::new(DeclarativeStore::open(folder.path(), None).0), contents(1)));
+        let live = Arc::new(LiveSnapshot::default());
+        let flavor = RouterFlavor::default();
+        let mut publisher = Publisher::new(
+            ledger.clone(),
+            live.clone(),
+            Tools::none(),
+            UnsupportedPlugins::Refuse,
+            flavor,
+            "fra".into(),
+        );
+        let write = |number: u64, kind: Kind, id: u128, doc: Option<Value>| {
+            let id = Uuid::from_u128(id);
+            let entity = doc.map(|mut doc| {
+                doc["id"] = json!(id);
+                Arc::new(Entity::from_doc(kind, doc.as_object().unwrap()).unwrap())
+            });
+            let revision = Revision::new(1, number);
+            ledger.apply_updates(StoreUpdates::Changes { changes: vec![Change { kind, id, entity }], revision });
+            revision
+        };
+        let key = |key: &str| Some(json!({"key": key, "consumer": {"id": Uuid::from_u128(1)}}));
+        let admits = |key| live.load().unwrap().directory.find_credential(Kind::KEYAUTH_CREDENTIALS, key).is_some();
+        write(2, Kind::KEYAUTH_CREDENTIALS, 2, key("old"));
+        write(3, Kind::KEYAUTH_CREDENTIALS, 3, key("moved"));
+        publisher.publish().await;
+
+        let (open, gate) = std::sync::mpsc::channel::<()>();
+        let (hold, is_held) = oneshot::channel();
+        std::thread::spawn(move || compilation::exclusively(|| (hold.send(()), gate.recv())));
+        is_held.await.unwrap();
+        let document = json!({"openapi": "3.1.0", "info": {"title": "a revocation waits for none"}, "paths": {}});
+        let plugin = json!({"name": "oas-validation", "enabled": true, "config": {"api_spec": document.to_string()}});
+        let with_plugin = write(4, Kind::PLUGINS, 4, Some(plugin));
+
+        let meanwhile = async {
+            assert!(live.wait_for_revocation(with_plugin).await);
+            write(5, Kind::KEYAUTH_CREDENTIALS, 5, key("new"));
+            write(6, Kind::KEYAUTH_CREDENTIALS, 3, None);
+            write(7, Kind::KEYAUTH_CREDENTIALS, 6, key("moved"));
+            let revocation = write(8, Kind::KEYAUTH_CREDENTIALS, 2, None);
+            assert!(live.wait_for_revocation(revocation).await && !live.is_in_effect(with_plugin));
+            assert_eq!(["old", "moved", "new"].map(admits), [false, true, false]);
+            drop(open);
+        };
+        tokio::join!(publisher.publish(), meanwhile);
+        assert_eq!(live.load().unwrap().revision, with_plugin);
+        assert_eq!(["old", "moved", "new"].map(admits), [false, true, false]);
+        publisher.publish().await;
+        assert_eq!(["old", "moved", "new"].map(admits), [false, true, true]);
     }
 }

@@ -109,9 +109,10 @@ fn compiled_schemas_take_memory_only_while_a_plugin_has_them() {
     assert!(node.metric("tidegate_compiled_schemas_bytes") > Some(0.0));
     assert!(node.metric("tidegate_configuration_bytes") > node.metric("tidegate_compiled_schemas_bytes"));
 
+    // The worker that serves a request keeps the snapshot for its next one.
+    put(&node, JSON, "[1]");
+
     node.admin_ok("DELETE", &format!("/plugins/{}", plugin["id"].as_str().unwrap()), &Value::Null);
-    // The node keeps the previous configuration until the next change.
-    node.admin_ok("POST", "/plugins", &json!({"name": "cors"}));
     node.wait_for("the schemas stay", START_LIMIT, |node| node.metric("tidegate_compiled_schemas_bytes") == Some(0.0));
 }
 

@@ -13,6 +13,7 @@ use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::build::SnapshotBuilder;
+use crate::build::revocations::RevocationBuilder;
 use crate::compiled::{BuildError, Snapshot};
 
 /// Follows the live configuration, with the changes of a rollout on top.
@@ -30,6 +31,11 @@ impl CandidateBuilder {
         let mut builder = live.clone();
         builder.plugins.ignore_previous_versions();
         Self { builder, changed: changes.iter().map(|change| (change.kind, change.id)).collect(), unbuilt: changes }
+    }
+
+    /// Returns the builder that applies revocations to the latest snapshot.
+    pub fn revocations(&self) -> RevocationBuilder {
+        RevocationBuilder::new(&self.builder)
     }
 
     /// Builds the snapshot after `live` has built one with `changes`. Returns it with the errors of the rollout's entities.

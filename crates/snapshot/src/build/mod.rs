@@ -11,6 +11,7 @@
 //! A change of routes, services or plugins also costs an iteration over all routes.
 
 pub mod candidate;
+pub mod revocations;
 mod routes;
 
 use std::collections::BTreeSet;

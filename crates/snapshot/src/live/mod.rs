@@ -34,13 +34,15 @@ use crate::trial::RolloutMember;
 #[derive(Default)]
 pub struct LiveSnapshot {
     current_snapshot: Arc<ArcSwapOption<Snapshot>>,
-    /// Previous snapshots. `publish` drops those that no request uses any more, so that no worker is delayed by
-    /// dropping a large one. The latest previous snapshot is always kept until the next `publish`.
+    /// Previous snapshots. They stay here until no request uses them, so that no worker is delayed by dropping a large
+    /// one. `publish` and the caller of `take_unused` drop them then.
     previous: Mutex<Vec<Arc<Snapshot>>>,
     /// The directories that running requests may still use after `drop_customers`.
     dropped: Mutex<Vec<Weak<Directory>>>,
     /// The revision of the current snapshot, and the CPU time that building it took.
     published: watch::Sender<(Revision, Duration)>,
+    /// The revision up to which the current snapshot has all revocations. During a long build it is ahead of `published`.
+    revoked: watch::Sender<Revision>,
     /// Notified when a snapshot with other upstreams or targets is published.
     upstreams_changed: watch::Sender<()>,
     /// Locked while the snapshot is replaced, so that no mark is applied only to the previous one.
@@ -115,12 +117,33 @@ impl LiveSnapshot {
             self.upstreams_changed.send_replace(());
         }
 
-        let mut previous = self.previous.locked();
-        previous
-            .retain(|old| Arc::strong_count(old) > 1 || old.candidate().is_some_and(|new| Arc::strong_count(new) > 1));
-        previous.extend(replaced);
-        drop(previous);
+        drop(self.take_unused());
+        self.previous.locked().extend(replaced);
+        self.revoked.send_replace(revision);
         self.published.send_replace((revision, build_cpu_time));
+    }
+
+    /// Announces that all revocations up to `revision` are in effect. `snapshot` is the current one with these
+    /// revocations; `None` if the current one has them already.
+    pub fn publish_revocations(&self, snapshot: Option<Snapshot>, revision: Revision) {
+        if let Some(snapshot) = snapshot {
+            let (_, build_cpu_time) = *self.published.borrow();
+            self.publish(Arc::new(snapshot), build_cpu_time);
+        }
+        self.revoked.send_replace(revision);
+    }
+
+    /// Whether a replaced snapshot is still in memory.
+    pub fn has_previous(&self) -> bool {
+        !self.previous.locked().is_empty()
+    }
+
+    /// Returns the replaced snapshots that no request uses any more, for the caller to drop.
+    pub fn take_unused(&self) -> Vec<Arc<Snapshot>> {
+        let is_unused = |old: &mut Arc<Snapshot>| {
+            Arc::strong_count(old) == 1 && old.candidate().is_none_or(|new| Arc::strong_count(new) == 1)
+        };
+        self.previous.locked().extract_if(.., is_unused).collect()
     }
 
     /// Drops all snapshots. Their plugins refer back to the node, so nothing else frees them.
@@ -185,6 +208,15 @@ impl LiveSnapshot {
         }
         let is_published = published.wait_for(|(published_revision, _)| *published_revision >= revision);
         let _ = tokio::time::timeout(WAIT_MAX, is_published).await;
+    }
+
+    /// Like `wait_for`, for a write that only revokes (`only_revoke`). Returns whether it is in effect.
+    pub async fn wait_for_revocation(&self, revision: Revision) -> bool {
+        let mut revoked = self.revoked.subscribe();
+        if self.is_in_effect(revision) {
+            return true;
+        }
+        tokio::time::timeout(WAIT_MAX, revoked.wait_for(|revoked| *revoked >= revision)).await.is_ok()
     }
 
     /// Returns a reader for one worker.
