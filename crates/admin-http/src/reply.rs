@@ -218,7 +218,7 @@ pub fn write_failed(error: WriteError) -> Reply {
 pub fn store_failed(error: &StoreError) -> Reply {
     match error {
         StoreError::Unavailable(why) => {
-            tracing::warn!(%why, "Admin API write failed: the database is unavailable");
+            tracing::warn!(%why, "Admin API write failed, and nothing was written");
             let text = format!("nothing was written, and traffic is served as before: {why}");
             message(StatusCode::SERVICE_UNAVAILABLE, &text)
         }

@@ -3,9 +3,10 @@
 //! Checks have the same order as in Kong: media type (415, even for unknown paths), path (404), method (405), query
 //! arguments and body (400). After them the endpoint is executed.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use tidegate_access::right::Right;
@@ -19,6 +20,7 @@ use tidegate_entity::catalog::linked::LinkedEntities;
 use tidegate_lua::custom::admin_calls;
 use tidegate_lua::custom::admin_route::AdminRoute;
 use tidegate_proto::Revision;
+use tidegate_store::ledger::room::WriteRoom;
 use tokio::sync::Semaphore;
 
 use crate::access::identity::Identity;
@@ -32,8 +34,8 @@ use crate::endpoints::table::{self, BodyUse, EndpointCall, FixedEndpoint, WriteE
 use crate::endpoints::wait_for_all::WaitForAll;
 use crate::endpoints::{consumer_groups, of_custom_plugins, strict, upstream_health};
 use crate::entities::conditional::{self, RequestConditions};
-use crate::entities::planned_write::PlanResult;
-use crate::entities::{AdminRequest, EntityApi, linked};
+use crate::entities::planned_write::{DecisionPlace, OnlyRevokes, PlanResult};
+use crate::entities::{AdminRequest, EntityApi, linked, pending_review};
 use crate::handles::AdminHandles;
 use crate::paths::{self, AdminEndpoint, PathKey};
 use crate::rollouts::header::{self, RolloutUse};
@@ -50,6 +52,8 @@ static LARGE_WRITES: Semaphore = Semaphore::const_new(1);
 
 /// The service behind the listeners of the Admin API.
 pub(crate) struct AdminApi {
+    /// For the writes that run in the background.
+    pub this: Weak<Self>,
     pub node_info: Arc<NodeInfo>,
     pub handles: AdminHandles,
     pub auth: TokenAuth,
@@ -128,6 +132,29 @@ impl AdminService for AdminApi {
     }
 
     async fn answer(&self, request: Request<Bytes>) -> Reply {
+        if self.may_take_long(&request)
+            && let Some(api) = self.this.upgrade()
+        {
+            let processing = async move { api.process(request).await }.boxed();
+            return pace::poll_in_background(processing).await.unwrap_or_else(|panic| reply::unexpected(&panic));
+        }
+        self.process(request).boxed().await
+    }
+}
+
+impl AdminApi {
+    /// Whether a request may be a write that parses or compiles for seconds. On a thread of the runtime, which may be the
+    /// only one, it would delay revocations and heartbeats.
+    fn may_take_long(&self, request: &Request<Bytes>) -> bool {
+        if request.method().is_safe() {
+            return false;
+        }
+        let path = request.uri().path();
+        let is_ahead = |endpoint: AdminEndpoint<'_>| matches!(decision_place(&endpoint), DecisionPlace::Ahead);
+        table::find(path).is_some() || paths::find(path, &self.handles.plugins).is_some_and(is_ahead)
+    }
+
+    async fn process(&self, request: Request<Bytes>) -> Reply {
         let (mut head, body) = request.into_parts();
         if TokenAuth::has_named_token(&head.headers) {
             self.handles.live.wake_gate.opened().await;
@@ -228,16 +255,24 @@ impl AdminService for AdminApi {
         };
         drop(permit);
         let reply = header::confirm(reply, caller.rollout.as_deref());
-        let reply = notice::add_warning(reply, &self.handles, &caller.identity, &path);
+        let mut reply = notice::add_warning(reply, &self.handles, &caller.identity, &path);
         self.auth.named.limit_stream(&caller.identity, &reply);
         if let Some(subject) = subject {
             subject.record(&self.handles, &caller, &head.method, fields, &reply);
         }
         // Requests that the client sends after this response have to meet the change.
         let revision = if is_write { self.confirmed_revision(&target, &reply) } else { None };
-        if let Some(revision) = revision {
-            self.handles.live.wait_for(revision).await;
+        let mut is_revoked = false;
+        match revision {
+            Some(revision) if reply.extensions().get::<OnlyRevokes>().is_some() => {
+                is_revoked = self.handles.live.wait_for_revocation(revision).await;
+            }
+            Some(revision) => self.handles.live.wait_for(revision).await,
+            None => {}
         }
+        // The snapshot now has what the write has compiled.
+        reply.extensions_mut().remove::<WriteRoom>();
+        let reply = pending_review::finish(reply).await;
         let reply = match strict_write_s {
             Some(began_s) => strict::after_write(&self.handles, reply, began_s).await,
             None => reply,
@@ -247,13 +282,13 @@ impl AdminService for AdminApi {
             None => reply,
         };
         match revision {
-            Some(revision) if !self.handles.live.is_in_effect(revision) => reply::with_notices(reply, &[NOT_IN_EFFECT]),
+            Some(revision) if !is_revoked && !self.handles.live.is_in_effect(revision) => {
+                reply::with_notices(reply, &[NOT_IN_EFFECT])
+            }
             _ => reply,
         }
     }
-}
 
-impl AdminApi {
     /// Returns the revision that the response to a write confirms. `None` if the write has stored nothing.
     fn confirmed_revision(&self, target: &Target<'_>, reply: &Reply) -> Option<Revision> {
         // The code of a plugin may have written any entities. Status 304 confirms an earlier `POST /config`, whose
@@ -295,7 +330,7 @@ impl AdminApi {
         }
 
         let reply = match guarded_write(entities, endpoint, request, conditions) {
-            Ok(write) => entities.execute(write, is_dry_run).await,
+            Ok(write) => entities.execute_at(decision_place(endpoint), write, is_dry_run).await,
             Err(refusal) => refusal,
         };
         with_request_id(endpoint, reply)
@@ -324,7 +359,7 @@ impl AdminApi {
                 Ok(write) => write,
                 Err(refusal) => return refusal,
             };
-            entities.execute_large(write, is_dry_run).await
+            entities.execute_at(DecisionPlace::OwnTransaction, write, is_dry_run).await
         };
         pace::run_async_in_background(write).await.unwrap_or_else(|panic| reply::unexpected(&panic))
     }
@@ -391,6 +426,18 @@ impl AdminApi {
         };
         result.unwrap_or_else(reply::rejected)
     }
+}
+
+/// Returns where the writes of an endpoint are decided. Those of customers are many, and compile nothing.
+fn decision_place(endpoint: &AdminEndpoint<'_>) -> DecisionPlace {
+    let kind = match endpoint {
+        AdminEndpoint::Collection(kind) | AdminEndpoint::Single(kind, _) => *kind,
+        AdminEndpoint::Children(nested) | AdminEndpoint::Child(nested, _) => nested.child,
+        AdminEndpoint::Parent { parent, .. } => *parent,
+        // Only groups and their memberships are written by these.
+        AdminEndpoint::Extra(..) => return DecisionPlace::Transaction,
+    };
+    if kind.decides_access() { DecisionPlace::Transaction } else { DecisionPlace::Ahead }
 }
 
 /// Returns the write of a request, which first checks the caller's scope and the conditions.

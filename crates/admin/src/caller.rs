@@ -109,11 +109,21 @@ impl Caller {
     /// Returns the warnings about the twins that the edits miss. If the caller may read routes, also those about the
     /// requests that lose a protection.
     pub(crate) fn review_edits(&self, edits: &[EntityEdit], draft: &Draft<'_>) -> Vec<String> {
-        let mut warnings = twins::of_edits(edits, draft, |twin| self.sees(twin, draft));
-        if self.identity.has(Right::ROUTING, false) {
+        let mut warnings = self.twin_warnings(edits, draft);
+        if self.gets_reviews() {
             warnings.extend(review::warnings(self.route_order, draft, edits, self.identity.scope()));
         }
         warnings
+    }
+
+    /// Returns the warnings about the twins that the edits miss.
+    pub(crate) fn twin_warnings(&self, edits: &[EntityEdit], draft: &Draft<'_>) -> Vec<String> {
+        twins::of_edits(edits, draft, |twin| self.sees(twin, draft))
+    }
+
+    /// Whether the caller is warned of requests that lose a protection. These warnings name routes.
+    pub(crate) fn gets_reviews(&self) -> bool {
+        self.identity.has(Right::ROUTING, false)
     }
 
     /// The part of `check_edits` that precedes the response about one entity. A batch could otherwise write what it may

@@ -198,14 +198,15 @@ fn node_info(options: &AdminOptions) -> NodeInfo {
 fn services(options: &AdminOptions, handles: AdminHandles) -> (Arc<Console>, StatusApi) {
     let node_info = Arc::new(node_info(options));
     let loader = Arc::new(ConfigLoader::default());
-    let api = AdminApi {
+    let api = Arc::new_cyclic(|this| AdminApi {
+        this: this.clone(),
         node_info: node_info.clone(),
         handles: handles.clone(),
         auth: auth(options, &handles),
         header_options: header_options(options, true),
         loader: loader.clone(),
         large_bodies: Semaphore::new(1),
-    };
+    });
     let console = Arc::new(Console::new(api, options.token.as_deref(), options.token_readonly.as_deref()));
     let status = StatusApi {
         admin_auth: auth(options, &handles),

@@ -17,11 +17,14 @@
 
 use std::cell::Cell;
 use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use rustix::process::{getpriority_process, setpriority_process};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tokio::task::JoinError;
 
 /// Nice value of background threads. The Linux scheduler gives them a weight of 526, and worker threads 1,024; see
@@ -79,6 +82,36 @@ pub async fn run_async_in_background<T: Send + 'static>(
 ) -> Result<T, JoinError> {
     let runtime = Handle::current();
     run_in_background(move || runtime.block_on(work)).await
+}
+
+/// Like `run_async_in_background`, for work that also waits for long. It has no thread while it waits, and it ends at
+/// its next wait if the caller stops waiting.
+pub async fn poll_in_background<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, JoinError> {
+    let wakeup = Arc::new(Wakeup(Notify::new()));
+    let mut work = Box::pin(work);
+    loop {
+        let waker = Waker::from(Arc::clone(&wakeup));
+        let step = move || {
+            let polled = work.as_mut().poll(&mut Context::from_waker(&waker));
+            (polled, work)
+        };
+        match run_in_background(step).await? {
+            (Poll::Ready(output), _) => return Ok(output),
+            (Poll::Pending, unfinished) => work = unfinished,
+        }
+        wakeup.0.notified().await;
+    }
+}
+
+/// Wakes the task of `poll_in_background`.
+struct Wakeup(Notify);
+
+impl Wake for Wakeup {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
 }
 
 /// Lowers the priority of this thread permanently: only root may raise it again. On Linux it applies to the thread, not
@@ -189,6 +222,11 @@ mod tests {
         let before = nice();
         assert_eq!(run_in_background(nice).await.unwrap(), before.max(BACKGROUND_NICE));
         assert_eq!(run_async_in_background(async move { nice() }).await.unwrap(), before.max(BACKGROUND_NICE));
+        let after_a_wait = async move {
+            tokio::task::yield_now().await;
+            nice()
+        };
+        assert_eq!(poll_in_background(after_a_wait).await.unwrap(), before.max(BACKGROUND_NICE));
         assert_eq!(nice(), before);
     }
 

@@ -56,10 +56,10 @@ pub(crate) struct Console {
 }
 
 impl Console {
-    pub(crate) fn new(api: AdminApi, token: Option<&str>, token_readonly: Option<&str>) -> Self {
+    pub(crate) fn new(api: Arc<AdminApi>, token: Option<&str>, token_readonly: Option<&str>) -> Self {
         Self {
             keys: SessionKeys::new(token, token_readonly, api.auth.named.clone()),
-            api: Arc::new(api),
+            api,
             reads: Arc::default(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             status_streams: Arc::new(Semaphore::new(STATUS_STREAMS_MAX)),

@@ -23,7 +23,7 @@ use crate::entities::planned_write::PlannedWrite;
 use crate::entities::{AdminRequest, EntityApi};
 use crate::paths;
 
-/// Maximum number of operations. They are validated while no other write can begin, which takes about 0.1 ms each.
+/// Maximum number of operations. Each takes about 0.1 ms to validate, and other writes wait while they are committed.
 const OPERATIONS_MAX: usize = 1_000;
 
 #[derive(Deserialize)]

@@ -156,7 +156,13 @@ impl ConfigLoader {
             Submission::Document(outline) => Ok(outline),
             Submission::Text(text) => Outline::of_file(&text),
         };
-        match outline.and_then(|outline| Ok((SourceDigest::of(&outline), outline.check(&handles.plugins, now_s)?))) {
+        let room = handles.ledger.write_room();
+        let check = || outline.and_then(|it| Ok((SourceDigest::of(&it), it.check(&handles.plugins, now_s)?)));
+        let checked = match room.admit(check) {
+            Ok(checked) => checked,
+            Err(rejection) => return reply::rejected(rejection),
+        };
+        match checked {
             Ok((digest, (mut loaded, mut warnings))) => {
                 warnings.extend(loaded.fix_billing_dates());
                 warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
@@ -179,7 +185,9 @@ impl ConfigLoader {
                     Ok(replaced) => replaced,
                     Err(error) => return reply::store_failed(&error),
                 };
-                reply::with_notices(reply::with_revision(reply, revision), &warnings)
+                let mut reply = reply::with_notices(reply::with_revision(reply, revision), &warnings);
+                reply.extensions_mut().insert(room);
+                reply
             }
             Err(invalid) => {
                 let reply = reply::joined_errors(StatusCode::BAD_REQUEST, &invalid.body(arguments.flatten_errors));
@@ -191,8 +199,9 @@ impl ConfigLoader {
     /// Replaces the configuration by the node's own file, after a load in progress. The error is a report for the terminal.
     pub(crate) async fn load_file(&self, handles: &AdminHandles, file: &[u8]) -> Result<Revision, String> {
         let _load_lock = self.load_lock.lock().await;
-        let (mut loaded, digest) =
-            load_with_digest(file, &handles.plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
+        let room = handles.ledger.write_room();
+        let checked = room.admit(|| load_with_digest(file, &handles.plugins, unix_s())).map_err(|it| it.message())?;
+        let (mut loaded, digest) = checked.map_err(|invalid| invalid.report_on(file))?;
         let reviewed = review(handles, &loaded);
         for warning in loaded.fix_billing_dates().into_iter().chain(reviewed).chain(loaded.warnings(&handles.plugins)) {
             tracing::warn!("{warning}");
@@ -203,7 +212,11 @@ impl ConfigLoader {
         let author = HistoryAuthor { actor: "reload".to_owned(), ..HistoryAuthor::default() };
         let replaced = self.replace(handles, &author, &loaded, digest, Some(hash_of_text(file))).await;
         pace::drop_all(loaded.checked);
-        replaced.map_err(|error| error.to_string())
+        let revision = replaced.map_err(|error| error.to_string())?;
+        if !room.is_empty() {
+            handles.live.wait_for(revision).await;
+        }
+        Ok(revision)
     }
 
     /// Stores a checked configuration in place of the current one.

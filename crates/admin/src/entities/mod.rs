@@ -9,6 +9,7 @@ pub(crate) mod address;
 pub(crate) mod conditional;
 pub(crate) mod linked;
 pub(crate) mod list;
+pub(crate) mod pending_review;
 pub(crate) mod planned_write;
 mod staged;
 pub(crate) mod visibility;

@@ -1,7 +1,7 @@
 //! Writes of the Admin API as functions on a draft.
 //!
-//! Such a function is created before the transaction begins, and called within it. So the same code commits a single
-//! write, tries it out (`?dry_run=1`), and combines several writes (`POST /batch`).
+//! Such a function is created from the request, and the ledger calls it (`DecisionPlace`). So the same code commits a
+//! single write, tries it out (`?dry_run=1`), and combines several writes (`POST /batch`).
 
 use http::{Method, StatusCode};
 use tidegate_access::edits;
@@ -16,16 +16,16 @@ use tidegate_entity::write::{idle_blocks, link_warning, may_have_warnings, warni
 use tidegate_entity::{Doc, Kind};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::RolloutState;
+use tidegate_snapshot::build::revocations;
 use tidegate_store::ledger::WriteError;
 
 use crate::caller::OpenRollout;
 use crate::entities::address::EntityAddress;
-use crate::entities::conditional;
 use crate::entities::staged::DeletionTarget;
 use crate::entities::writer::{
     ChildInPath, DraftWriter, InputNotes, ParentInPath, RejectedWrite, WriteOutcome, WriteResult,
 };
-use crate::entities::{AdminRequest, EntityApi};
+use crate::entities::{AdminRequest, EntityApi, conditional, pending_review};
 use crate::paths::{AdminEndpoint, NestedCollection};
 
 /// Executes a write on a draft and returns the response. After an error response, the draft has no changes of this
@@ -36,10 +36,53 @@ pub(crate) type PlannedWrite<'a> = Box<dyn Fn(&mut Draft<'_>) -> Result<Reply, R
 /// The write of a request, or the error response if the request is invalid whatever the stored entities are.
 pub(crate) type PlanResult<'a> = Result<PlannedWrite<'a>, Reply>;
 
+/// Where a write is decided.
+#[derive(Clone, Copy)]
+pub(crate) enum DecisionPlace {
+    /// Before its transaction, because it may compile. The caller runs in the background.
+    Ahead,
+    /// Within its transaction, or for a peer that commits it. For the quick writes of customers.
+    Transaction,
+    /// Within a transaction of this node, because its lookups would take more memory than its changes. For a write of
+    /// very many entities. The caller runs in the background.
+    OwnTransaction,
+}
+
+/// An extension of the response to a write that is in effect as soon as its revocations are (`revocations::only_revoke`).
+#[derive(Clone, Copy)]
+pub(crate) struct OnlyRevokes;
+
 impl<'a> EntityApi<'a> {
-    /// Commits a write, or executes it without storing anything for `?dry_run=1`.
+    /// As `execute_at`, before the transaction. Call this in the background.
     pub(crate) async fn execute(self, write: PlannedWrite<'_>, is_dry_run: bool) -> Reply {
-        if is_dry_run { reply::with_dry_run(self.try_out(write)) } else { self.commit(write).await }
+        self.execute_at(DecisionPlace::Ahead, write, is_dry_run).await
+    }
+
+    /// Commits a write, or executes it without storing anything for `?dry_run=1`. If the store is read-only, the write is
+    /// only tried out, so that an invalid request still gets its specific error.
+    pub(crate) async fn execute_at(self, place: DecisionPlace, write: PlannedWrite<'_>, is_dry_run: bool) -> Reply {
+        if is_dry_run {
+            return reply::with_dry_run(self.try_out(write));
+        }
+        if !self.ledger.store().writable() {
+            return self.try_out(write);
+        }
+
+        let room = self.ledger.write_room();
+        let recorded = |draft: &mut Draft<'_>| -> Result<Reply, Rejection> {
+            let reply = room.admit(|| self.checked(&write, draft))??;
+            self.record(draft);
+            Ok(reply)
+        };
+        let mut reply = response_to(match place {
+            DecisionPlace::Ahead => self.ledger.write_ahead(self.now_s, recorded).await,
+            DecisionPlace::Transaction => self.ledger.write_from_anywhere(self.now_s, recorded).await,
+            DecisionPlace::OwnTransaction => self.ledger.write(self.now_s, recorded).await,
+        });
+        if !room.is_empty() {
+            reply.extensions_mut().insert(room);
+        }
+        reply
     }
 
     /// Returns the write of a request. `None` if the endpoint is not one of the generic endpoints for entities.
@@ -156,28 +199,8 @@ impl<'a> EntityApi<'a> {
         }))
     }
 
-    /// Executes a write in a transaction of the store. If the store is read-only, the write is only tried out, so that an
-    /// invalid request still gets its specific error.
-    pub(crate) async fn commit(&self, write: PlannedWrite<'_>) -> Reply {
-        if !self.ledger.store().writable() {
-            return self.try_out(write);
-        }
-        let recorded = |draft: &mut Draft<'_>| self.checked(&write, draft).inspect(|_| self.record(draft));
-        response_to(self.ledger.write_from_anywhere(self.now_s, recorded).await)
-    }
-
-    /// As `execute`, for a write of very many entities. Call this in the background. The write is not forwarded to a
-    /// peer, because its lookups would take more memory than its changes.
-    pub(crate) async fn execute_large(self, write: PlannedWrite<'_>, is_dry_run: bool) -> Reply {
-        if is_dry_run || !self.ledger.store().writable() {
-            return self.execute(write, is_dry_run).await;
-        }
-        let recorded = |draft: &mut Draft<'_>| self.checked(&write, draft).inspect(|_| self.record(draft));
-        response_to(self.ledger.write(self.now_s, recorded).await)
-    }
-
-    /// Executes and reviews a write, and takes it back unless the caller may make its edits. With a rollout, the write runs
-    /// on top of its changes, and the draft then has only the rollout's new records.
+    /// Executes a write, and takes it back unless the caller may make its edits. With a rollout, the write runs on top of
+    /// its changes, and the draft then has only the rollout's new records.
     fn checked(&self, write: &PlannedWrite<'_>, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
         let rollout = self.caller.rollout.as_deref();
         if let Some(Err(text)) = rollout.map(|rollout| enter(rollout, draft)) {
@@ -188,8 +211,15 @@ impl<'a> EntityApi<'a> {
         if rollout.is_none() && edits.iter().any(|edit| revokes(edit, self.now_s)) {
             reply = reply::as_revocation(reply);
         }
+        if rollout.is_none() && !edits.is_empty() {
+            reply.extensions_mut().remove::<OnlyRevokes>();
+            if revocations::only_revoke(&edits) {
+                reply.extensions_mut().insert(OnlyRevokes);
+            }
+        }
         let stored = self.caller.check_edits(&edits, draft).and_then(|()| {
-            let mut warnings = self.caller.review_edits(&edits, draft);
+            pending_review::attach(&mut reply, self.caller, &edits, draft);
+            let mut warnings = self.caller.twin_warnings(&edits, draft);
             warnings.extend(idle_blocks::of_edits(&edits, draft, self.plugins));
             if let Some(rollout) = rollout {
                 changes::store(draft, rollout.id, edits).map_err(|text| reply::bad_request(&text))?;
@@ -208,11 +238,12 @@ impl<'a> EntityApi<'a> {
     }
 
     /// Executes a write on a draft that is not committed.
-    pub(crate) fn try_out(&self, write: PlannedWrite<'_>) -> Reply {
-        let tried = self.ledger.read(|catalog| {
-            let mut draft = Draft::new(catalog, self.now_s);
-            let reply = self.checked(&write, &mut draft)?;
-            self.ledger.check_for_members(catalog, &[], &draft.into_changes())?;
+    fn try_out(&self, write: PlannedWrite<'_>) -> Reply {
+        let room = self.ledger.write_room();
+        let catalog = self.ledger.view();
+        let mut draft = Draft::new(&catalog, self.now_s);
+        let tried = room.admit(|| self.checked(&write, &mut draft)).flatten().and_then(|reply| {
+            self.ledger.check_for_members(&catalog, &[], &draft.into_changes())?;
             Ok(reply)
         });
         tried.unwrap_or_else(reply::rejected)
@@ -260,7 +291,11 @@ impl<'a> EntityApi<'a> {
             WriteOutcome::Annotated(outcome, notes) => return self.write_response(kind, outcome, notes, draft),
             // A repeated deletion has no edits, but other nodes may still lack the first one.
             WriteOutcome::Deleted if kind.gives_access() && self.caller.rollout.is_none() => {
-                return reply::as_revocation(reply::empty(StatusCode::NO_CONTENT));
+                let mut reply = reply::as_revocation(reply::empty(StatusCode::NO_CONTENT));
+                if kind.is_credential() {
+                    reply.extensions_mut().insert(OnlyRevokes);
+                }
+                return reply;
             }
             WriteOutcome::Deleted => return reply::empty(StatusCode::NO_CONTENT),
             WriteOutcome::Missing => return reply::not_found(),

@@ -6,6 +6,7 @@ use http::StatusCode;
 use tidegate_access::edits;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::{unix_ms, unix_s};
+use tidegate_base::pace;
 use tidegate_cluster::core::rollout::node::{COMMIT_WITHIN_MS, RolloutDuty};
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
 use tidegate_core::router::flavor::RouteOrder;
@@ -16,6 +17,7 @@ use tidegate_proto::Revision;
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutEvent, RolloutQuery, RolloutState};
 use tidegate_store::StoreError;
 use tidegate_store::ledger::WriteError;
+use tidegate_store::ledger::room::WriteRoom;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -107,6 +109,37 @@ pub(super) async fn transact(
     Ok(revision)
 }
 
+/// As `transact`, for a `decide` that may compile or review for seconds. Call this in the background.
+pub(super) async fn transact_ahead(
+    handles: &AdminHandles,
+    decide: &(dyn Fn(&mut Draft<'_>) -> RolloutResult<()> + Sync),
+) -> RolloutResult<Revision> {
+    let room = handles.ledger.write_room();
+    let written =
+        handles.ledger.write_ahead(unix_s(), |draft| room.admit(|| decide(draft).inspect_err(|_| draft.reset())));
+    let (decided, revision) = written.await.map_err(RolloutFailure::Write)?;
+    decided?;
+    handles.live.wait_for(revision).await;
+    Ok(revision)
+}
+
+/// Compiles the changes of a rollout before its commit, which has to be decided within its transaction because of the
+/// time limit of its holds. The result keeps what was compiled.
+async fn compile_changes(handles: &AdminHandles, id: Uuid) -> RolloutResult<WriteRoom> {
+    let handles = handles.clone();
+    let compile = move || {
+        let room = handles.ledger.write_room();
+        let catalog = handles.ledger.view();
+        let mut draft = Draft::new(&catalog, unix_s());
+        // The commit reports the changes that do not apply.
+        let apply = || StoredRollout::by_id(&draft, id).map(|rollout| rollout.apply(&mut draft, &handles.plugins));
+        let admitted = room.admit(apply);
+        admitted.map(|_| room)
+    };
+    let compiled = pace::run_in_background(compile).await.map_err(|panic| reply::unexpected(&panic))?;
+    compiled.map_err(|rejection| RolloutFailure::Write(WriteError::Rejected(rejection)))
+}
+
 pub(super) fn by_id(draft: &Draft<'_>, id: Uuid) -> RolloutResult<StoredRollout> {
     let deleted = || reply::message(StatusCode::NOT_FOUND, "the rollout was deleted: create another one").into();
     StoredRollout::by_id(draft, id).ok_or_else(deleted)
@@ -148,6 +181,7 @@ pub(super) async fn commit(
     caller: Option<&Caller>,
     patience: Duration,
 ) -> RolloutResult<Revision> {
+    let _compiled = compile_changes(handles, id).await?;
     let evidence = GatheredEvidence::of(handles, &stored(handles, id)?).await;
     let begun = Instant::now();
     loop {

@@ -192,7 +192,7 @@ impl RolloutCall<'_> {
         };
         let ended: Vec<_> =
             show::all(handles).iter().filter(|it| it.course.state().has_ended()).map(|it| it.id).collect();
-        let revision = transact(handles, &|draft| {
+        let revision = ending::transact_ahead(handles, &|draft| {
             let mut rollout = by_id(draft, id)?;
             let changes = changes::digest(draft, id);
             if rollout.course.state() != RolloutState::Draft {

@@ -19,6 +19,7 @@ mod kinds;
 mod large_groups;
 mod limit_overlaps;
 mod long_input;
+mod long_writes;
 mod lost_plus;
 mod metrics;
 mod openapi;

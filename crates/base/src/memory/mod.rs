@@ -5,6 +5,7 @@
 //! table asks for its `MemoryShare` when it grows.
 
 mod budget;
+pub mod compilation;
 mod system;
 
 use std::sync::atomic::Ordering::Relaxed;

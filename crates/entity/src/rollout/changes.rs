@@ -23,7 +23,7 @@ use crate::syntax::excerpt::shorten;
 use crate::syntax::key_hash::stored_form;
 use crate::validate::rejection::Rejection;
 
-/// Maximum number of changes of a rollout. Each write to it first applies all of them, while no other write can begin.
+/// Maximum number of changes of a rollout. Each write to it first applies all of them.
 pub const CHANGES_MAX: usize = 2_000;
 /// Maximum size of these changes in bytes. The commit, with its entry of the history, then fits into one frame.
 const BYTES_MAX: usize = 6 << 20;

@@ -7,15 +7,13 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
 use serde_json::{Map, Value, json};
+use tidegate_base::memory::compilation;
 
 use crate::api::discriminator::{ALTERNATIVES, SchemaFamily};
 use crate::api::references::{LocatedSchema, SchemaReferences, flaw};
 use crate::document::part::{OpenapiDocument, error_at};
 use crate::json::{JsonKind, JsonNode};
-use crate::schema::{DEFINITIONS, SchemaEntry, SchemaSet, SourceFlaw};
-
-/// Estimated memory in bytes of a value or a name in a definition.
-const VALUE_BYTES: usize = 100;
+use crate::schema::{DEFINITIONS, SchemaEntry, SchemaSet, SourceFlaw, VALUE_BYTES};
 
 pub(super) struct SchemaConverter<'d> {
     references: SchemaReferences<'d>,
@@ -65,19 +63,23 @@ impl<'d> SchemaConverter<'d> {
     }
 
     pub(super) fn compile(mut self) -> Result<SchemaSet, String> {
+        let reserved_before = compilation::reserved_bytes();
         let mut definitions = Vec::new();
         while let Some(&(schema, usage)) = self.origins.get(definitions.len()) {
             definitions.push(self.convert(schema, usage, None)?);
         }
 
-        SchemaSet::of_definitions(definitions, &self.shaped).map_err(|SourceFlaw { schema, pointer, problem }| {
-            let Some((LocatedSchema { node, .. }, _)) = self.origins.get(schema.0) else { return problem };
-            let steps = pointer.split('/').skip(1);
-            // The steps that the conversion has added are not in the document.
-            let document = self.references.document;
-            let inner = steps.fold(*node, |node, step| document.find(node, &format!("/{step}")).unwrap_or(node));
-            error_at(&inner.pointer(), problem)
-        })
+        let bytes = compilation::reserved_bytes() - reserved_before;
+        SchemaSet::of_definitions(definitions, bytes, &self.shaped).map_err(
+            |SourceFlaw { schema, pointer, problem }| {
+                let Some((LocatedSchema { node, .. }, _)) = self.origins.get(schema.0) else { return problem };
+                let steps = pointer.split('/').skip(1);
+                // The steps that the conversion has added are not in the document.
+                let document = self.references.document;
+                let inner = steps.fold(*node, |node, step| document.find(node, &format!("/{step}")).unwrap_or(node));
+                error_at(&inner.pointer(), problem)
+            },
+        )
     }
 
     fn number(&mut self, schema: LocatedSchema<'d>, usage: Usage) -> usize {
@@ -102,7 +104,7 @@ impl<'d> SchemaConverter<'d> {
             // Other values than booleans are reported with the other mistakes of syntax.
             return if node.is_null() { Ok(true.into()) } else { self.copy(node) };
         }
-        self.references.charge(node, node.len() * 2 * VALUE_BYTES)?;
+        self.allocate(node, node.len() * 2)?;
 
         let mut keywords = Vec::new();
         if let Some(target) = self.references.target(schema)? {
@@ -206,8 +208,14 @@ impl<'d> SchemaConverter<'d> {
     }
 
     fn copy(&self, value: JsonNode<'d>) -> Result<Value, String> {
-        self.references.charge(value, value.size() * VALUE_BYTES)?;
+        self.allocate(value, value.size())?;
         Ok(value.to_value())
+    }
+
+    /// Counts and reserves the memory for this many values and names that a definition gets for `node`.
+    fn allocate(&self, node: JsonNode<'d>, count: usize) -> Result<(), String> {
+        self.references.charge(node, count * VALUE_BYTES)?;
+        Ok(compilation::reserve(count * VALUE_BYTES)?)
     }
 
     /// Returns the names in `required`, without those that are `readOnly`: only responses must have these.
@@ -245,7 +253,7 @@ impl<'d> SchemaConverter<'d> {
 
     /// Returns schemas that together apply the one that the discriminator selects.
     fn selection(&mut self, parent: LocatedSchema<'d>, family: &SchemaFamily<'d>) -> Result<Vec<Value>, String> {
-        self.references.charge(parent.node, family.by_value.len() * 20 * VALUE_BYTES)?;
+        self.allocate(parent.node, family.by_value.len() * 20)?;
         let is_child = |schema: &LocatedSchema<'_>| schema.node.position() != parent.node.position();
         let mut all = Vec::new();
         for (value, child) in family.by_value.iter().filter(|(_, schema)| is_child(schema)) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use http::Method;
+use tidegate_base::memory::compilation;
 use tidegate_entity::declarative::convert_strictly_to_json;
 use tidegate_entity::syntax::path_readings::other_readings;
 
@@ -137,12 +138,15 @@ impl<'d> ApiReader<'d> {
             bases.insert(String::new());
         }
 
-        let template = |base: String| {
+        let template = |base: String| -> Result<PathTemplate, String> {
             let template = PathTemplate::parse(&(base + path.path), &mut |_| ()).map_err(|it| part.error(it))?;
             if template.segments().len() > SEGMENTS_MAX {
                 return Err(part.error(format!("the path has more than {SEGMENTS_MAX} segments: shorten it")));
             }
-            part.charge(template.segments().len() * SEGMENT_BYTES).map(|()| template)
+            let bytes = template.segments().len() * SEGMENT_BYTES;
+            part.charge(bytes)?;
+            compilation::reserve(bytes)?;
+            Ok(template)
         };
         bases.into_iter().map(template).collect()
     }

@@ -8,6 +8,7 @@ use std::fmt::Display;
 
 use percent_encoding::percent_decode_str;
 use referencing::unescape_segment;
+use tidegate_base::memory::compilation;
 use tidegate_entity::syntax::excerpt::shorten;
 
 use crate::document::remarks::Remarks;
@@ -19,6 +20,9 @@ pub const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 const EXPANDED_BYTES_MAX: usize = 256 << 20;
 /// Estimated memory in bytes of a `DocumentPart` without its pointer.
 const PART_BYTES: usize = 100;
+/// Estimated memory in bytes for each byte of a JSON document while it is read, and of a YAML document while it is converted.
+const JSON_BYTES_PER_BYTE: usize = 3;
+const YAML_BYTES_PER_BYTE: usize = 8;
 /// Maximum length in bytes of a path, a URL or a name.
 const TEXT_BYTES_MAX: usize = 2_048;
 /// Maximum length of a chain of references.
@@ -77,6 +81,7 @@ impl<'t> OpenapiDocument<'t> {
             let limit_mib = DOCUMENT_BYTES_MAX >> 20;
             return Err(format!("it is larger than {limit_mib} MiB: remove its schemas and examples, or split it"));
         }
+        compilation::reserve(file.len() * JSON_BYTES_PER_BYTE)?;
         let tree = match json::read(file, BOUNDS) {
             Ok(tree) if tree.root().is_object() => tree,
             // Reading such a file again as YAML would take ten times as long.
@@ -85,7 +90,11 @@ impl<'t> OpenapiDocument<'t> {
                 return Err(format!("the JSON is cut off in line {line}: save the whole document"));
             }
             _ => {
+                compilation::check(file.len() * YAML_BYTES_PER_BYTE)?;
                 *converted = as_json(file, yaml, remarks)?;
+                // Aliases can make the JSON much longer than the YAML.
+                compilation::release(file.len() * JSON_BYTES_PER_BYTE);
+                compilation::reserve(converted.len() * (1 + JSON_BYTES_PER_BYTE))?;
                 json::read(converted.as_bytes(), BOUNDS).map_err(|_| "it is nested too deeply: flatten it")?
             }
         };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
+use tidegate_base::memory::compilation;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
@@ -22,7 +23,7 @@ use tidegate_plugin_kit::fields::flag;
 
 use crate::api::reader::{BasePath, CompiledApi};
 use crate::document::servers::checked_base_path;
-use crate::plugins::compiled::{CompilePurpose, CompiledCache};
+use crate::plugins::compiled::{CompilePurpose, CompiledCache, TEXT_COPIES};
 use crate::plugins::validation::{
     ALL_DETAILS_MAX, DETAILS_MAX, RequestValidation, RuleSource, ValidationPlugin, notify_loophole,
 };
@@ -129,12 +130,16 @@ fn compile(config: &Doc, purpose: CompilePurpose) -> Result<Arc<CompiledApi>, St
     // The flag is on by default, and decoding would damage a plain document. That always has a blank or a quote.
     let is_encoded = field("api_spec_encoded") != false && !stated.trim_end().contains([' ', '\n', '"']);
     COMPILED.get(&[stated, base_key, if is_encoded { "encoded" } else { "plain" }], purpose, || {
+        compilation::reserve(stated.len() * (TEXT_COPIES + usize::from(is_encoded)))?;
         let decoded = || percent_decode_str(&stated.replace('+', " ")).collect();
         CompiledApi::of(&if is_encoded { Cow::Owned(decoded()) } else { Cow::Borrowed(stated.as_bytes()) }, &base)
     })
 }
 
 fn document_violations(entity: &Doc) -> Vec<Violation> {
+    if compilation::is_deferred() {
+        return Vec::new();
+    }
     let config = entity.get("config").and_then(Value::as_object);
     let config = config.filter(|config| config.get("api_spec").is_some_and(Value::is_string));
     let problem = config.and_then(|config| compile(config, CompilePurpose::Check).err());

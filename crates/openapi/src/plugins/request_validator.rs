@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::Value;
+use tidegate_base::memory::compilation;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
@@ -18,7 +19,7 @@ use tidegate_entity::kind::plugin_facts::weakening::FieldRule;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_plugin_kit::fields::{TEXT, flag};
 
-use crate::plugins::compiled::{CompilePurpose, CompiledCache};
+use crate::plugins::compiled::{CompilePurpose, CompiledCache, TEXT_COPIES};
 use crate::plugins::validation::{DETAILS_MAX, RequestValidation, RuleSource, ValidationPlugin, notify_loophole};
 use crate::request::rules::{CheckOptions, RequestRules};
 use crate::route::reader::{FieldProblem, RouteSchemas};
@@ -107,11 +108,16 @@ fn build(build: BuildContext<'_>) -> BuildResult {
 fn compile(config: &Doc, purpose: CompilePurpose) -> Result<Arc<RequestRules>, FieldProblem> {
     let text = serde_json::to_string(config).unwrap_or_default();
     COMPILED.get(&[&text], purpose, || {
+        // `text` and the deserialised schemas are two more copies.
+        compilation::reserve(text.len() * (TEXT_COPIES + 2)).map_err(|shortage| ("config", String::from(shortage)))?;
         RouteSchemas::deserialize(config).map_err(|error| ("config", error.to_string()))?.compile()
     })
 }
 
 fn schema_violations(entity: &Doc) -> Vec<Violation> {
+    if compilation::is_deferred() {
+        return Vec::new();
+    }
     // A field of the wrong type has its own violation.
     let config = entity.get("config").and_then(Value::as_object).filter(|it| RouteSchemas::deserialize(*it).is_ok());
     let problem = config.and_then(|config| compile(config, CompilePurpose::Check).err());

@@ -3,6 +3,7 @@
 use referencing::Draft;
 use serde::Deserialize;
 use serde_json::Value;
+use tidegate_base::memory::compilation;
 use tidegate_plugin_kit::fields::null_as_default;
 
 use crate::document::part::error_at;
@@ -10,7 +11,7 @@ use crate::json::{self, JsonBounds, JsonMistake};
 use crate::request::media::MediaType;
 use crate::request::rules::{BodyPresence, BodyRule, MediaRule, OperationRules, ParameterRule, RequestRules};
 use crate::route::kong_schema;
-use crate::schema::{SchemaEntry, SchemaSet, SourceFlaw};
+use crate::schema::{SchemaEntry, SchemaSet, SourceFlaw, VALUE_BYTES};
 
 const BOUNDS: JsonBounds = JsonBounds { depth_max: 128, values_max: 1_000_000 };
 
@@ -128,5 +129,6 @@ fn parse(text: &str) -> Result<Value, String> {
         };
         format!("at byte {}: {problem}", error.at)
     })?;
+    compilation::reserve(tree.root().size() * VALUE_BYTES)?;
     Ok(tree.root().to_value())
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use jsonschema::{Keyword, PatternOptions, ValidationError, ValidationOptions, Validator, formats};
 use referencing::{Draft, Retrieve};
 use serde_json::{Number, Value};
+use tidegate_base::memory::compilation;
 
 use crate::schema::instance::ChargedJson;
 use crate::schema::links::{LINK_KEYWORD, SchemaLink};
@@ -67,13 +68,13 @@ impl SchemaCompiler {
     }
 
     pub(super) fn compile(&mut self, schema: &Value, draft: Draft) -> Result<Validator<ChargedJson>, String> {
-        let mut targets = HashSet::new();
-        let bytes = compiled_bytes(schema, &mut targets);
+        let (bytes, compiling_bytes) = estimate(schema);
         self.bytes = self.bytes.saturating_add(bytes);
-        let compiling_bytes = bytes.saturating_mul(COMPILING_FACTOR + targets.len() / TARGETS_PER_COPY);
         if self.bytes.max(compiling_bytes) > COMPILED_BYTES_MAX {
             return Err(too_large());
         }
+        compilation::check(compiling_bytes)?;
+        compilation::reserve(bytes)?;
         self.options.clone().with_draft(draft).build(schema).map_err(|error| format!("correct this schema: {error}"))
     }
 }
@@ -88,6 +89,28 @@ impl Drop for SchemaCompiler {
 pub(super) fn too_large() -> String {
     let limit_mib = COMPILED_BYTES_MAX >> 20;
     format!("compiling the schemas and patterns needs more than {limit_mib} MiB: split them, or remove some")
+}
+
+/// Returns the estimated memory that compiling these schemas one after the other takes at its peak. `None` if they are
+/// too large for any node.
+pub(super) fn peak_bytes<'v>(schemas: impl Iterator<Item = &'v Value>) -> Option<usize> {
+    let mut compiled = 0_usize;
+    let mut temporary = 0_usize;
+    for (bytes, compiling_bytes) in schemas.map(estimate) {
+        if compiling_bytes > COMPILED_BYTES_MAX {
+            return None;
+        }
+        compiled += bytes;
+        temporary = temporary.max(compiling_bytes - bytes);
+    }
+    (compiled <= COMPILED_BYTES_MAX).then_some(compiled + temporary)
+}
+
+/// Returns the estimated memory of a schema when it is compiled, and while it is being compiled.
+fn estimate(schema: &Value) -> (usize, usize) {
+    let mut targets = HashSet::new();
+    let bytes = compiled_bytes(schema, &mut targets);
+    (bytes, bytes.saturating_mul(COMPILING_FACTOR + targets.len() / TARGETS_PER_COPY))
 }
 
 /// Returns the estimated memory of a compiled schema, and collects the targets of its references.

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use referencing::{Draft, Resolver};
 use serde_json::Value;
 use smallvec::SmallVec;
+use tidegate_base::memory::compilation;
 
 use crate::schema::compiler::{COMPILED_BYTES_MAX, too_large};
 use crate::schema::patterns::PatternBook;
@@ -86,10 +87,12 @@ impl<'r> SchemaGraph<'r> {
         let mut bytes = 0_usize;
         for schema in &self.schemas {
             self.reach(schema, 0, &mut reaches)?;
-            bytes = bytes.saturating_add(compile_patterns(schema, patterns)?);
+            let added = compile_patterns(schema, patterns)?;
+            bytes = bytes.saturating_add(added);
             if bytes > COMPILED_BYTES_MAX {
                 return Err(SchemaFlaw(schema, too_large()));
             }
+            compilation::reserve(added).map_err(|shortage| SchemaFlaw(schema, shortage.into()))?;
         }
         Ok(bytes)
     }

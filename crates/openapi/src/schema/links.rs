@@ -33,6 +33,17 @@ impl<'i> Keyword<'i, ChargedJson> for SchemaLink {
     }
 }
 
+/// Whether `standalone` may copy other definitions into this one.
+pub(super) fn may_include_others(definition: &Value) -> bool {
+    match definition {
+        Value::Object(members) => {
+            members.iter().any(|(name, value)| name.starts_with("unevaluated") || may_include_others(value))
+        }
+        Value::Array(elements) => elements.iter().any(may_include_others),
+        _ => false,
+    }
+}
+
 /// Returns a definition as a schema of its own. `definitions`: all of them, by their numbers.
 pub(super) fn standalone(definition: &Value, definitions: &Value) -> Value {
     let mut needed = Vec::new();

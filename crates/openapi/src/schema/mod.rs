@@ -14,5 +14,5 @@ mod shape;
 pub(crate) mod work;
 
 pub(crate) use crate::schema::links::DEFINITIONS;
-pub(crate) use crate::schema::set::{SchemaEntry, SchemaSet, SourceFlaw};
+pub(crate) use crate::schema::set::{SchemaEntry, SchemaSet, SourceFlaw, VALUE_BYTES};
 pub(crate) use crate::schema::shape::ValueShape;

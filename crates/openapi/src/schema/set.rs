@@ -5,16 +5,19 @@ use std::collections::HashSet;
 use jsonschema::{ValidationError, Validator};
 use referencing::{Draft, Registry};
 use serde_json::{Map, Value};
-use tidegate_base::memory::CompiledMemory;
+use tidegate_base::memory::{CompiledMemory, compilation};
 use tidegate_entity::syntax::excerpt::shorten;
 
 use crate::json::{JsonNode, escaped_name};
-use crate::schema::compiler::SchemaCompiler;
+use crate::schema::compiler::{SchemaCompiler, peak_bytes};
 use crate::schema::graph::{SchemaFlaw, SchemaGraph};
 use crate::schema::instance::ChargedJson;
-use crate::schema::links::{LINKED, standalone};
+use crate::schema::links::{LINKED, may_include_others, standalone};
 use crate::schema::reasons::{SchemaMismatch, mismatches};
 use crate::schema::shape::{self, StoredShape, ValueShape};
+
+/// Estimated memory in bytes of a value or a name in a schema that is not compiled yet.
+pub(crate) const VALUE_BYTES: usize = 100;
 
 /// The beginning of the URIs that the files have for the library.
 const FILE_SCHEME: &str = "json-schema:///";
@@ -62,19 +65,55 @@ impl SchemaSet {
     pub(crate) fn of_files(files: &[(Value, Draft)], checks_formats: bool) -> Result<Self, SourceFlaw> {
         let files = Vec::from_iter(files.iter().map(|(schema, draft)| (schema, *draft)));
         let sources = SchemaSources { schemas: files.clone(), files };
-        sources.compile(SchemaCompiler::new(checks_formats), &|_| true, &Value::clone)
+        let mut compiler = SchemaCompiler::new(checks_formats);
+        let facts = sources.analyse(&mut compiler, &|_| true, 0)?;
+        Self::compile(compiler, facts, sources.schemas.iter().map(|(schema, draft)| ((*schema).clone(), *draft)))
     }
 
     /// Compiles schemas of draft 2020-12 whose only references are `DEFINITIONS` and the position of another one.
-    /// `shaped`: those by which texts are read.
-    pub(crate) fn of_definitions(definitions: Vec<Value>, shaped: &HashSet<SchemaEntry>) -> Result<Self, SourceFlaw> {
+    /// `reserved_bytes`: what the compilation has reserved for them. `shaped`: those by which texts are read.
+    pub(crate) fn of_definitions(
+        definitions: Vec<Value>,
+        reserved_bytes: usize,
+        shaped: &HashSet<SchemaEntry>,
+    ) -> Result<Self, SourceFlaw> {
+        // A definition that no other one includes is freed when it is compiled, which halves the peak.
+        let are_kept = definitions.iter().any(may_include_others);
+        let freed_bytes = if are_kept { 0 } else { reserved_bytes };
+
+        let count = definitions.len();
         let numbered = Map::from_iter((0_usize..).map(|number| number.to_string()).zip(definitions));
-        let file = Value::from_iter([("$defs", numbered)]);
-        let definitions = &file["$defs"];
-        let schemas = definitions.as_object().into_iter().flat_map(Map::values).map(|it| (it, Draft::Draft202012));
+        let mut file = Value::from_iter([("$defs", numbered)]);
+        let schemas = file["$defs"].as_object().into_iter().flat_map(Map::values).map(|it| (it, Draft::Draft202012));
         let sources = SchemaSources { files: vec![(&file, Draft::Draft202012)], schemas: schemas.collect() };
-        let compiler = SchemaCompiler::new(true).with_links();
-        sources.compile(compiler, &|entry| shaped.contains(&entry), &|schema| standalone(schema, definitions))
+        let mut compiler = SchemaCompiler::new(true).with_links();
+        let facts = sources.analyse(&mut compiler, &|entry| shaped.contains(&entry), freed_bytes)?;
+
+        let mut definitions = file["$defs"].take();
+        let prepared = (0..count).map(|number| {
+            let name = number.to_string();
+            let schema = standalone(&definitions[&name], &definitions);
+            if !are_kept {
+                definitions[&name] = Value::Null;
+            }
+            (schema, Draft::Draft202012)
+        });
+        Self::compile(compiler, facts, prepared)
+    }
+
+    /// `schemas` yields each schema as the library is to compile it.
+    fn compile(
+        mut compiler: SchemaCompiler,
+        facts: SchemaFacts,
+        schemas: impl Iterator<Item = (Value, Draft)>,
+    ) -> Result<Self, SourceFlaw> {
+        let mut validators = Vec::with_capacity(schemas.size_hint().0);
+        for (at, (schema, draft)) in schemas.enumerate() {
+            let compiled = compiler.compile(&schema, draft);
+            validators.push(compiled.map_err(|problem| flaw(at, String::new(), &problem))?);
+        }
+        let SchemaFacts { shapes, known_names, length_bounds } = facts;
+        Ok(Self { validators, shapes, known_names, length_bounds, _memory: CompiledMemory::new(compiler.bytes) })
     }
 }
 
@@ -101,30 +140,31 @@ impl SchemaSet {
 }
 
 impl SchemaSources<'_> {
-    /// `prepared` returns a schema as the library is to compile it.
-    fn compile(
+    /// Checks the schemas, and that there is room to compile them. Compiles only their patterns. `freed_bytes`: the part
+    /// of the reservation that the compiled schemas will replace.
+    fn analyse(
         &self,
-        mut compiler: SchemaCompiler,
+        compiler: &mut SchemaCompiler,
         needs_shape: &dyn Fn(SchemaEntry) -> bool,
-        prepared: &dyn Fn(&Value) -> Value,
-    ) -> Result<SchemaSet, SourceFlaw> {
+        freed_bytes: usize,
+    ) -> Result<SchemaFacts, SourceFlaw> {
         for (at, (schema, draft)) in self.schemas.iter().enumerate() {
             check_syntax(schema, *draft).map_err(|error| {
                 flaw(at, error.instance_path().to_string(), &format!("correct this schema: {error}"))
             })?;
         }
-        let SchemaFacts { shapes, known_names, length_bounds } = self.analyse(&mut compiler, needs_shape)?;
 
-        let mut validators = Vec::with_capacity(self.schemas.len());
-        for (at, (schema, draft)) in self.schemas.iter().enumerate() {
-            let compiled = compiler.compile(&prepared(schema), *draft);
-            validators.push(compiled.map_err(|problem| flaw(at, String::new(), &problem))?);
-        }
-        Ok(SchemaSet { validators, shapes, known_names, length_bounds, _memory: CompiledMemory::new(compiler.bytes) })
+        // Schemas that are too large for any node are refused later, with the place of the first one that exceeds the limit.
+        let peak_bytes = peak_bytes(self.schemas.iter().map(|(schema, _)| *schema)).unwrap_or_default();
+        compilation::check(peak_bytes.saturating_sub(freed_bytes))
+            .map_err(|shortage| flaw(0, String::new(), &String::from(shortage)))?;
+        let facts = self.follow_references(compiler, needs_shape)?;
+        compilation::release(freed_bytes);
+        Ok(facts)
     }
 
     /// Checks the references, and compiles the patterns.
-    fn analyse(
+    fn follow_references(
         &self,
         compiler: &mut SchemaCompiler,
         needs_shape: &dyn Fn(SchemaEntry) -> bool,

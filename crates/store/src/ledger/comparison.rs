@@ -101,3 +101,11 @@ pub(super) fn changes_to<'a>(catalog: &'a Catalog, wanted: impl Iterator<Item = 
 fn key(entity: &Entity) -> (Kind, Uuid) {
     (entity.kind(), entity.id())
 }
+
+/// Returns the changes that turn the catalog's entities into `entities`, which are in catalog order. Entities that are
+/// no configuration are kept.
+pub(super) fn difference(catalog: &Catalog, entities: &[Arc<Entity>]) -> Vec<Change> {
+    let mut changes = changes_to(catalog, entities.iter().inspect(|_| pace::yield_point()));
+    changes.retain(|change| change.entity.is_some() || change.kind.is_configuration());
+    changes
+}

@@ -11,16 +11,18 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tidegate_entity::Change;
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::validate::rejection::Rejection;
-use tidegate_entity::{Change, history};
 use tidegate_proto::Revision;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
+use crate::ledger::decision::{Decision, with_decided};
 use crate::ledger::near_peers::{NearPeer, NearPeers, WriteForwarding};
-use crate::ledger::proposal::{Answer, Decision, Proposal, Request};
+use crate::ledger::proposal::{Answer, Proposal, Request};
+use crate::ledger::replicate::run_sized;
 use crate::ledger::{Ledger, WriteError, too_many_writes};
 use crate::{StoreError, Transaction};
 
@@ -30,6 +32,13 @@ const ATTEMPTS_MAX: usize = 4;
 /// Time for the arrival of a transaction that a peer has named, in addition to two round trips. The peer sends it
 /// together with its answer.
 const ARRIVAL_LIMIT: Duration = Duration::from_millis(500);
+
+/// What became of forwarding a write.
+pub(super) enum Forwarded<T> {
+    Committed(T, Revision),
+    /// The node has to write by itself. The time limit of the write counts from this instant.
+    Not(Instant),
+}
 
 /// What became of a proposal.
 enum Attempt {
@@ -59,22 +68,35 @@ impl Ledger {
         now_s: i64,
         decide: impl Fn(&mut Draft<'_>) -> Result<T, Rejection> + Send + Sync,
     ) -> Result<(T, Revision), WriteError> {
+        match self.forward(now_s, &decide).await? {
+            Forwarded::Committed(result, revision) => Ok((result, revision)),
+            Forwarded::Not(start) => self.write_draft(self.brief_turn(start), now_s, &decide).await,
+        }
+    }
+
+    /// Lets a peer commit a write, if that is faster. No lock is held while `decide` runs.
+    pub(super) async fn forward<T: Send>(
+        &self,
+        now_s: i64,
+        decide: &(impl Fn(&mut Draft<'_>) -> Result<T, Rejection> + Sync),
+    ) -> Result<Forwarded<T>, WriteError> {
         let mut start = Instant::now();
         for _ in 0..ATTEMPTS_MAX {
             let Some(forwarding) = self.forwarding.get() else { break };
             let Some(peer) = forwarding.peers.best() else { break };
             let _waiting = self.waiting.try_acquire().map_err(|_| WriteError::Store(too_many_writes()))?;
-            let decision = self.read(|catalog| Decision::new(catalog, now_s, &decide));
-            let Some(proposal) = decision.proposal else { break };
+            let decision = Decision::new(&self.view(), now_s, decide);
+            start = Instant::now();
+            let Some(proposal) = Proposal::of(&decision) else { break };
             if !self.may_forward(&proposal) {
                 break;
             }
             match self.propose(forwarding, &peer, proposal).await.map_err(WriteError::Store)? {
                 Some(Attempt::Committed(revision)) => {
                     self.await_revision(revision, &peer).await;
-                    return decision.result.map(|result| (result, revision)).map_err(WriteError::Rejected);
+                    return Ok(Forwarded::Committed(decision.result.map_err(WriteError::Rejected)?, revision));
                 }
-                Some(Attempt::Outdated(revision)) if revision > decision.revision => {
+                Some(Attempt::Outdated(revision)) if revision > decision.premises.revision => {
                     self.await_revision(revision, &peer).await;
                 }
                 Some(Attempt::Lost) => {}
@@ -85,7 +107,7 @@ impl Ledger {
             }
             start = Instant::now();
         }
-        self.write_draft(self.brief_turn(start), now_s, &decide).await
+        Ok(Forwarded::Not(start))
     }
 
     /// Sends a proposal, and settles it if the answer is lost. `None` if it is too large to be sent.
@@ -144,7 +166,7 @@ impl Ledger {
                 Some(_) => Answer::NotWritten("the peer may use another database".to_owned()),
                 None => Answer::Unknown,
             },
-            Request { id, proposal: Some(proposal), .. } => self.commit_proposal(id, &proposal).await,
+            Request { id, proposal: Some(proposal), .. } => self.commit_proposal(id, proposal).await,
             Request { id, proposal: None, .. } => match self.store.settle(id).await {
                 Ok(Some(revision)) => Answer::Committed(revision.epoch, revision.number),
                 Ok(None) => Answer::NotWritten("the write was given up".to_owned()),
@@ -153,21 +175,21 @@ impl Ledger {
         }
     }
 
-    async fn commit_proposal(&self, id: Uuid, proposal: &Proposal) -> Answer {
-        let Some(changes) = proposal.changes(self.document_check().as_ref()) else {
+    async fn commit_proposal(&self, id: Uuid, proposal: Proposal) -> Answer {
+        let plugins = self.document_check();
+        let decoded = run_sized(proposal.weight(), move || (proposal.changes(plugins.as_ref()), proposal)).await;
+        let Ok((Some(changes), proposal)) = decoded else {
             return Answer::NotWritten("the node near the database does not accept the entities".to_owned());
         };
         let decide = |catalog: &Catalog, earlier: &[Change], transaction: &mut dyn Transaction| {
             // Lookups find expired entities too, so the time has no effect.
-            let mut draft = Draft::following(catalog, earlier, 0);
+            let draft = Draft::following(catalog, earlier, 0);
             let holds = proposal.holds_in(&draft);
             if !holds || changes.is_empty() {
                 return Ok((holds, draft.into_changes()));
             }
 
-            let placed: Vec<_> = changes.iter().map(|change| history::placed(&draft, change)).collect();
-            draft.apply(&placed);
-            let changes = draft.into_changes();
+            let changes = with_decided(draft, &changes);
             self.check_for_members(catalog, earlier, &changes)?;
             transaction.record(id);
             Ok((true, changes))

@@ -15,6 +15,7 @@ pub(crate) mod catalog_state;
 mod clock;
 mod comparison;
 pub mod copy;
+mod decision;
 mod forward;
 mod group;
 mod history;
@@ -29,7 +30,7 @@ mod prepared;
 pub mod proposal;
 pub mod replacement;
 mod replicate;
-mod room;
+pub mod room;
 mod smallest_member;
 mod spans;
 pub(crate) mod state;
@@ -56,7 +57,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::known_entities::KnownEntities;
 use crate::ledger::catalog_state::PreparedUpdates;
-use crate::ledger::comparison::{changes_to, in_catalog_order};
+use crate::ledger::comparison::{difference, in_catalog_order};
 use crate::ledger::group::{CHANGES_MAX, CommitOutcome, WriteGroup, WriteLock, WriteLockGuard};
 use crate::ledger::near_peers::WriteForwarding;
 use crate::ledger::older_members::OlderMembers;
@@ -92,6 +93,8 @@ pub struct Ledger {
     write_lock: WriteLock,
     /// One permit per writer that waits for its transaction to begin.
     waiting: Semaphore,
+    /// One permit per writer in `write_ahead`, each of which may have a thread.
+    deciding: Semaphore,
     /// Whether the last operation of the store succeeded.
     reachable: AtomicBool,
     polls: watch::Sender<DatabasePoll>,
@@ -144,6 +147,7 @@ impl Ledger {
             store,
             write_lock: Arc::default(),
             waiting: Semaphore::new(WAITING_MAX),
+            deciding: Semaphore::new(WAITING_MAX),
             reachable: AtomicBool::new(true),
             polls: watch::Sender::default(),
             peers: Peers::default(),
@@ -486,14 +490,6 @@ fn unavailable(reason: &str) -> StoreError {
 
 fn history_unstable() -> StoreError {
     unavailable("the history of the database keeps changing")
-}
-
-/// Returns the changes that turn the catalog's entities into `entities`, which are in catalog order. Entities that are
-/// no configuration are kept.
-fn difference(catalog: &Catalog, entities: &[Arc<Entity>]) -> Vec<Change> {
-    let mut changes = changes_to(catalog, entities.iter().inspect(|_| pace::yield_point()));
-    changes.retain(|change| change.entity.is_some() || change.kind.is_configuration());
-    changes
 }
 
 #[cfg(test)]

@@ -1,19 +1,13 @@
 //! The messages of forwarded writes, as specified in `proto/README.md`, and how a write becomes one.
 
-use std::sync::Mutex;
-
 use serde::{Deserialize, Serialize};
-use tidegate_base::lock::Lock;
-use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::lookup::Lookup;
 use tidegate_entity::kind::plugin_declaration::Plugins;
-use tidegate_entity::validate::recheck::recheck;
-use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Change, Kind};
-use tidegate_proto::Revision;
 use uuid::Uuid;
 
+use crate::ledger::decision::{Decision, Premises};
 use crate::ledger::spans;
 
 /// A write with more lookups than this is not proposed: it would not fit into a frame.
@@ -53,39 +47,28 @@ pub enum Answer {
     Unknown,
 }
 
-/// A write that was decided on this node's catalog.
-pub(super) struct Decision<T> {
-    pub result: Result<T, Rejection>,
-    /// The revision of the catalog.
-    pub revision: Revision,
-    /// `None` if the write is too large. A rejection is proposed too, without changes: it may rest on an old catalog.
-    pub proposal: Option<Proposal>,
-}
-
-impl<T> Decision<T> {
-    pub fn new(catalog: &Catalog, now_s: i64, decide: impl FnOnce(&mut Draft<'_>) -> Result<T, Rejection>) -> Self {
-        let lookups = Mutex::default();
-        let mut draft = Draft::recording(catalog, now_s, &lookups);
-        let result = decide(&mut draft);
-        let changes = if result.is_ok() { draft.into_changes() } else { Vec::new() };
-        let (lookups, before) = (std::mem::take(&mut *lookups.locked()), Draft::new(catalog, now_s));
-        let proposal = (lookups.len() <= LOOKUPS_MAX).then(|| {
-            let with_outcome = |lookup| {
-                let outcome = Uuid::from_u128(before.outcome(&lookup));
-                (lookup, outcome)
-            };
-            let encode =
-                |change: Change| (change.kind.name.to_owned(), change.id, change.entity.map(|entity| entity.text()));
-            Proposal {
-                lookups: lookups.into_iter().map(with_outcome).collect(),
-                changes: changes.into_iter().map(encode).collect(),
-            }
-        });
-        Self { result, revision: catalog.revision(), proposal }
-    }
-}
-
 impl Proposal {
+    /// Returns `None` if the write is too large. A rejection is proposed too, without changes: it may rest on an old
+    /// catalog.
+    pub(super) fn of<T>(decision: &Decision<T>) -> Option<Self> {
+        let Premises { lookups, outcomes, .. } = &decision.premises;
+        if lookups.len() > LOOKUPS_MAX {
+            return None;
+        }
+        let outcomes = outcomes.iter().copied().map(Uuid::from_u128);
+        let encode =
+            |change: &Change| (change.kind.name.to_owned(), change.id, change.entity.as_ref().map(|it| it.text()));
+        Some(Self {
+            lookups: lookups.iter().cloned().zip(outcomes).collect(),
+            changes: decision.changes.iter().map(encode).collect(),
+        })
+    }
+
+    /// Returns the work of `changes`, as for `run_sized`.
+    pub(super) fn weight(&self) -> usize {
+        self.changes.iter().map(|(.., text)| spans::weight(text.as_deref())).sum()
+    }
+
     pub fn has_changes(&self) -> bool {
         !self.changes.is_empty()
     }
@@ -102,7 +85,7 @@ impl Proposal {
             let Some(text) = text else { return Some(Change { kind, id: *id, entity: None }) };
             let change = spans::decode_entity(name, *id, text)?;
             let entity = change.entity.as_ref()?;
-            plugins.is_none_or(|plugins| recheck(entity, plugins).is_ok()).then_some(change)
+            plugins.is_none_or(|plugins| spans::check_of_peer(entity, plugins).is_ok()).then_some(change)
         };
         self.changes.iter().map(decode).collect()
     }

@@ -55,7 +55,7 @@ impl Ledger {
     /// Applies transactions of peers, in the given order. Transactions that are already known, that follow on a missing
     /// one, or that belong to another epoch are ignored. Returns this node's version vector afterwards.
     pub async fn apply_spans(&self, spans: Vec<Span>) -> Result<VersionVector, StoreError> {
-        let count = spans.iter().map(|span| span.changes.len()).sum();
+        let count = spans.iter().flat_map(|span| &span.changes).map(|it| spans::weight(it.text.as_deref())).sum();
         let is_single_leader = self.state.read(CatalogState::is_single_leader);
         let plugins = self.document_check().filter(|_| !is_single_leader);
         let decode = move || spans.into_iter().map(|span| spans::decode(span, plugins.as_ref())).collect::<Vec<_>>();

@@ -2,22 +2,56 @@
 //!
 //! Every node holds all entities, so such a write would stop all nodes of that size at once, and keep them from starting.
 //! Only the node that decides on a write checks it. A change that was committed is always applied.
+//!
+//! A write that compiles schemas also needs room for the peak of that compilation, beside the versions that it replaces.
+//! Every member repeats the compilation, so the smallest one decides here too.
 
 use std::sync::Arc;
 
 use tidegate_base::lock::Lock;
 use tidegate_base::memory::ConfigurationRoom;
+use tidegate_base::memory::compilation::CompilationRoom;
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::syntax::compiled_texts;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Change, Entity};
 
+use crate::ledger::Ledger;
 use crate::ledger::catalog_state::WriteMode;
-use crate::ledger::comparison::in_catalog_order;
+use crate::ledger::comparison::{difference, in_catalog_order};
 use crate::ledger::smallest_member::{SmallestMember, configuration_bytes};
-use crate::ledger::{Ledger, difference};
+
+/// The room that the smallest member has for the compilations of one write. Their results stay in memory until this is
+/// dropped, so keep it until the write is in effect.
+#[derive(Clone)]
+pub struct WriteRoom {
+    smallest: SmallestMember,
+    entity_bytes: u64,
+    compilations: Arc<CompilationRoom>,
+}
+
+impl WriteRoom {
+    /// Returns the result of `validate`, unless a compilation in it lacked room.
+    pub fn admit<T>(&self, validate: impl FnOnce() -> T) -> Result<T, Rejection> {
+        let validated = self.compilations.run(validate);
+        validated.map_err(|shortage| self.smallest.compilation_refusal(self.entity_bytes + shortage.needed_bytes))
+    }
+
+    /// Whether the write has compiled nothing.
+    pub fn is_empty(&self) -> bool {
+        self.compilations.is_empty()
+    }
+}
 
 impl Ledger {
+    /// Returns the room for the compilations of a write that begins now.
+    pub fn write_room(&self) -> WriteRoom {
+        let smallest = self.smallest.locked().clone();
+        let entity_bytes = self.read(Catalog::memory_bytes) as u64;
+        let compilations = CompilationRoom::new(smallest.room.max_bytes_with_reserve().saturating_sub(entity_bytes));
+        WriteRoom { smallest, entity_bytes, compilations }
+    }
+
     /// Sets the room that writes have to fit into, and the node that has no more than that.
     pub fn set_room(&self, node_id: String, room: ConfigurationRoom) {
         *self.smallest.locked() = SmallestMember { node_id: Some(node_id), room };

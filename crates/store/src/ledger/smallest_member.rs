@@ -52,17 +52,30 @@ impl SmallestMember {
         if own.bytes <= tolerated || fits_reserve { Ok(()) } else { Err(self.refusal(needed)) }
     }
 
+    pub(super) fn compilation_refusal(&self, needed_bytes: u64) -> Rejection {
+        let shortage = self.shortage(needed_bytes);
+        Rejection::insufficient_memory(format!(
+            "while the new schemas are compiled beside the present ones, the configuration would take at least {shortage}: \
+             give it more memory, make the document smaller, or delete entities"
+        ))
+    }
+
     fn refusal(&self, needed_bytes: u64) -> Rejection {
+        let shortage = self.shortage(needed_bytes);
+        Rejection::insufficient_memory(format!(
+            "the configuration would take {shortage}: give it more memory, or delete entities"
+        ))
+    }
+
+    /// Returns the part of a refusal that has the numbers.
+    fn shortage(&self, needed_bytes: u64) -> String {
         // Rounded away from each other, so that the two sizes never look equal.
         let tenths_of_mib = |bytes: u64| bytes as f64 * 10.0 / f64::from(1 << 20);
         let needed_mib = tenths_of_mib(needed_bytes).ceil() / 10.0;
         let room_mib = tenths_of_mib(self.room.max_bytes).floor() / 10.0;
         let member = self.node_id.as_ref().map_or_else(|| "this machine".to_owned(), |id| format!("the node '{id}'"));
-        Rejection::insufficient_memory(format!(
-            "the configuration would take {needed_mib:.1} MiB, but {member} has room for {room_mib:.1} MiB in its {} MiB \
-             of memory: give it more memory, or delete entities",
-            self.room.limit_bytes >> 20,
-        ))
+        let limit_mib = self.room.limit_bytes >> 20;
+        format!("{needed_mib:.1} MiB, but {member} has room for {room_mib:.1} MiB in its {limit_mib} MiB of memory")
     }
 }
 

@@ -6,9 +6,11 @@
 
 use std::sync::Arc;
 
+use tidegate_base::memory::compilation;
 use tidegate_cluster::core::hybrid_clock::TIMESTAMP_MAX;
 use tidegate_cluster::core::plausibility::span_violation;
 use tidegate_cluster::core::registers::RegisterEntry;
+use tidegate_entity::declare::violations::Violations;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::validate::recheck::recheck;
 use tidegate_entity::{Change, Entity, Kind, StampedChange};
@@ -19,6 +21,9 @@ use uuid::Uuid;
 /// Maximum size in bytes of a transaction that is sent as a span. For a longer one only its position is sent, and peers
 /// request the complete contents.
 const SPAN_LEN_MAX: usize = FRAME_LEN_MAX / 4;
+
+/// Length in bytes that the documents of most entities do not reach.
+const SMALL_TEXT_LEN: usize = 2_048;
 
 /// A span, which is one or more consecutive transactions of one origin, with parsed documents.
 #[derive(Clone, Debug)]
@@ -127,6 +132,16 @@ fn encode_change(change: &Change, time: u64) -> EntityChange {
     }
 }
 
+/// Returns the work of decoding a document, in multiples of that for a small one.
+pub(super) fn weight(text: Option<&str>) -> usize {
+    1 + text.map_or(0, str::len) / SMALL_TEXT_LEN
+}
+
+/// Validates an entity of a peer. Its schemas are not compiled here, because later revocations would wait for that.
+pub(super) fn check_of_peer(entity: &Entity, plugins: &Plugins) -> Result<(), Violations> {
+    compilation::deferring(|| recheck(entity, plugins))
+}
+
 /// Decodes the document of one entity.
 pub fn decode_entity(kind: &str, id: Uuid, text: &str) -> Option<Change> {
     let kind = Kind::named_or_unknown(kind)?;
@@ -152,7 +167,7 @@ fn decode_change(
         return None;
     };
     if let (Some(plugins), Some(entity)) = (plugins, &change.entity)
-        && let Err(violations) = recheck(entity, plugins)
+        && let Err(violations) = check_of_peer(entity, plugins)
     {
         let reason = violations.message_without_values();
         tracing::error!(kind, %id, origin = stamp.origin, reason, "invalid entity of a peer; it is left out");

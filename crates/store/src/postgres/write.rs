@@ -42,6 +42,9 @@ const EDITED_IN_SQL_MAX: i64 = 200;
 /// Time limit for the statements of a write, in addition to 1 ms per change and two round trips.
 const STATEMENTS_LIMIT: Duration = Duration::from_millis(1_500);
 
+/// The memory of an entity for which its statements get another millisecond. A document of 8 MiB gets 4 s.
+const MEMORY_BYTES_PER_MS: u64 = 4_096;
+
 /// Maximum number of changes in one statement.
 const STATEMENT_CHANGES_MAX: usize = 1_000;
 
@@ -164,7 +167,7 @@ impl Transaction for PostgresTransaction {
             let next = self.revision.next();
             let number = i64::try_from(next.number).unwrap_or(i64::MAX);
             let limit = STATEMENTS_LIMIT + leased.round_trip() * 2 + Duration::from_millis(changes.len() as u64);
-            let limit = limit + erasures::time_limit(&changes);
+            let limit = limit + erasures::time_limit(&changes) + time_for_documents(&changes);
             let writing = write(&leased.connection.client, &self.edited_in_sql, &changes, &self.ids, number);
             let (are_new, fingerprint) =
                 within(limit, writing).await.map_err(|error| leased.connector.with_server(error))?;
@@ -324,6 +327,12 @@ fn update_edited(edited_in_sql: &[IndexEntries]) -> Vec<Statement> {
     statements
 }
 
+/// Returns the time that large documents add to the limit for the statements.
+fn time_for_documents(changes: &[Change]) -> Duration {
+    let entities = changes.iter().filter_map(|change| change.entity.as_ref());
+    Duration::from_millis(entities.map(|entity| entity.memory_bytes() as u64 / MEMORY_BYTES_PER_MS).sum())
+}
+
 /// Returns a statement with the kinds and ids of entities as parameters.
 fn for_entities(sql: &'static str, entities: impl Iterator<Item = (String, Uuid)>) -> Statement {
     let (kinds, ids): (Vec<_>, Vec<_>) = entities.unzip();
@@ -433,17 +442,17 @@ fn overwrite_key_copies(outdating: &[&Change], number: i64) -> Option<Statement>
         .then(|| update.with(is_of_rollout, Type::BOOL).with(ids, Type::UUID_ARRAY).with(number, Type::INT8))
 }
 
-/// Returns the statement that appends the changes to the log.
+/// Returns the statement that appends the changes to the log. It copies the documents from `entities`, so that the server
+/// neither receives, parses nor compresses a large one again while other writers wait.
 fn append_to_log(changes: &[Change], number: i64) -> Statement {
-    let texts = changes.iter().map(|change| change.entity.as_ref().map(|entity| entity.text()));
     let log = Statement::new(
-        "INSERT INTO changes (number, kind, id, doc) SELECT $1, kind, id, doc::jsonb \
-         FROM unnest($2, $3, $4) WITH ORDINALITY AS new (kind, id, doc, place) ORDER BY place",
+        "INSERT INTO changes (number, kind, id, doc) \
+         SELECT $1, new.kind, new.id, (SELECT doc FROM entities WHERE kind = new.kind AND id = new.id) \
+         FROM unnest($2, $3) WITH ORDINALITY AS new (kind, id, place) ORDER BY place",
     );
     log.with(number, Type::INT8)
         .with(changes.iter().map(|change| change.kind.name).collect::<Vec<_>>(), Type::TEXT_ARRAY)
         .with(changes.iter().map(|change| change.id).collect::<Vec<_>>(), Type::UUID_ARRAY)
-        .with(texts.collect::<Vec<_>>(), Type::TEXT_ARRAY)
 }
 
 /// Returns the statements that set the revision, and trim the log.

@@ -54,7 +54,7 @@ use crate::token::TokenScope;
 
 /// Returns the warnings about the `edits`, which `draft` has already. They show nothing from outside the `scope`.
 pub fn warnings(order: RouteOrder, draft: &Draft<'_>, edits: &[EntityEdit], scope: Option<&TokenScope>) -> Vec<String> {
-    if !edits.iter().any(|edit| may_matter(edit, draft)) {
+    if !is_needed(draft, edits) {
         return Vec::new();
     }
     let after = draft.unrecorded();
@@ -70,6 +70,11 @@ pub fn warnings(order: RouteOrder, draft: &Draft<'_>, edits: &[EntityEdit], scop
         .and_then(|()| exempt_requests::find_new(&analysis))
         .and_then(|()| replacements::find_new(&analysis));
     wording::warnings(&analysis, ConfigSource::AdminApi, outcome.is_ok())
+}
+
+/// Whether `warnings` has to search. This is quick, whereas the search can take seconds.
+pub fn is_needed(draft: &Draft<'_>, edits: &[EntityEdit]) -> bool {
+    edits.iter().any(|edit| may_matter(edit, draft))
 }
 
 /// Returns the ids of the instances that `plugin` replaces for the requests of a consumer on a route.

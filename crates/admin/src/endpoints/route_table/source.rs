@@ -18,10 +18,9 @@ pub(super) enum EntitySource {
 }
 
 impl EntitySource {
-    /// Writes wait while `read` runs, so it must be short, and must not call this again.
     pub(super) fn read<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
         match self {
-            Self::Node(ledger, _) => ledger.read(|catalog| read(&Draft::new(catalog, unix_s()))),
+            Self::Node(ledger, _) => read(&Draft::new(&ledger.view(), unix_s())),
             Self::File(catalog) => read(&Draft::new(catalog, unix_s())),
         }
     }

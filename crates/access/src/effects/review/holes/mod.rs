@@ -85,6 +85,11 @@ pub(super) fn check_intentions(analysis: &Analysis<'_>) -> Result<(), Harm> {
         return Ok(());
     }
 
+    // The index of arrivals records no lookups. With these, a write that was decided before its transaction is decided
+    // again if a route leads elsewhere by then.
+    for kind in [Kind::ROUTES, Kind::SERVICES, Kind::PLUGINS] {
+        write.after.draft.digest(kind);
+    }
     let search = HoleSearch::new(analysis);
     for route in routes.into_keys() {
         let is_retagged = write.edits(Kind::ROUTES).any(|edit| edit.id == route && affected::changes_intent(edit));

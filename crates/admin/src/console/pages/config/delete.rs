@@ -57,15 +57,14 @@ pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -
 /// Returns the warnings that the deletion would cause. For a group with a long list of members, it leaves out the
 /// entities that are deleted with the group.
 fn warnings(visit: &Visit, kind: Kind, id: Uuid, has_long_list: bool) -> Vec<String> {
-    visit.handles().ledger.read(|catalog| {
-        let mut draft = Draft::new(catalog, unix_s());
-        if has_long_list {
-            draft.apply(&[Change { kind, id, entity: None }]);
-        } else if draft.delete(kind, id).is_err() {
-            return Vec::new();
-        }
-        visit.caller.review_edits(&draft.edits(), &draft)
-    })
+    let catalog = visit.handles().ledger.view();
+    let mut draft = Draft::new(&catalog, unix_s());
+    if has_long_list {
+        draft.apply(&[Change { kind, id, entity: None }]);
+    } else if draft.delete(kind, id).is_err() {
+        return Vec::new();
+    }
+    visit.caller.review_edits(&draft.edits(), &draft)
 }
 
 async fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> Outcome {
