@@ -81,8 +81,11 @@ impl From<CompilationShortage> for String {
 /// Runs a compilation when no other one runs. Its reservation ends with it.
 pub fn exclusively<T>(compile: impl FnOnce() -> T) -> T {
     let _compiling = COMPILING.locked();
+    // Also before, because a panic may have left a reservation.
     RESERVED_BYTES.set(0);
-    compile()
+    let result = compile();
+    RESERVED_BYTES.set(0);
+    result
 }
 
 /// Adds bytes to the reservation of the running compilation.

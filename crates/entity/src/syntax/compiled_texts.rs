@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tidegate_base::lock::Lock;
-use tidegate_base::memory::{self, CompiledMemory, ConfigurationRoom};
+use tidegate_base::memory::{self, CompiledMemory, ConfigurationRoom, compilation};
 
 /// Time for which a result waits for its first user. The results of a refused write or a dry run never get one.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -68,6 +68,9 @@ pub(super) fn shared<T: Any + Send + Sync, E>(
     }
 
     let compiled = Arc::new(compile()?);
+    // A write that replaces a text by one of equal length adds nothing to its entity, but the result can be much larger.
+    // The room of the write notes a shortage, and refuses the write when its validation has ended.
+    let _ = compilation::check(0);
     // Beyond the room, the write will be refused, so keeping its further results would only endanger the node.
     if CompiledMemory::total_bytes() <= ConfigurationRoom::planned(memory::limit_bytes()).max_bytes_with_reserve() {
         TABLE.locked().insert(key, compiled.clone());

@@ -34,7 +34,10 @@ impl WriteRoom {
     /// Returns the result of `validate`, unless a compilation in it lacked room.
     pub fn admit<T>(&self, validate: impl FnOnce() -> T) -> Result<T, Rejection> {
         let validated = self.compilations.run(validate);
-        validated.map_err(|shortage| self.smallest.compilation_refusal(self.entity_bytes + shortage.needed_bytes))
+        validated.map_err(|shortage| {
+            compiled_texts::release_waiting();
+            self.smallest.compilation_refusal(self.entity_bytes + shortage.needed_bytes)
+        })
     }
 
     /// Whether the write has compiled nothing.

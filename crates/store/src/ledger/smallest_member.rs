@@ -55,8 +55,8 @@ impl SmallestMember {
     pub(super) fn compilation_refusal(&self, needed_bytes: u64) -> Rejection {
         let shortage = self.shortage(needed_bytes);
         Rejection::insufficient_memory(format!(
-            "while the new schemas are compiled beside the present ones, the configuration would take at least {shortage}: \
-             give it more memory, make the document smaller, or delete entities"
+            "while the new schemas or patterns are compiled beside the present ones, the configuration would take at least {shortage}: \
+             give it more memory, make them smaller, or delete entities"
         ))
     }
 

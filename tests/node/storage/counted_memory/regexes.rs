@@ -21,14 +21,19 @@ fn a_unicode_class_matches_in_little_memory_which_a_deletion_frees() {
     assert_eq!(["/a1/ann", "/a2/größe-中", "/a3/€"].map(status), [200, 200, 404]);
     assert!((1.0..3.0).contains(&counted_mb(&node)), "{}", counted_mb(&node));
 
-    // A snapshot stays until each worker has had a later request, and another one is published.
-    let mut version = 0;
-    node.wait_for("the regexes still count", WAIT_MAX, |node| {
-        version += 1;
-        node.admin_ok("POST", "/config", &routes(1, &format!("v{version}"), &backend.url()));
-        get(node.proxy, "/", &[]);
-        counted_mb(node) < 0.5
-    });
+    node.admin_ok("POST", "/config", &routes(1, "x", &backend.url()));
+    node.wait_for("the regexes still count", WAIT_MAX, |node| counted_mb(node) < 0.5);
+}
+
+#[test]
+fn a_large_regex_is_refused_also_in_the_place_of_a_longer_text() {
+    let mut node = Node::new([("database", "embedded")]);
+    node.limits = Some("ulimit -m 32768".to_owned());
+    let node = node.into_ready();
+    node.admin_ok("POST", "/routes", &json!({ "name": "a", "paths": [format!("/{}", "a".repeat(100))] }));
+
+    let paths = Value::from_iter((0..3).map(|number| format!(r"~/{number}/(?!x)\w{{1,64}}")));
+    assert_eq!(node.admin("PATCH", "/routes/a", &json!({ "paths": paths })).unwrap().status, 507);
 }
 
 #[test]
