@@ -13,7 +13,7 @@ use crate::api::discriminator::{ALTERNATIVES, SchemaFamily};
 use crate::api::references::{LocatedSchema, SchemaReferences, flaw};
 use crate::document::part::{OpenapiDocument, error_at};
 use crate::json::{JsonKind, JsonNode};
-use crate::schema::{DEFINITIONS, SchemaEntry, SchemaSet, SourceFlaw, VALUE_BYTES};
+use crate::schema::{DEFINITIONS, SchemaEntry, SchemaSet, SourceFlaw, VALUE_BYTES, growth};
 
 pub(super) struct SchemaConverter<'d> {
     references: SchemaReferences<'d>,
@@ -215,7 +215,7 @@ impl<'d> SchemaConverter<'d> {
     /// Counts and reserves the memory for this many values and names that a definition gets for `node`.
     fn allocate(&self, node: JsonNode<'d>, count: usize) -> Result<(), String> {
         self.references.charge(node, count * VALUE_BYTES)?;
-        Ok(compilation::reserve(count * VALUE_BYTES)?)
+        Ok(growth::reserve(count * VALUE_BYTES)?)
     }
 
     /// Returns the names in `required`, without those that are `readOnly`: only responses must have these.

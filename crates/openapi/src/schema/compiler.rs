@@ -8,6 +8,7 @@ use referencing::{Draft, Retrieve};
 use serde_json::{Number, Value};
 use tidegate_base::memory::compilation;
 
+use crate::schema::growth;
 use crate::schema::instance::ChargedJson;
 use crate::schema::links::{LINK_KEYWORD, SchemaLink};
 use crate::schema::patterns::PatternBook;
@@ -74,7 +75,7 @@ impl SchemaCompiler {
             return Err(too_large());
         }
         compilation::check(compiling_bytes)?;
-        compilation::reserve(bytes)?;
+        growth::reserve(bytes)?;
         self.options.clone().with_draft(draft).build(schema).map_err(|error| format!("correct this schema: {error}"))
     }
 }

@@ -5,6 +5,7 @@
 
 mod compiler;
 mod graph;
+pub(crate) mod growth;
 mod instance;
 mod links;
 mod patterns;
