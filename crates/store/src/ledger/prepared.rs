@@ -5,8 +5,9 @@
 
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::rollout::live_write;
 use tidegate_entity::validate::rejection::Rejection;
-use tidegate_entity::{Change, Kind, history};
+use tidegate_entity::{Change, history};
 use tidegate_proto::Revision;
 use tokio::time::Instant;
 
@@ -39,8 +40,7 @@ impl Ledger {
         };
         for _ in 0..ATTEMPTS_MAX {
             let Decision { result, changes, premises } = Decision::new(&self.view(), now_s, |draft| {
-                // A lookup, so that the write aborts a rollout of the same entities that starts in the meantime.
-                draft.digest(Kind::ROLLOUT_EVENTS);
+                live_write::look_up_rollouts(draft);
                 decide(draft)
             });
 
