@@ -21,6 +21,7 @@ pub(crate) mod handover;
 pub(crate) mod held_memory;
 mod local_response;
 pub mod log_capture;
+mod phase_scope;
 pub mod phase_state;
 mod plugin_body;
 mod plugin_run;

@@ -8,8 +8,9 @@ use std::cell::{Cell, Ref};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::exchange::phase_scope::{PhaseScope, phase};
 use crate::exchange::phase_state::{PhaseState, PhaseStateCell};
-use crate::exchange::request_view::{RequestDetails, RequestView};
+use crate::exchange::request_view::RequestView;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use tidegate_base::clock::unix_ms;
 use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::spelling::GivenSpelling;
-use tidegate_core::plugin::chain::{BodyFilters, ChainRun, Instance, PluginChain, Selected};
+use tidegate_core::plugin::chain::{BodyFilters, Instance, Selected};
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::details::ResponseSource;
@@ -32,7 +33,7 @@ use tidegate_core::plugin::trace::report::TraceReport;
 use tidegate_core::plugin::{Exchange, Phases, Resume, Step};
 use tidegate_core::router::RouteMatch;
 use tidegate_core::traffic::models::ModelCall;
-use tidegate_snapshot::compiled::{MatchedRoute, Snapshot};
+use tidegate_snapshot::compiled::MatchedRoute;
 use tidegate_snapshot::live::SnapshotHandle;
 use tidegate_snapshot::plan::RoutePlan;
 
@@ -451,24 +452,6 @@ impl PluginRun {
     }
 }
 
-/// The matched route and its plugins. Without a matched route, and in later phases if `access` has not run, the global
-/// plugins.
-struct PhaseScope<'a> {
-    snapshot: &'a Snapshot,
-    matched: Option<RouteMatch>,
-    plan: Option<&'a RoutePlan>,
-    chain: &'a PluginChain,
-    response_source: Option<ResponseSource>,
-}
-
-impl<'a> PhaseScope<'a> {
-    fn new(snapshot: &'a Snapshot, matched: Option<RouteMatch>) -> Self {
-        let plan = matched.and_then(|matched| snapshot.plan(&matched));
-        let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
-        Self { snapshot, matched, plan, chain, response_source: None }
-    }
-}
-
 /// Passes the filtered head of a response to a settlement, and adds the filter of that.
 #[inline(never)]
 fn settle_head(settlement: Rc<dyn Settlement>, is_call: bool, head: &mut ResponseHead, filters: &mut BodyFilters) {
@@ -476,41 +459,4 @@ fn settle_head(settlement: Rc<dyn Settlement>, is_call: bool, head: &mut Respons
     if let Some(filter) = settlement.responded(SettledHead { is_call, call_status }, unix_ms()) {
         filters.insert(0, filter);
     }
-}
-
-/// Runs one phase: builds the `Exchange` that plugins receive, and stores the consumer and credential they set.
-fn phase<T>(
-    state: &mut PhaseState,
-    scope: &PhaseScope<'_>,
-    request: RequestView<'_>,
-    run: impl FnOnce(&mut Exchange<'_>, &mut ChainRun) -> T,
-) -> T {
-    let RequestView { facts, head, path, .. } = request;
-    let PhaseScope { snapshot, matched, plan, chain, response_source } = *scope;
-    let directory = &*snapshot.directory;
-    let mut exchange = Exchange {
-        request: head,
-        path,
-        body: state.body.clone(),
-        route_id: plan.map(|plan| plan.route_id),
-        service_id: plan.and_then(|plan| Some(plan.service.as_ref()?.id)),
-        client_ip: facts.client_ip,
-        now_s: facts.now_ms / 1_000,
-        now_ms: facts.now_ms,
-        consumer: state.consumer.and_then(|id| facts.consumer(directory, id)),
-        credential: state.credential,
-        request_edits: &mut state.request_edits,
-        response_headers: &mut state.response_headers,
-        extensions: &mut state.extensions,
-        trace: &mut state.trace,
-        log_members: &mut state.log_members,
-        is_logged: chain.phases().log,
-        directory,
-        counters: &facts.connection.worker.counters,
-        details: &RequestDetails { request, snapshot, matched, plan, response_source },
-    };
-    let outcome = run(&mut exchange, &mut state.run);
-    state.consumer = exchange.consumer.map(|consumer| consumer.id);
-    state.credential = exchange.credential;
-    outcome
 }
