@@ -191,7 +191,8 @@ fn is_json(content_type: &[u8]) -> bool {
 }
 
 /// Splits a multipart body into its parts. Returns `None` if the closing delimiter is missing or a part has no name. Also
-/// if the delimiter occurs anywhere else, such as after the closing one: the upstream might find a further part there.
+/// if the delimiter occurs anywhere else, such as after the closing one, or if the text before or after all parts names a
+/// field: the upstream might find a further part there.
 fn split_parts(body: &[u8], boundary: &str) -> Option<Vec<MultipartPart>> {
     let delimiter = ["--", boundary].concat();
     let mut parts = Vec::new();
@@ -209,7 +210,10 @@ fn split_parts(body: &[u8], boundary: &str) -> Option<Vec<MultipartPart>> {
                     parts.push(read_part(body, whole, content, start)?);
                 }
                 if !rest.is_empty() {
-                    return (memmem::find_iter(body, &delimiter).count() == parts.len() + 1).then_some(parts);
+                    let preamble = &body[..parts.first().map_or(start, |first| first.whole.start)];
+                    let has_other_part = names_field(preamble) || names_field(&body[end..]);
+                    let delimiters = memmem::find_iter(body, &delimiter).count();
+                    return (!has_other_part && delimiters == parts.len() + 1).then_some(parts);
                 }
                 open = Some((start, end));
             }
@@ -217,6 +221,12 @@ fn split_parts(body: &[u8], boundary: &str) -> Option<Vec<MultipartPart>> {
         start = end;
     }
     None
+}
+
+/// Whether a text has the header that makes a part a field. Django reads the text around the parts as further parts.
+fn names_field(text: &[u8]) -> bool {
+    const HEADER: &[u8] = b"content-disposition";
+    text.windows(HEADER.len()).any(|window| window.eq_ignore_ascii_case(HEADER))
 }
 
 /// Reads the part whose delimiter starts at `whole` and whose headers start at `content`. The next delimiter starts at

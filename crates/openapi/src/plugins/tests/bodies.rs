@@ -44,6 +44,8 @@ fn multipart(parts: &[(&str, &str, &str)]) -> String {
 #[test]
 fn json_and_forms_follow_one_schema() {
     let shop = shop();
+    let valid = multipart(&[("count", "", "1")]);
+    let field = "Content-Disposition: form-data; name=\"count\"\r\n\r\n20\r\n";
     for (header, body, expected) in [
         (JSON, r#"{"count": 1, "next": {"count": 2}}"#, ""),
         (JSON, r#"{"count": 1, "next": {"count": 20}}"#, "the body at /next/count must be at most 9"),
@@ -61,6 +63,9 @@ fn json_and_forms_follow_one_schema() {
         (MULTIPART, &multipart(&[("count", "", "1"), ("photo", "", "abc"), ("next", "", r#"{"count":2}"#)]), ""),
         (MULTIPART, &multipart(&[("count", "", "1"), ("photo", "", "abcd")]), "/photo must have at most 3"),
         (MULTIPART, "count=1", "is not valid multipart"),
+        (MULTIPART, &format!("A preamble.\r\n{valid}An epilogue."), ""),
+        (MULTIPART, &format!("{field}{valid}"), "is not valid multipart"),
+        (MULTIPART, &format!("{valid}{field}"), "is not valid multipart"),
         ("Content-Type: application/xml", "<unchecked/>", ""),
         ("Content-Type: text/csv", "a", "400 specified Content-Type is not allowed"),
     ] {
