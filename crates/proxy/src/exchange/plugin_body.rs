@@ -9,8 +9,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use http::StatusCode;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::body_demand::{BodyDemand, BodyOutcome, BodyPurpose, UnreadBody};
 
@@ -79,6 +81,12 @@ pub(super) async fn serve<C: ClientExchange>(
     let is_too_long = matches!(client.framing(), Framing::Length(length) if length > bytes_max);
     if is_too_long || (demand.bytes_max <= SHORT_BODY_BYTES_MAX && !buffering::has_upload(record)) {
         return Ok(());
+    }
+
+    // Other readers get a body beyond their own limit if it is loaded anyway. What they make of a request must not depend
+    // on the free memory, or on whether it has files.
+    if record.plugins.phases().request_body_max > 0 {
+        demand.purpose = BodyPurpose::Load;
     }
 
     let mut upload = buffering::upload_of(record, Appetite::Whole);
@@ -155,7 +163,7 @@ async fn wait_and_load<C: ClientExchange>(
     };
     let memory = &record.facts.connection.worker.client_memory;
     if upload.length() > memory.limit_bytes() as u64 {
-        return Err(EarlyEnd::Shed(Shortage::Memory));
+        return Err(beyond_memory(record, upload.length()));
     }
     let line = memory.loads.line_of(service_of(record.plugins.plan()));
     let bytes = RESERVED_COPIES.saturating_mul(length as usize);
@@ -191,6 +199,15 @@ async fn load(
     record.plugins.set_body(Bytes::from_owner(LoadedBody { data, _reservation: reservation.split_off(length) }));
     record.plugins.keep(WorkingMemory { _reservation: reservation });
     Ok(())
+}
+
+#[cold]
+fn beyond_memory(record: &ExchangeRecord, bytes: u64) -> EarlyEnd {
+    const REASON: &str = "a plugin reads the request body, which is longer than client_memory_max: raise that setting";
+    let route = record.plugins.plan().map(|plan| plan.route_id).unwrap_or_default();
+    log_throttled!(warn, by: route, %route, bytes, "responding with status 413: {REASON}");
+    record.cause.gateway_answers(REASON);
+    LocalResponse::server_error(StatusCode::PAYLOAD_TOO_LARGE).into()
 }
 
 #[cold]

@@ -116,6 +116,11 @@ fn a_validator_that_only_notifies_lets_a_body_without_room_pass_and_counts_it() 
         assert!(backend.last_request().body == body.as_bytes());
         assert_eq!(watching.traffic.unbuffered().unchecked.load(Relaxed), unchecked);
     }
+
+    let transformer = ("request-transformer", json!({"remove": {"body": ["word"]}}));
+    let editing = start(&backend, json!({}), &[validator(true), transformer], without_disk());
+    assert_eq!(editing.fetch(&with_length(JSON, &invalid)).status, 200);
+    assert_eq!(backend.last_request().body, b"{}");
 }
 
 #[test]
