@@ -272,7 +272,7 @@ impl AdminApi {
         }
         // The snapshot now has what the write has compiled.
         reply.extensions_mut().remove::<WriteRoom>();
-        let reply = pending_review::finish(reply).await;
+        let reply = pending_review::finish(reply, &self.handles.ledger).await;
         let reply = match strict_write_s {
             Some(began_s) => strict::after_write(&self.handles, reply, began_s).await,
             None => reply,

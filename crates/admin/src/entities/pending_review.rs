@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use tidegate_access::effects::review;
 use tidegate_admin_http::reply::{self, Reply, RevokingWrite};
+use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::catalog::frozen::FrozenDraft;
+use tidegate_store::ledger::Ledger;
 
 use crate::background::BackgroundLane;
 use crate::caller::Caller;
@@ -26,7 +28,7 @@ static REVIEWS_OF_REVOCATIONS: BackgroundLane = BackgroundLane::new(2);
 /// An extension of the response to a write.
 struct PendingReview {
     caller: Caller,
-    /// The configuration with the edits.
+    /// The configuration with the edits, for a write whose edits are not in the catalog.
     state: FrozenDraft,
     edits: Vec<EntityEdit>,
 }
@@ -40,14 +42,19 @@ pub(crate) fn attach(reply: &mut Reply, caller: &Caller, edits: &[EntityEdit], d
 }
 
 /// Runs the review that a response has, and adds its warnings.
-pub(crate) async fn finish(mut reply: Reply) -> Reply {
+pub(crate) async fn finish(mut reply: Reply, ledger: &Ledger) -> Reply {
     let Some(pending) = reply.extensions_mut().remove::<Arc<PendingReview>>() else { return reply };
     let is_revocation = reply.extensions().get::<RevokingWrite>().is_some();
     let lane = if is_revocation { &REVIEWS_OF_REVOCATIONS } else { &REVIEWS };
 
+    // A write is decided without those that run at the same time, but two writes together can open what neither does.
+    let catalog = ledger.view();
     let reviewing = lane.run(move || {
         let PendingReview { caller, state, edits } = &*pending;
-        review::warnings(caller.route_order, &state.draft(), edits, caller.identity.scope())
+        let is_stored = |edit: &EntityEdit| catalog.get(edit.kind, edit.id) == edit.after.as_ref();
+        let is_present = caller.rollout.is_none() && edits.iter().all(is_stored);
+        let draft = if is_present { Draft::new(&catalog, unix_s()) } else { state.draft() };
+        review::warnings(caller.route_order, &draft, edits, caller.identity.scope())
     });
     match tokio::time::timeout(WAIT_MAX, reviewing).await {
         Ok(Ok(warnings)) => reply::with_notices(reply, &warnings),

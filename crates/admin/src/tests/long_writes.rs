@@ -93,6 +93,27 @@ async fn a_write_is_committed_before_its_review_and_a_revocation_waits_for_no_re
 }
 
 #[tokio::test]
+async fn the_review_of_a_write_sees_a_write_that_was_committed_while_it_was_decided() {
+    let node = AdminTestNode::new();
+    assert_eq!(node.call("POST /services", json!({"name": "app", "host": "app"})).await.status, 201);
+    assert_eq!(node.call("POST /services/app/routes", json!({"name": "all", "paths": ["/"]})).await.status, 201);
+    let (gate, wait, is_waiting) = gate();
+    std::thread::spawn(|| compilation::exclusively(wait));
+    let _ = is_waiting.await;
+
+    let batch = json!([
+        {"method": "POST", "path": "/plugins", "body": validation("beside a login", 1)},
+        {"method": "POST", "path": "/services/app/routes", "body": {"name": "health", "paths": ["/health"]}},
+    ]);
+    let meanwhile = async {
+        assert_eq!(node.call("POST /routes/all/plugins", json!({"name": "key-auth"})).await.status, 201);
+        drop(gate);
+    };
+    let (response, ()) = tokio::join!(node.call("POST /batch", batch), meanwhile);
+    assert!(format!("{:?}", response.headers).contains("key-auth"), "{response:?}");
+}
+
+#[tokio::test]
 async fn a_document_is_refused_if_the_smallest_member_lacks_room_to_compile_it() {
     let node = node_with_key().await;
     node.handles.ledger.set_room("small".to_owned(), ConfigurationRoom::new(16 << 20, 2 << 20));
