@@ -32,7 +32,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::node::limits::anchors::NodeAnchors;
 use crate::node::rollouts::candidate::Candidates;
 use crate::node::tasks::build_problem;
-use crate::node::tasks::revocations::{self, LaterChanges, RevocationBase};
+use crate::node::tasks::revocations::{self, RevocationBase, RevokedAhead};
 
 /// Maximum number of problems per build that are logged individually.
 const LOGGED_MAX: usize = 20;
@@ -285,15 +285,15 @@ impl Publisher {
         (self.ledger.clone(), std::mem::replace(&mut self.builder, next), self.position.take())
     }
 
-    /// As `publish_built`, after the revocations among `revoked` were published during the build.
-    fn publish_with_revocations(&mut self, mut built: FinishedBuild, revoked: LaterChanges) {
+    /// As `publish_built`, after revocations were published during the build.
+    fn publish_with_revocations(&mut self, mut built: FinishedBuild, mut revoked: RevokedAhead) {
         let base = RevocationBase::new(&built.builder, self.candidates.as_deref(), built.position.clone());
-        let later = base.later_changes(&self.ledger).unwrap_or(revoked);
-        if let Some(snapshot) = base.apply(&built.snapshot, &later) {
+        base.collect(&self.ledger, &mut revoked);
+        if let Some(snapshot) = base.apply(&built.snapshot, &revoked) {
             built.snapshot = snapshot;
         }
         self.publish_built(built);
-        self.live.publish_revocations(None, later.revision);
+        self.live.publish_revocations(None, revoked.revision);
     }
 
     /// Makes a finished snapshot the current one, and reports the entities that could not be built.
@@ -416,7 +416,7 @@ mod tests {
         let key = |key: &str| Some(json!({"key": key, "consumer": {"id": Uuid::from_u128(1)}}));
         let admits = |key| live.load().unwrap().directory.find_credential(Kind::KEYAUTH_CREDENTIALS, key).is_some();
         write(2, Kind::KEYAUTH_CREDENTIALS, 2, key("old"));
-        write(3, Kind::KEYAUTH_CREDENTIALS, 3, key("moved"));
+        write(3, Kind::KEYAUTH_CREDENTIALS, 3, key("edited"));
         publisher.publish().await;
 
         let (open, gate) = std::sync::mpsc::channel::<()>();
@@ -429,18 +429,21 @@ mod tests {
 
         let meanwhile = async {
             assert!(live.wait_for_revocation(with_plugin).await);
-            write(5, Kind::KEYAUTH_CREDENTIALS, 5, key("new"));
-            write(6, Kind::KEYAUTH_CREDENTIALS, 3, None);
-            write(7, Kind::KEYAUTH_CREDENTIALS, 6, key("moved"));
-            let revocation = write(8, Kind::KEYAUTH_CREDENTIALS, 2, None);
+            // The build may restrict what this key opens.
+            write(5, Kind::KEYAUTH_CREDENTIALS, 3, key("new"));
+            let revocation = write(6, Kind::KEYAUTH_CREDENTIALS, 2, None);
             assert!(live.wait_for_revocation(revocation).await && !live.is_in_effect(with_plugin));
-            assert_eq!(["old", "moved", "new"].map(admits), [false, true, false]);
+            assert_eq!(["old", "edited", "new"].map(admits), [false, true, false]);
+
+            // The key returns with its new credential, and not with the revoked one.
+            let again = write(7, Kind::KEYAUTH_CREDENTIALS, 5, key("old"));
+            assert!(live.wait_for_revocation(again).await && !admits("old"));
             drop(open);
         };
         tokio::join!(publisher.publish(), meanwhile);
         assert_eq!(live.load().unwrap().revision, with_plugin);
-        assert_eq!(["old", "moved", "new"].map(admits), [false, true, false]);
+        assert_eq!(["old", "edited", "new"].map(admits), [false, true, false]);
         publisher.publish().await;
-        assert_eq!(["old", "moved", "new"].map(admits), [false, true, true]);
+        assert_eq!(["old", "edited", "new"].map(admits), [true, false, true]);
     }
 }

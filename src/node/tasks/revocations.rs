@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_base::pace;
-use tidegate_entity::Change;
 use tidegate_entity::catalog::journal::JournalPosition;
 use tidegate_proto::Revision;
 use tidegate_snapshot::build::SnapshotBuilder;
-use tidegate_snapshot::build::revocations::RevocationBuilder;
+use tidegate_snapshot::build::revocations::{EarlyRevocations, RevocationBuilder};
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
@@ -31,9 +30,11 @@ pub(super) struct RevocationBase {
     position: JournalPosition,
 }
 
-/// All changes after a build, up to a revision.
-pub(super) struct LaterChanges {
-    changes: Vec<Change>,
+/// The revocations that go ahead of one build.
+#[derive(Clone, Default)]
+pub(super) struct RevokedAhead {
+    revocations: EarlyRevocations,
+    /// The revision up to which there are no others.
     pub revision: Revision,
 }
 
@@ -43,26 +44,29 @@ impl RevocationBase {
         Self { own: RevocationBuilder::new(builder), of_rollout, position }
     }
 
-    /// Returns `None` if the catalog's journal no longer has all of them.
-    pub(super) fn later_changes(&self, ledger: &Ledger) -> Option<LaterChanges> {
-        ledger.read(|catalog| {
-            Some(LaterChanges { changes: catalog.changes_since(&self.position)?, revision: catalog.revision() })
-        })
+    /// Adds the revocations since the build, unless the catalog's journal no longer has all changes.
+    pub(super) fn collect(&self, ledger: &Ledger, revoked: &mut RevokedAhead) {
+        let later = ledger.read(|catalog| Some((catalog.changes_since(&self.position)?, catalog.revision())));
+        if let Some((changes, revision)) = later
+            && self.own.select(&changes, &mut revoked.revocations)
+        {
+            revoked.revision = revision;
+        }
     }
 
-    /// Returns the snapshot of the build with the revocations among `later`; `None` if there are none.
-    pub(super) fn apply(&self, snapshot: &Snapshot, later: &LaterChanges) -> Option<Snapshot> {
-        self.own.apply(snapshot, self.of_rollout.as_ref(), &later.changes)
+    /// Returns the snapshot of the build with the revocations; `None` if they change nothing.
+    pub(super) fn apply(&self, snapshot: &Snapshot, revoked: &RevokedAhead) -> Option<Snapshot> {
+        self.own.apply(snapshot, self.of_rollout.as_ref(), &revoked.revocations)
     }
 }
 
 /// Publishes revocations until the caller drops this future. `base` receives the build of the snapshot in use, unless the
-/// running build is a quick one. `published` gets the changes whose revocations are in effect.
+/// running build is a quick one. `published` gets the revocations that are in effect.
 pub(super) async fn publish_during_build(
     base: oneshot::Receiver<RevocationBase>,
     ledger: &Arc<Ledger>,
     live: &LiveSnapshot,
-    published: &mut Option<LaterChanges>,
+    published: &mut Option<RevokedAhead>,
 ) {
     tokio::time::sleep(BUILD_WAIT).await;
     let Ok(base) = base.await.map(Arc::new) else { return };
@@ -70,11 +74,15 @@ pub(super) async fn publish_during_build(
     while let Some(snapshot) = live.load().filter(|snapshot| snapshot.has_customers()) {
         let base = Arc::clone(&base);
         let ledger = Arc::clone(ledger);
-        let apply = move || base.later_changes(&ledger).map(|later| (base.apply(&snapshot, &later), later));
-        let Ok(Some((revoked, later))) = pace::run_in_background(apply).await else { return };
+        let mut revoked = published.clone().unwrap_or_default();
+        let apply = move || {
+            base.collect(&ledger, &mut revoked);
+            (base.apply(&snapshot, &revoked), revoked)
+        };
+        let Ok((snapshot, revoked)) = pace::run_in_background(apply).await else { return };
 
-        live.publish_revocations(revoked, later.revision);
-        *published = Some(later);
+        live.publish_revocations(snapshot, revoked.revision);
+        *published = Some(revoked);
         if revisions.changed().await.is_err() {
             return;
         }

@@ -1,9 +1,10 @@
 //! Applies revocations to a finished snapshot, while the build of the next one takes long.
 //!
-//! Only changes that refuse clients are applied ahead of their turn. A new key, or a removal from a group that a plugin
-//! denies, could open what the unfinished build closes.
+//! Only deleted credentials and new blocks are applied ahead of their turn, because they admit nobody and nothing else
+//! depends on them. A changed key could open what the unfinished build closes, and a plugin of the snapshot in use may
+//! still name a deleted consumer as its `anonymous`.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use tidegate_core::plugin::directory::blocks::BlockIndex;
@@ -13,7 +14,8 @@ use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_entity::catalog::draft::EntityEdit;
 use tidegate_entity::catalog::unique_keys;
-use tidegate_entity::{Change, Entity, Kind, revocation};
+use tidegate_entity::{Change, Entity, Kind};
+use uuid::Uuid;
 
 use crate::blocks::BlockLinks;
 use crate::build::SnapshotBuilder;
@@ -33,15 +35,13 @@ pub struct RevocationBuilder {
     directory: Arc<Directory>,
 }
 
+/// The revocations that were selected during one build. None is taken back, whatever is written later.
+#[derive(Clone, Default)]
+pub struct EarlyRevocations(BTreeMap<(Kind, Uuid), Change>);
+
 /// Whether a write with these edits has its whole effect once its revocations are applied.
 pub fn only_revoke(edits: &[EntityEdit]) -> bool {
-    let deleted = edits.iter().filter(|edit| edit.kind == Kind::CONSUMERS && edit.after.is_none());
-    let deleted: HashSet<_> = deleted.map(|edit| edit.id).collect();
-    edits.iter().all(|EntityEdit { kind, before, after, .. }| {
-        let owner = before.as_ref().and_then(|entity| entity.reference("consumer"));
-        let ends_with_its_consumer = after.is_none() && owner.is_some_and(|owner| deleted.contains(&owner));
-        ends_with_its_consumer || is_revocation(*kind, before.as_deref(), after.as_deref())
-    })
+    edits.iter().all(|edit| is_revocation(edit.kind, edit.before.is_some(), edit.after.is_some()))
 }
 
 impl RevocationBuilder {
@@ -56,15 +56,46 @@ impl RevocationBuilder {
         }
     }
 
-    /// Returns the `snapshot` of this build with the revocations among `changes`, which are all changes since the build.
-    /// `of_rollout` belongs to its second snapshot, if it has one. `None` if there is no revocation.
-    pub fn apply(&self, snapshot: &Snapshot, of_rollout: Option<&Self>, changes: &[Change]) -> Option<Snapshot> {
-        let own = self.revoked_in(snapshot, changes);
+    /// Adds the revocations among `changes`, which are all changes since the build. Returns whether it has added all: a
+    /// deleted credential whose key another one has taken over waits for the build, so that the key works without a gap.
+    pub fn select(&self, changes: &[Change], selected: &mut EarlyRevocations) -> bool {
+        let keys = |entity: &Entity| {
+            let kind = entity.kind();
+            unique_keys(kind, &entity.indexed_members()).into_iter().map(move |(key, _)| (kind, key))
+        };
+        let written = changes.iter().filter(|change| change.kind.is_credential()).filter_map(|it| it.entity.as_deref());
+        let taken: HashSet<_> = written.flat_map(keys).collect();
+
+        let mut has_all = true;
+        for change in changes {
+            let before = self.built(change);
+            let id = (change.kind, change.id);
+            if !is_revocation(change.kind, before.is_some(), change.entity.is_some()) {
+                continue;
+            }
+            if before.is_some_and(|it| keys(it).any(|key| taken.contains(&key))) && !selected.0.contains_key(&id) {
+                has_all = false;
+            } else {
+                selected.0.insert(id, change.clone());
+            }
+        }
+        has_all
+    }
+
+    /// Returns the `snapshot` of this build with the revocations. `of_rollout` belongs to its second snapshot, if it has
+    /// one. `None` if they change nothing.
+    pub fn apply(
+        &self,
+        snapshot: &Snapshot,
+        of_rollout: Option<&Self>,
+        revocations: &EarlyRevocations,
+    ) -> Option<Snapshot> {
+        let own = self.revoked_in(snapshot, revocations);
         let Some(TrialRole::Old { trial, percent, new }) = &snapshot.role else { return own };
         // Without the revocations, the rollout must serve nobody.
         let Some(of_rollout) = of_rollout else { return own.map(|own| Snapshot { role: None, ..own }) };
 
-        let revoked = of_rollout.revoked_in(new, changes);
+        let revoked = of_rollout.revoked_in(new, revocations);
         if own.is_none() && revoked.is_none() {
             return None;
         }
@@ -74,8 +105,9 @@ impl RevocationBuilder {
         Some(Snapshot { role, ..own.unwrap_or_else(|| snapshot.clone()) })
     }
 
-    fn revoked_in(&self, snapshot: &Snapshot, changes: &[Change]) -> Option<Snapshot> {
-        let revocations = self.revocations(changes);
+    fn revoked_in(&self, snapshot: &Snapshot, revocations: &EarlyRevocations) -> Option<Snapshot> {
+        let has_effect = |change: &&Change| change.entity.is_some() || self.built(change).is_some();
+        let revocations = Vec::from_iter(revocations.0.values().filter(has_effect).cloned());
         if revocations.is_empty() {
             return None;
         }
@@ -84,34 +116,9 @@ impl RevocationBuilder {
         Some(Snapshot { directory: Arc::new(directory), blocks_addresses, ..snapshot.clone() })
     }
 
-    /// Leaves out a deleted entity whose key another one has taken over, because that key has to work without a gap.
-    fn revocations(&self, changes: &[Change]) -> Vec<Change> {
-        let keys = |entity: &Entity| {
-            let kind = entity.kind();
-            unique_keys(kind, &entity.indexed_members()).into_iter().map(move |(key, _)| (kind, key))
-        };
-        let written = changes.iter().filter(|change| change.kind.gives_access()).filter_map(|it| it.entity.as_deref());
-        let taken: HashSet<_> = written.flat_map(keys).collect();
-
-        let mut revocations = Vec::new();
-        for change in changes {
-            let before = self.built(change).map(Arc::as_ref);
-            let is_replaced =
-                change.entity.is_none() && before.is_some_and(|it| keys(it).any(|key| taken.contains(&key)));
-            let is_new_to_the_build = before.is_none() && !change.kind.denies_access();
-            if !is_replaced && !is_new_to_the_build && is_revocation(change.kind, before, change.entity.as_deref()) {
-                revocations.push(change.clone());
-            }
-        }
-        revocations
-    }
-
     /// Returns the state that a changed entity has in the build.
     fn built(&self, change: &Change) -> Option<&Arc<Entity>> {
         let Change { kind, id, .. } = *change;
-        if kind == Kind::CONSUMERS {
-            return self.consumers.rows.by_id.get(id);
-        }
         if kind == Kind::BLOCKS {
             return self.block_links.blocks.cache().get(id).map(|cached| &cached.entity);
         }
@@ -145,9 +152,7 @@ impl RevocationBuilder {
     }
 }
 
-/// Whether a change refuses clients, and admits no other ones in any configuration.
-fn is_revocation(kind: Kind, before: Option<&Entity>, after: Option<&Entity>) -> bool {
-    let identifies_clients = kind == Kind::CONSUMERS || kind.is_credential() || kind.denies_access();
-    // At the time 0, so that the result does not depend on when it is computed.
-    identifies_clients && revocation::revokes(kind, before, after, 0)
+/// Whether a change deletes a credential or creates a block.
+fn is_revocation(kind: Kind, has_existed: bool, exists: bool) -> bool {
+    (kind.is_credential() && !exists) || (kind.denies_access() && exists && !has_existed)
 }
