@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tidegate_access::effects::review::files::ReviewedConfig;
 use tidegate_base::clock::unix_s;
+use tidegate_base::pace;
 use tidegate_core::router::flavor::RouteOrder;
 use tidegate_entity::Entity;
 use tidegate_entity::declarative::LoadedConfig;
@@ -177,10 +178,21 @@ pub fn initial_entities(
     declarative: &DeclarativeSettings,
     plugins: &Plugins,
 ) -> Result<Option<Vec<Arc<Entity>>>, String> {
-    Ok(initial_config(declarative, plugins)?.map(|(entities, _)| entities))
+    let Some((entities, _)) = initial_config(declarative, plugins)? else { return Ok(None) };
+    log_review(&entities, plugins);
+    Ok(Some(entities))
 }
 
-/// Returns the `initial_entities` with the digest of their document.
+/// Logs the review of the configuration that a node has started with. It can take several times as long as the start, and
+/// yields only warnings, so call this when the node serves.
+pub(in crate::node) async fn review_in_background(ledger: Arc<Ledger>, plugins: Plugins) {
+    let review = move || log_review(ledger.view().everything(), &plugins);
+    if let Err(error) = pace::run_in_background(review).await {
+        tracing::error!(%error, "cannot review the declarative configuration");
+    }
+}
+
+/// Returns the `initial_entities` with the digest of their document, and does not review them.
 fn initial_config(declarative: &DeclarativeSettings, plugins: &Plugins) -> Result<Option<InitialConfig>, String> {
     let (name, text) = match (&declarative.text, &declarative.file) {
         (Some(text), _) => ("declarative_config_string".to_owned(), text.clone().into_bytes()),
@@ -191,9 +203,10 @@ fn initial_config(declarative: &DeclarativeSettings, plugins: &Plugins) -> Resul
         }
         (None, None) => return Ok(None),
     };
-    let (mut loaded, digest) = read_with_digest(&text, plugins)
+    let (mut loaded, digest) = read_without_warnings(&text, plugins)
         .map_err(|report| format!("error parsing declarative config file {name}:\n{report}"))?;
     drop(text);
+    log_notes(&loaded, plugins);
     if let Some(warning) = loaded.fix_billing_dates() {
         tracing::warn!("{warning}");
     }
@@ -206,13 +219,9 @@ fn initial_config(declarative: &DeclarativeSettings, plugins: &Plugins) -> Resul
 
 /// Checks a declarative configuration and logs the warnings about it. The error is a report for the terminal.
 pub fn read_declarative(file: &[u8], plugins: &Plugins) -> Result<LoadedConfig, String> {
-    read_with_digest(file, plugins).map(|(loaded, _)| loaded)
-}
-
-fn read_with_digest(file: &[u8], plugins: &Plugins) -> Result<(LoadedConfig, SourceDigest), String> {
-    let (loaded, digest) = read_without_warnings(file, plugins)?;
+    let (loaded, _) = read_without_warnings(file, plugins)?;
     log_warnings(&loaded, plugins);
-    Ok((loaded, digest))
+    Ok(loaded)
 }
 
 /// The first part of `read_declarative`.
@@ -222,13 +231,20 @@ pub(crate) fn read_without_warnings(file: &[u8], plugins: &Plugins) -> Result<(L
 
 /// The second part of `read_declarative`. It takes longer than the first.
 pub(crate) fn log_warnings(loaded: &LoadedConfig, plugins: &Plugins) {
+    log_notes(loaded, plugins);
+    log_review(loaded.checked.iter().map(|checked| checked.entity()), plugins);
+}
+
+/// Logs the warnings and the advice about single entities.
+fn log_notes(loaded: &LoadedConfig, plugins: &Plugins) {
     loaded.warnings(plugins).iter().for_each(|warning| tracing::warn!("{warning}"));
     for text in loaded.advice(plugins) {
         tracing::info!("{text}");
     }
-    for warning in
-        ReviewedConfig::of(loaded.checked.iter().map(|checked| checked.entity())).warnings(RouteOrder::of(plugins))
-    {
+}
+
+fn log_review<'e>(entities: impl IntoIterator<Item = &'e Arc<Entity>>, plugins: &Plugins) {
+    for warning in ReviewedConfig::of(entities).warnings(RouteOrder::of(plugins)) {
         tracing::warn!("{warning}");
     }
 }

@@ -44,8 +44,9 @@ use crate::node::strict::StrictLimits;
 use crate::node::tasks::full_node;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::telemetry::Telemetry;
-use crate::node::{cluster, limits, parting};
+use crate::node::{cluster, limits, parting, stores};
 use crate::settings::Settings;
+use crate::settings::database::Database;
 
 /// Maximum time for the requests of the Admin API to complete during a drain. The proxy has `drain_timeout`.
 pub(super) const ADMIN_DRAIN_MAX: Duration = Duration::from_secs(5);
@@ -201,6 +202,12 @@ impl Node {
             "tidegate {} serves",
             tidegate_base::version::VERSION
         );
+
+        if matches!(self.settings.database, Database::Off(_)) {
+            let review = stores::review_in_background(self.ledger.clone(), self.settings.node.enabled_plugins());
+            self.supervisor
+                .spawn_once("review", self.supervisor.stopping().run_until_cancelled_owned(review).map(drop).boxed());
+        }
         Ok(())
     }
 

@@ -153,6 +153,15 @@ fn a_declarative_file_without_its_mode_names_the_missing_setting() {
 }
 
 #[test]
+fn a_node_serves_before_it_reviews_its_file() {
+    let routes = json!([{"name": "all", "paths": ["/"], "plugins": [{"name": "key-auth"}]}, {"paths": ["/health"]}]);
+    let mut node = Node::new([("database", "off")]);
+    node.declare(&json!({"_format_version": "3.0", "services": [{"host": "127.0.0.1", "routes": routes}]}));
+    let log = node.into_ready().wait_for_log("key-auth");
+    assert!(log.find(" serves ").unwrap() < log.find("key-auth").unwrap(), "{log}");
+}
+
+#[test]
 fn an_error_message_with_quotation_marks_is_valid_json() {
     let backend = Backend::responding_ok();
     let message = r#"Plan "free" is used up"#;
