@@ -27,6 +27,9 @@ use crate::exchange::response_body::ResponseBody;
 use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
+/// Memory in bytes that an upload can take while it waits for the disk: a read buffer, and the pieces of its queue.
+const UPLOAD_BYTES: usize = 512 * 1024;
+
 const STALLED_BODY: &str = "the request body has stalled; if the client waits for the response within its body, set \
                             request_buffering of the route to false";
 const STREAMED_CHUNKS: &str = "no room to buffer a chunked request body: the service gets it in chunks, which some servers \
@@ -120,6 +123,7 @@ pub(super) async fn receive<C: ClientExchange>(
     let listed = record.begin_wait(record.plugins.plan(), Awaited::Other, client.park_body());
     let framing = client.framing();
     let received = {
+        let _receiving = Rc::clone(&record.facts.connection.worker.uploads);
         let receiving = upload.receive(client, framing, bytes_max, room);
         let receiving = pin!(receiving.map_err(|fault| incomplete(record, fault)));
         listed.unless_shed(receiving, |shortage| Err(EarlyEnd::Shed(shortage))).await
@@ -130,8 +134,11 @@ pub(super) async fn receive<C: ClientExchange>(
 
 /// Returns the memory that the worker has free for uploads.
 pub(super) fn memory_room(record: &ExchangeRecord) -> BodyMemoryRoom {
-    let open = &record.facts.connection.open;
-    BodyMemoryRoom::Shared { plentiful_bytes: open.plentiful_bytes(), borrowable_bytes: open.spare_bytes() }
+    let connection = &record.facts.connection;
+    // Borrowed memory returns only at the pace of the disk, so the first uploads of a crowd must leave some to the others.
+    let needed_bytes = Rc::strong_count(&connection.worker.uploads) * UPLOAD_BYTES;
+    let borrowable_bytes = connection.open.spare_bytes().saturating_sub(needed_bytes);
+    BodyMemoryRoom::Shared { plentiful_bytes: connection.open.plentiful_bytes(), borrowable_bytes }
 }
 
 /// Ends the memory that was reserved for plugins, and takes the upload out of their data.

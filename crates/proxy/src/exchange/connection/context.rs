@@ -90,6 +90,8 @@ pub struct WorkerContext {
     pub slow_lane: Rc<SlowLane>,
     pub turns: Rc<RequestTurns>,
     pub client_memory: Arc<ClientMemory>,
+    /// Each long upload holds a clone while it is being received.
+    pub uploads: Rc<()>,
     pub spool: Arc<Spool>,
     /// `None`: responses are not compressed.
     pub gzip: Option<Arc<GzipOptions>>,
@@ -193,6 +195,7 @@ impl WorkerContext {
             deadlines: DeadlinePool::default(),
             slow_lane: Rc::default(),
             client_memory,
+            uploads: Rc::default(),
             spool,
             gzip,
             error_templates,
