@@ -253,7 +253,6 @@ impl AdminApi {
                 of_custom_plugins::respond(route, &head, body, request.body.into_doc(), &caller).await
             }
         };
-        drop(permit);
         let reply = header::confirm(reply, caller.rollout.as_deref());
         let mut reply = notice::add_warning(reply, &self.handles, &caller.identity, &path);
         self.auth.named.limit_stream(&caller.identity, &reply);
@@ -272,6 +271,8 @@ impl AdminApi {
         }
         // The snapshot now has what the write has compiled.
         reply.extensions_mut().remove::<WriteRoom>();
+        // Only now, because the build parses a large entity once more.
+        drop(permit);
         let reply = pending_review::finish(reply, &self.handles.ledger).await;
         let reply = match strict_write_s {
             Some(began_s) => strict::after_write(&self.handles, reply, began_s).await,
