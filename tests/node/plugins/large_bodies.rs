@@ -63,6 +63,23 @@ fn many_large_bodies_fit_into_the_memory_with_each_plugin() {
     }
 }
 
+#[test]
+fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
+    let service = slow_service();
+    let node = start(free_address());
+    node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
+    node.admin_ok("POST", "/services/app/routes", &json!({"paths": ["/"]}));
+    let mut config = Value::Object(PluginExample::config_of("ai-proxy"));
+    point_at(&service, &mut config);
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": config}));
+
+    let status = |count| {
+        let messages = vec![r#"{"role":"user","content":"a"}"#; count].join(",");
+        post_by_http1(node.proxy, format!(r#"{{"messages":[{messages}]}}"#).as_bytes(), &Barrier::new(1))
+    };
+    assert_eq!([5_000, 200_000].map(status), [Ok(200), Ok(413)]);
+}
+
 fn start(http2_address: SocketAddr) -> Node {
     let http1_address = free_address();
     let mut node = Node::new([

@@ -10,12 +10,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::StatusCode;
+use tidegate_base::memory::free_bytes;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::Plugin;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::body_demand::{BodyDemand, BodyOutcome, BodyPurpose, UnreadBody};
+use tidegate_core::plugin::exchange::body_members::MemberUse;
 
+use crate::buffering::json_values::JsonValues;
 use crate::buffering::loads::LoadReservation;
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::room::{Appetite, BodyMemoryRoom};
@@ -37,6 +41,11 @@ const RESERVED_COPIES: usize = 3;
 const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum length in bytes of a copy that the estimate for each exchange covers.
 const UNCOUNTED_BYTES_MAX: usize = 4 * 1024;
+
+const LONGER_THAN_LIMIT: &str =
+    "a plugin reads the request body, which is longer than client_memory_max: raise that setting";
+const TOO_MANY_VALUES: &str =
+    "a plugin translates the request body, which has too many values for the free memory: add memory";
 
 /// The owner of the bytes that plugins get.
 struct LoadedBody {
@@ -156,31 +165,70 @@ async fn wait_and_load<C: ClientExchange>(
     upload: &mut QueuedUpload,
     bytes_max: u64,
 ) -> Result<(), EarlyEnd> {
+    let memory = &record.facts.connection.worker.client_memory;
+    if upload.length() > memory.limit_bytes() as u64 {
+        return Err(beyond_memory(record, upload.length(), LONGER_THAN_LIMIT));
+    }
+    // A tree grows with the number of values, so it is counted from the whole body.
+    let translates =
+        has_plugin(record, |plugin| plugin.diverts() || matches!(plugin.member_use(), MemberUse::Translates));
+    let builds_tree =
+        translates || has_plugin(record, |plugin| matches!(plugin.member_use(), MemberUse::Code { request: true, .. }));
+    if builds_tree && !upload.has_all_data() {
+        reserve_and_complete(client, record, upload, bytes_max, 0).await?;
+    }
+    let mut values = JsonValues::default();
+    if builds_tree && upload.length() <= bytes_max {
+        upload.read(|piece| values.push(piece)).await.map_err(|error| unreadable(record, &error))?;
+    }
+    let tree_bytes = values.tree_bytes();
+    // Code may not parse the body at all, and has a memory limit of its own.
+    if translates && tree_bytes > memory.limit_bytes() && tree_bytes as u64 > free_bytes() {
+        return Err(beyond_memory(record, tree_bytes as u64, TOO_MANY_VALUES));
+    }
+
+    if upload.length() <= bytes_max {
+        let reservation = reserve_and_complete(client, record, upload, bytes_max, tree_bytes).await?;
+        if upload.length() <= bytes_max {
+            load(record, upload, reservation).await?;
+        }
+    }
+    Ok(())
+}
+
+fn has_plugin(record: &ExchangeRecord, test: impl Fn(&dyn Plugin) -> bool) -> bool {
+    let Some(plan) = record.plugins.plan() else { return false };
+    let consumer = record.plugins.state().consumer;
+    plan.chain.applicable(consumer).any(|instance| test(&*instance.plugin))
+}
+
+/// Waits for the memory of a body and of its tree. Then receives what the buffer had no room for.
+async fn reserve_and_complete<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    upload: &mut QueuedUpload,
+    bytes_max: u64,
+    tree_bytes: usize,
+) -> Result<LoadReservation, EarlyEnd> {
     let length = match client.framing() {
         _ if upload.has_all_data() => upload.length(),
         Framing::Length(length) => length,
         _ => bytes_max,
     };
     let memory = &record.facts.connection.worker.client_memory;
-    if upload.length() > memory.limit_bytes() as u64 {
-        return Err(beyond_memory(record, upload.length()));
-    }
     let line = memory.loads.line_of(service_of(record.plugins.plan()));
-    let bytes = RESERVED_COPIES.saturating_mul(length as usize);
+    let bytes = RESERVED_COPIES.saturating_mul(length as usize).saturating_add(tree_bytes);
     let reserving = line.reserve(id_of_client(record.facts.client_ip), bytes, || memory.unclaimed_bytes());
     let reserving = tokio::time::timeout(RESERVATION_WAIT_MAX, reserving);
     // Detecting a closed connection would read the rest of the body into memory.
     let reserved = waiting::wait(client, record, reserving, upload.has_all_data()).await?;
     let reservation = reserved.map_err(|_| EarlyEnd::Shed(Shortage::Memory))?;
 
-    // The buffer had no room, so the rest goes into the memory that is reserved for the copies of plugins.
+    // The rest goes into the memory that is reserved for the copies of plugins.
     if !upload.has_all_data() {
         buffering::receive(client, record, upload, bytes_max, || BodyMemoryRoom::Reserved).await?;
     }
-    if upload.length() <= bytes_max {
-        load(record, upload, reservation).await?;
-    }
-    Ok(())
+    Ok(reservation)
 }
 
 async fn load(
@@ -202,11 +250,10 @@ async fn load(
 }
 
 #[cold]
-fn beyond_memory(record: &ExchangeRecord, bytes: u64) -> EarlyEnd {
-    const REASON: &str = "a plugin reads the request body, which is longer than client_memory_max: raise that setting";
+fn beyond_memory(record: &ExchangeRecord, needed_bytes: u64, reason: &'static str) -> EarlyEnd {
     let route = record.plugins.plan().map(|plan| plan.route_id).unwrap_or_default();
-    log_throttled!(warn, by: route, %route, bytes, "responding with status 413: {REASON}");
-    record.cause.gateway_answers(REASON);
+    log_throttled!(warn, by: route, %route, needed_bytes, "responding with status 413: {reason}");
+    record.cause.gateway_answers(reason);
     LocalResponse::server_error(StatusCode::PAYLOAD_TOO_LARGE).into()
 }
 
