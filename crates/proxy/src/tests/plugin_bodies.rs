@@ -21,12 +21,16 @@ const JSON: &str = "application/json";
 const FORM: &str = "multipart/form-data; boundary=b";
 
 fn start(backend: &TestBackend, route: Value, plugins: &[(&str, Value)], bodies: BodyOptions) -> Gateway {
+    Gateway::start(entities(backend, route, plugins), Tools::none(), bodies, |options| options.listen[0].http2 = true)
+}
+
+fn entities(backend: &TestBackend, route: Value, plugins: &[(&str, Value)]) -> Vec<Arc<Entity>> {
     let mut entities = vec![
         entity(Kind::SERVICES, 1, plain_service(backend.address), json!({})),
         entity(Kind::ROUTES, 2, plain_route(), route),
     ];
     entities.extend((10..).zip(plugins).map(|(id, (name, config))| plugin(id, name, config)));
-    Gateway::start(entities, Tools::none(), bodies, |options| options.listen[0].http2 = true)
+    entities
 }
 
 /// Returns a global instance with the defaults of its config.
@@ -110,7 +114,10 @@ fn a_validator_that_only_notifies_lets_a_body_without_room_pass_and_counts_it() 
     let enforcing = start(&backend, json!({}), &[validator(false)], without_disk());
     assert_eq!(enforcing.fetch(&with_length(JSON, &invalid)).status, 400);
 
-    let watching = start(&backend, json!({}), &[validator(true)], without_disk());
+    // An upload can borrow half of the free memory, which must be less than the invalid body.
+    let watched = entities(&backend, json!({}), &[validator(true)]);
+    let watching =
+        Gateway::start(watched, Tools::none(), without_disk(), |options| options.client_limits.memory_bytes = 4 << 20);
     for (body, unchecked) in [(&object(200_000), 0), (&invalid, 1)] {
         assert_eq!(watching.fetch(&with_length(JSON, body)).status, 200);
         assert!(backend.last_request().body == body.as_bytes());

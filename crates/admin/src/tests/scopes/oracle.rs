@@ -6,10 +6,14 @@ use std::rc::Rc;
 
 use http::{HeaderMap, HeaderValue};
 use serde_json::Value;
+use tidegate_core::plugin::chain::Instance;
+use tidegate_core::plugin::chain::conditions::OnRoute;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildContext, Scope};
 use tidegate_core::router::RouteQuery;
 use tidegate_core::router::flavor::RouteOrder;
+use tidegate_entity::stored::known_fields::KnownFields;
+use tidegate_entity::syntax::condition::source::ConditionBudget;
 use tidegate_entity::{Entity, Kind};
 use tidegate_plugins::bundled;
 use tidegate_plugins::testing::ExchangeFixture;
@@ -205,8 +209,8 @@ fn lost_plugin(
     let is_given_up = new.is_none_or(|new| new.route_id != old.route_id && !after.is_of(team, new.route_id));
     let has_joined = |consumer| !before.is_in_group(consumer) && after.is_in_group(consumer);
     before.consumers().filter(|consumer| !has_joined(*consumer)).find_map(|consumer| {
-        let met = Vec::from_iter(new.into_iter().flat_map(|plan| plan.chain.applicable(consumer)));
-        let missed = old.chain.applicable(consumer).filter(|it| met.iter().all(|other| other.id != it.id));
+        let met = Vec::from_iter(new.into_iter().flat_map(|plan| met_on(plan, consumer)));
+        let missed = met_on(old, consumer).filter(|it| met.iter().all(|other| other.id != it.id));
         let mut foreign = missed.filter(|it| !before.is_of(team, it.id));
         let is_kept = |id| met.iter().any(|it| is_as_strict(after.doc(it.id), before.doc(id)));
         let lost = foreign.find(|it| (!is_given_up || before.is_attached(it.id)) && !is_kept(it.id))?;
@@ -216,6 +220,16 @@ fn lost_plugin(
             Some(_) => "plugin bypassed",
         };
         Some((law, lost.name.clone()))
+    })
+}
+
+/// Returns the instances that can run for a consumer. The chain leaves the condition of a consumer's instance to each request,
+/// even if the route decides it.
+fn met_on(plan: &RoutePlan, consumer: Option<Uuid>) -> impl Iterator<Item = &Instance> {
+    plan.chain.applicable(consumer).filter(move |instance| {
+        let OnRoute::Pending(pending) = plan.chain.on_route(instance) else { return true };
+        let known = KnownFields::of_route(&plan.entity, plan.service.as_ref().map(|service| &*service.entity));
+        !matches!(pending.condition().holds(&known, &ConditionBudget::default()), Ok(false))
     })
 }
 
