@@ -192,6 +192,8 @@ impl Run {
             (None, _) if !has_ended && !self.data.waiting.get_mut().is_empty() => return Poll::Pending,
             (None, _) => {
                 self.data.has_succeeded = true;
+                // Otherwise an idle worker would keep the garbage of a large body while another one parses the next.
+                self.state.memory.make_room(&self.lua, false);
                 return Poll::Ready(Ok(self.results.take().unwrap_or_default()));
             }
         };

@@ -172,8 +172,7 @@ async fn wait_and_load<C: ClientExchange>(
     // A tree grows with the number of values, so it is counted from the whole body.
     let translates =
         has_plugin(record, |plugin| plugin.diverts() || matches!(plugin.member_use(), MemberUse::Translates));
-    let builds_tree =
-        translates || has_plugin(record, |plugin| matches!(plugin.member_use(), MemberUse::Code { request: true, .. }));
+    let builds_tree = translates || has_plugin(record, may_build_tree);
     if builds_tree && !upload.has_all_data() {
         reserve_and_complete(client, record, upload, bytes_max, 0).await?;
     }
@@ -182,7 +181,7 @@ async fn wait_and_load<C: ClientExchange>(
         upload.read(|piece| values.push(piece)).await.map_err(|error| unreadable(record, &error))?;
     }
     let tree_bytes = values.tree_bytes();
-    // Code may not parse the body at all, and has a memory limit of its own.
+    // Other plugins may not parse the body at all.
     if translates && tree_bytes > memory.limit_bytes() && tree_bytes as u64 > free_bytes() {
         return Err(beyond_memory(record, tree_bytes as u64, TOO_MANY_VALUES));
     }
@@ -194,6 +193,11 @@ async fn wait_and_load<C: ClientExchange>(
         }
     }
     Ok(())
+}
+
+/// Whether a plugin gets the whole body with each request, or runs code that may ask for it.
+fn may_build_tree(plugin: &dyn Plugin) -> bool {
+    plugin.phases().request_body_max > 0 || matches!(plugin.member_use(), MemberUse::Code { request: true, .. })
 }
 
 fn has_plugin(record: &ExchangeRecord, test: impl Fn(&dyn Plugin) -> bool) -> bool {
