@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::Exchange;
@@ -12,28 +14,51 @@ use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_entity::Doc;
 use tidegate_plugin_kit::decode::body::{BodyFields, forwarded_body};
 
-/// Returns the document. Absent values have no member.
-pub(super) fn document(exchange: &Exchange<'_>, node: &NodeIdentity, message: Option<&str>) -> Value {
-    let details = exchange.details;
-    let mut document = Doc::new();
-    if let Some(message) = message {
-        document.insert("message".to_owned(), message.into());
-    }
-    let node_id = node.id;
-    let process_id = std::process::id();
-    let node = json!({"node_id": node_id, "worker_pid": process_id, "hostname": node.hostname});
-    document.insert("kong".to_owned(), node);
-    document.insert("request".to_owned(), request(exchange));
-    for (name, entity) in [("matched_route", details.route()), ("matched_service", details.service())] {
-        document.extend(entity.map(|entity| (name.to_owned(), json!(LoggedEntity(entity)))));
-    }
-    Value::Object(document)
+/// Absent values have no member.
+#[derive(Serialize)]
+struct EchoDocument<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<&'a str>,
+    kong: Value,
+    request: EchoedRequest<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    matched_route: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    matched_service: Option<Value>,
 }
 
-fn request(exchange: &Exchange<'_>) -> Value {
+#[derive(Serialize)]
+struct EchoedRequest<'a> {
+    #[serde(flatten)]
+    head: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    raw_body: Option<Cow<'a, str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<Box<RawValue>>,
+}
+
+/// Returns the text of the document.
+pub(super) fn document(exchange: &Exchange<'_>, node: &NodeIdentity, message: Option<&str>) -> Vec<u8> {
+    let details = exchange.details;
+    let body = forwarded_body(exchange);
+    let document = EchoDocument {
+        message,
+        kong: json!({"node_id": node.id, "worker_pid": std::process::id(), "hostname": node.hostname}),
+        request: EchoedRequest {
+            head: head(exchange),
+            raw_body: body.map(|body| text(body)),
+            body: body.and_then(|body| fields(exchange.request, body)),
+        },
+        matched_route: details.route().map(|entity| json!(LoggedEntity(entity))),
+        matched_service: details.service().map(|entity| json!(LoggedEntity(entity))),
+    };
+    serde_json::to_vec(&document).unwrap_or_default()
+}
+
+fn head(exchange: &Exchange<'_>) -> Value {
     let request = exchange.request;
     let details = exchange.details;
-    let mut document = json!({
+    json!({
         "scheme": details.scheme(),
         "host": details.host(),
         "port": details.external_port(),
@@ -42,20 +67,18 @@ fn request(exchange: &Exchange<'_>) -> Value {
         "method": request.method.as_str(),
         "path": text(request.target.path()),
         "uri_captures": captures(details),
-    });
-    if let Some(body) = forwarded_body(exchange) {
-        document["raw_body"] = text(body).into();
-        if let Some(fields) = fields(request, body) {
-            document["body"] = fields;
-        }
-    }
-    document
+    })
 }
 
 /// Returns the members of a form or JSON body; `None` if the body has another type.
-fn fields(request: &RequestHead, body: &bytes::Bytes) -> Option<Value> {
-    let content_type = request.header_map().get(http::header::CONTENT_TYPE)?;
-    Some(BodyFields::parse(content_type.as_bytes(), body)?.into_json())
+fn fields(request: &RequestHead, body: &bytes::Bytes) -> Option<Box<RawValue>> {
+    let content_type = request.header_map().get(http::header::CONTENT_TYPE)?.as_bytes();
+    let media_type = content_type.split(|byte| *byte == b';').next()?.trim_ascii();
+    // JSON stays text, because its tree can take 170 times the memory.
+    if media_type.eq_ignore_ascii_case(b"application/json") {
+        return serde_json::from_slice::<Box<RawValue>>(body).ok().filter(|json| json.get().starts_with('{'));
+    }
+    to_raw_value(&BodyFields::parse(content_type, body)?.into_json()).ok()
 }
 
 /// Returns the capture groups of the route's regex. `named` contains those with a name, `unnamed` all of them.

@@ -198,7 +198,7 @@ impl Plugin for RequestTermination {
         let (headers, body) = match &self.content {
             TerminationContent::Fixed { headers, body } => (headers.clone(), body.clone()),
             TerminationContent::Echo { node, message } => {
-                (vec![JSON], echo::document(exchange, node, message.as_deref()).to_string().into())
+                (vec![JSON], echo::document(exchange, node, message.as_deref()).into())
             }
         };
         Step::Respond(PluginResponse::Exit { status: self.status, headers, body })
