@@ -192,7 +192,7 @@ pub(in crate::node) async fn review_in_background(ledger: Arc<Ledger>, plugins: 
     }
 }
 
-/// Returns the `initial_entities` with the digest of their document, and does not review them.
+/// Loads the declarative configuration, and returns its entities with its digest. Does not review it for warnings.
 fn initial_config(declarative: &DeclarativeSettings, plugins: &Plugins) -> Result<Option<InitialConfig>, String> {
     let (name, text) = match (&declarative.text, &declarative.file) {
         (Some(text), _) => ("declarative_config_string".to_owned(), text.clone().into_bytes()),

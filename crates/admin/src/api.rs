@@ -271,7 +271,7 @@ impl AdminApi {
         }
         // The snapshot now has what the write has compiled.
         reply.extensions_mut().remove::<WriteRoom>();
-        // Only now, because the build parses a large entity once more.
+        // The permit is held until the snapshot is built, because the build parses a large entity again.
         drop(permit);
         let reply = pending_review::finish(reply, &self.handles.ledger).await;
         let reply = match strict_write_s {

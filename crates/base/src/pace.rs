@@ -84,8 +84,8 @@ pub async fn run_async_in_background<T: Send + 'static>(
     run_in_background(move || runtime.block_on(work)).await
 }
 
-/// Like `run_async_in_background`, for work that also waits for long. It has no thread while it waits, and it ends at
-/// its next wait if the caller stops waiting.
+/// Like `run_async_in_background`, for a future with long waits. It occupies no thread while it is pending. If the
+/// caller is dropped, the future is cancelled at its next await.
 pub async fn poll_in_background<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, JoinError> {

@@ -121,7 +121,7 @@ fn cases(node: &Node, service: &Backend) -> Vec<Case> {
     cases
 }
 
-/// Replaces the servers, the secrets and the files that a config names by those of the test.
+/// Edits an example config so that it uses the test's own servers, secrets and files.
 fn point_at(service: &Backend, config: &mut Value) {
     match config {
         Value::Object(model) if model.contains_key("provider") => {

@@ -4,7 +4,7 @@
 //! validation of a write runs within a `CompilationRoom`, where that call fails if the step does not fit beside all that
 //! is compiled already. Elsewhere it never fails, because a configuration that was stored has to be served.
 //!
-//! The room belongs to the thread, because the rules of a plugin's config get only that config as their argument.
+//! The room is thread-local, because the functions that validate a plugin's config take no argument but the config.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};

@@ -179,7 +179,7 @@ impl<T> FairQueue<T> {
         is_taken
     }
 
-    /// Removes the requests of a client that no longer wait for their first turn.
+    /// Removes a client's requests that were abandoned (`has_left`) before their first turn.
     pub(crate) fn withdraw(&mut self, address: IpAddr, has_left: impl Fn(&T) -> bool) {
         let Some(client) = self.clients.get_mut(&client_of(address)) else { return };
         let before = client.beginning.len();

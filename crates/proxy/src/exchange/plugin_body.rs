@@ -120,7 +120,7 @@ pub(super) async fn serve<C: ClientExchange>(
     Ok(())
 }
 
-/// Gives plugins a short body of at most `bytes_max`. Returns whether they have the body.
+/// Copies the body for plugins if it is within `bytes_max` and `SHORT_BODY_BYTES_MAX`. Returns whether they now have it.
 async fn copy_if_short<C: ClientExchange>(
     client: &mut C,
     record: &ExchangeRecord,

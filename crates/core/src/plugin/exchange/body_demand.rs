@@ -23,8 +23,8 @@ pub enum BodyPurpose {
     LoadIfRoom,
     /// Passes the pieces of the body to the function, and loads nothing.
     Scan(BodyScanner),
-    /// Does nothing: the plugin only waits until the request can go to its service. A route that streams request bodies
-    /// receives nothing for this purpose.
+    /// Only buffers the body: the plugin does not read it, and waits until the request can go to its service. On a route
+    /// that streams request bodies, the plugin continues at once.
     Buffer,
 }
 

@@ -123,7 +123,7 @@ fn a_short_check_waits_for_no_long_one() {
     let plugin = TestedPlugin::of_schema("3.1.0", "{items: {type: integer}}", "{}").unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
 
-    // Each long work runs until its sender is dropped.
+    // Occupies each thread for long work with a job that blocks until its sender is dropped.
     let mut running = Vec::new();
     for _ in 0..std::thread::available_parallelism().unwrap().get() {
         let _context = runtime.enter();
