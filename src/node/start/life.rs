@@ -60,6 +60,8 @@ impl ProcessLife<'_> {
         start_watch: Supervisor,
         groundwork: Option<Groundwork>,
     ) -> Result<Ending, String> {
+        // Now, because the prefix can be deleted at any later moment.
+        let is_prefix_free = pid_file::watch_lock(&self.settings.node.prefix);
         let legacy = self.ownership.legacy;
         let mut node = self.assemble(self.ownership.is_on_trial().then_some(legacy), groundwork).await?;
         start_watch.stop();
@@ -94,7 +96,7 @@ impl ProcessLife<'_> {
                 let _ = takeover.result.send(Ok(()));
                 // The channel closes when the command has its answer.
                 let _ = timeout(CLEANUP_TIMEOUT, link.takeovers.recv()).await;
-                self.await_drains(ending).await;
+                self.await_drains(ending, is_prefix_free).await;
                 return Ok(ending);
             }
         }
@@ -227,8 +229,7 @@ impl ProcessLife<'_> {
     }
 
     /// Waits for the running requests. They end early with the node, or at a second stop signal that is not forwarded.
-    async fn await_drains(&mut self, ending: Ending) {
-        let is_prefix_free = pid_file::watch_lock(&self.settings.node.prefix);
+    async fn await_drains(&mut self, ending: Ending, is_prefix_free: impl Fn() -> bool) {
         let node_ended = async {
             while !is_prefix_free() {
                 sleep(NODE_CHECK_INTERVAL).await;
