@@ -12,6 +12,10 @@ use crate::json::tree::{JsonKind, JsonToken, JsonTree};
 const PAIRWISE_MEMBERS_MAX: u32 = 64;
 /// Number of characters up to which an integer is surely within the range of a double.
 const FINITE_DIGITS: usize = 300;
+/// Maximum length in bytes of a text whose tokens are too few to matter for the memory of a node.
+const SHORT_TEXT_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of tokens that are allocated in case a text needs them; more than a request may have.
+const TOKENS_AHEAD_MAX: usize = 1 << 20;
 /// Follows the quote of a string that `write_unescaped` has written. JSON allows this character nowhere.
 const UNESCAPED_MARK: char = '\u{1}';
 
@@ -74,7 +78,7 @@ pub(crate) fn write_unescaped(string: &str, out: &mut String) {
 #[inline(always)]
 fn read_text(text: &str, bounds: JsonBounds, is_own: bool) -> Result<JsonTree<'_>, JsonError> {
     let bytes = text.as_bytes();
-    let tokens = Vec::with_capacity(1 + (bytes.len() / 8).min(bounds.values_max));
+    let tokens = Vec::with_capacity(token_capacity(bytes.len(), bounds));
     let mut reader = Reader { text, tokens, unescaped: String::new(), bytes, values_max: bounds.values_max, is_own };
     let end = reader.value(reader.skip_blanks(0), bounds.depth_max)?;
     let end = reader.skip_blanks(end);
@@ -83,6 +87,17 @@ fn read_text(text: &str, bounds: JsonBounds, is_own: bool) -> Result<JsonTree<'_
     }
     let text = if reader.unescaped.is_empty() { text.into() } else { [text, &reader.unescaped].concat().into() };
     Ok(JsonTree { text, tokens: reader.tokens })
+}
+
+/// Returns the number of tokens to allocate for a text of `len` bytes.
+#[inline(always)]
+fn token_capacity(len: usize, bounds: JsonBounds) -> usize {
+    let usual = 1 + (len / 8).min(bounds.values_max);
+    if len <= SHORT_TEXT_BYTES_MAX {
+        return usual;
+    }
+    // As many as the text can have: unused pages take no memory, whereas a list that grows leaves copies behind.
+    usual.max((len / 2).min(TOKENS_AHEAD_MAX))
 }
 
 impl JsonMistake {
