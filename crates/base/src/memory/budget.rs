@@ -17,7 +17,7 @@ const RESPONSES_YIELD_PERCENT: u64 = 75;
 const DRAINING_YIELD_PERCENT: u64 = 78;
 /// Time in which a process that has handed over frees its configuration, and the allocator returns that memory.
 const SHRINKING_TIME: Duration = Duration::from_secs(15);
-/// Percentage of the memory in use from which new counters replace idle ones, and up to which clients borrow.
+/// Percentage of the memory in use from which new counters replace idle ones, and up to which clients and Lua borrow.
 const COUNTERS_YIELD_PERCENT: u64 = 80;
 /// Percentage of the memory in use from which the configuration cannot grow. The kernel needs the rest for sockets.
 const FULL_PERCENT: u64 = 92;
@@ -124,6 +124,15 @@ impl MemoryBudget {
         let free = self.percent(COUNTERS_YIELD_PERCENT).saturating_sub(others).min(self.limit_bytes / 2);
         let share = self.table_scale().of(MemoryShare::Clients.of(self.limit_bytes) as usize);
         usize::try_from(free).unwrap_or(usize::MAX).max(share)
+    }
+
+    /// Returns the room of a Lua state, which holds `held_bytes` now. It borrows what is unused, as clients do. The copies
+    /// of a long body fit into a part that it gets until the node is full.
+    pub fn lua_bytes(self, held_bytes: usize) -> usize {
+        let others = self.used_bytes.saturating_sub(held_bytes as u64);
+        let borrowed = self.percent(COUNTERS_YIELD_PERCENT).saturating_sub(others);
+        let own = self.percent(FULL_PERCENT).saturating_sub(others).min(MemoryShare::Clients.of(self.limit_bytes));
+        usize::try_from(borrowed.max(own)).unwrap_or(usize::MAX)
     }
 
     /// Returns the room of the configuration. It is less than planned if the process really uses more, whether by
@@ -245,6 +254,16 @@ mod tests {
             let room = budget.client_bytes(held as usize) as u64;
             prop_assert!(room == share || (room > share && others + room <= limit / 100 * 80));
             prop_assert!(room == limit / 2 || others > limit / 4);
+        }
+
+        #[test]
+        fn lua_never_fills_the_node(limit in 128 * MIB..1 << 37, others in 0..=100_u64, held in 0..50_u64) {
+            let [others, held] = [others, held].map(|percent| limit / 100 * percent);
+            let room = MemoryBudget::new(limit, 0, others + held).lua_bytes(held as usize) as u64;
+
+            prop_assert!(room == 0 || others + room <= limit / 100 * 92);
+            prop_assert!(room <= limit / 8 || others + room <= limit / 100 * 80);
+            prop_assert!(room >= limit / 10 || others > limit / 100 * 80);
         }
 
         #[test]

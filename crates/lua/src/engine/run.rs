@@ -171,7 +171,7 @@ impl Run {
             let position = || allocating_at.or_else(|| definition(values.get(1)?.as_function()?));
             let mut reason = values.front().map(describe_value).unwrap_or_default();
             // Without memory, the handler that adds the position fails, too.
-            if reason == "error in error handling" && self.lua.used_memory() > self.state.memory.bytes_max() / 4 * 3 {
+            if reason == "error in error handling" && self.lua.used_memory() > self.state.memory.room_bytes() / 4 * 3 {
                 NO_MEMORY.clone_into(&mut reason);
             }
             // The coroutine does not return to the idle ones, because its stack may have grown large.
@@ -207,7 +207,7 @@ impl Run {
         let is_exhausted = memory.collect(&self.lua) > memory.bytes_max() / 2;
         self.state.is_exhausted.set(is_exhausted || self.state.is_exhausted.get());
         let outlook = if is_exhausted { "; the worker's Lua state is replaced" } else { "" };
-        Poll::Ready(Err(format!("{reason} (lua_memory_limit is {} MB{outlook})", memory.bytes_max() >> 20)))
+        Poll::Ready(Err(format!("{reason} ({}{outlook})", memory.describe())))
     }
 }
 

@@ -43,11 +43,17 @@ impl StateData {
         self.memory.make_room(lua, true);
     }
 
+    /// Keeps the limit within the node's memory. For the loop of a function that builds a large value.
+    pub(crate) fn follow_size(&self, lua: &Lua) {
+        self.memory.follow_size(lua);
+    }
+
     /// Whether the state has room for further calls. Collects garbage if that is due.
     pub(crate) fn is_usable(&self, lua: &Lua) -> bool {
+        self.memory.follow_time(lua);
         if !self.is_exhausted.get() && !self.memory.make_room(lua, false) {
-            let limit_mb = self.memory.bytes_max() >> 20;
-            tracing::error!(limit_mb, "the Lua state of a worker is replaced, because its data fills lua_memory_limit");
+            let limit = self.memory.describe();
+            tracing::error!("the Lua state of a worker is replaced, because its data fills its memory ({limit})");
             self.is_exhausted.set(true);
         }
         !self.is_exhausted.get()

@@ -39,6 +39,9 @@ use crate::shedding::shortage::{Shortage, service_of};
 const RESERVED_COPIES: usize = 3;
 /// Maximum wait for a reservation; the default timeout of a service.
 const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The allocator is still returning memory while this many bytes become free in each pause. It takes a second for all.
+const RETURNING_PAUSE: Duration = Duration::from_millis(300);
+const RETURNING_BYTES_MIN: u64 = 1 << 20;
 /// Maximum length in bytes of a copy that the estimate for each exchange covers.
 const UNCOUNTED_BYTES_MAX: usize = 4 * 1024;
 
@@ -180,19 +183,35 @@ async fn wait_and_load<C: ClientExchange>(
     if builds_tree && upload.length() <= bytes_max {
         upload.read(|piece| values.push(piece)).await.map_err(|error| unreadable(record, &error))?;
     }
-    let tree_bytes = values.tree_bytes();
-    // Other plugins may not parse the body at all.
-    if translates && tree_bytes > memory.limit_bytes() && tree_bytes as u64 > free_bytes() {
-        return Err(beyond_memory(record, tree_bytes as u64, TOO_MANY_VALUES));
+    if upload.length() > bytes_max {
+        return Ok(());
     }
 
+    let tree_bytes = values.tree_bytes();
+    let reservation = reserve_and_complete(client, record, upload, bytes_max, tree_bytes).await?;
+    // A reservation beyond the limit is granted when there is no other, so only the free memory says whether it fits.
+    let fits = tree_bytes <= memory.limit_bytes() || becomes_free(tree_bytes as u64).await;
+    // Other plugins may not parse the body at all, and Lua code fails when it finds no memory.
+    if translates && !fits {
+        return Err(beyond_memory(record, tree_bytes as u64, TOO_MANY_VALUES));
+    }
     if upload.length() <= bytes_max {
-        let reservation = reserve_and_complete(client, record, upload, bytes_max, tree_bytes).await?;
-        if upload.length() <= bytes_max {
-            load(record, upload, reservation).await?;
-        }
+        load(record, upload, reservation).await?;
     }
     Ok(())
+}
+
+/// Whether the node has this much memory free, once the allocator has returned what earlier bodies took.
+async fn becomes_free(bytes: u64) -> bool {
+    let mut free = free_bytes();
+    while free < bytes {
+        tokio::time::sleep(RETURNING_PAUSE).await;
+        let before = std::mem::replace(&mut free, free_bytes());
+        if free < before + RETURNING_BYTES_MIN {
+            return free >= bytes;
+        }
+    }
+    true
 }
 
 /// Whether a plugin gets the whole body with each request, or runs code that may ask for it.

@@ -11,8 +11,12 @@ use crate::engine::arguments::{LuaResult, failure};
 use crate::engine::state::StateData;
 use crate::pdk::json::settings::JsonSettings;
 
+/// Length in bytes of the text that is read between two looks at the memory. It makes at most half a megabyte of tables.
+const MEASURING_STEP_BYTES: usize = 8 << 10;
+
 struct JsonDecoder<'a> {
     lua: &'a Lua,
+    state: &'a StateData,
     settings: JsonSettings,
     /// The metatable of arrays, if they get one.
     array_metatable: Option<&'a Table>,
@@ -42,9 +46,10 @@ enum JsonToken<'a> {
 
 /// Returns the value of a text. An invalid text is a `RuntimeError`.
 pub(super) fn decode(lua: &Lua, text: &[u8], settings: JsonSettings, array_metatable: &Table) -> LuaResult<Value> {
-    StateData::of(lua)?.make_room(lua);
+    let state = &*StateData::of(lua)?;
+    state.make_room(lua);
     let array_metatable = settings.array_with_array_mt.then_some(array_metatable);
-    let mut decoder = JsonDecoder { lua, settings, array_metatable, text, at: 0, token_at: 0 };
+    let mut decoder = JsonDecoder { lua, state, settings, array_metatable, text, at: 0, token_at: 0 };
     let value = decoder.value()?;
     match decoder.token() {
         JsonToken::End => Ok(value),
@@ -57,7 +62,12 @@ impl<'a> JsonDecoder<'a> {
     fn value(&mut self) -> LuaResult<Value> {
         let mut open = Vec::<OpenTable<'a>>::new();
         let mut first = self.token();
+        let mut measured_at = 0;
         loop {
+            if self.at >= measured_at + MEASURING_STEP_BYTES {
+                measured_at = self.at;
+                self.state.follow_size(self.lua);
+            }
             let mut value = match first {
                 JsonToken::Punctuation(bracket @ (b'{' | b'[')) => {
                     let is_object = bracket == b'{';
