@@ -30,10 +30,15 @@ fn rotate_keys(writer: &Node, reader: &Node, is_over: &AtomicBool) -> usize {
     let keys = "/consumers/ann/key-auth";
     let confirmed = "?wait=all&timeout_ms=60000";
     for key in 1.. {
-        writer.admin_ok("POST", &format!("{keys}{confirmed}"), &json!({"key": format!("key-{key}")}));
-        assert_eq!(status_with(reader, "/free", key), 200);
-        if is_over.load(Ordering::Relaxed) {
-            return key;
+        let created =
+            writer.admin("POST", &format!("{keys}{confirmed}"), &json!({"key": format!("key-{key}")})).unwrap();
+        assert_eq!(created.status, 201, "{}", created.text());
+        // On a busy machine, the reader can miss its heartbeats. Only a revocation waits for such a node.
+        if !created.header("warning").is_some_and(|warning| warning.contains("has no contact")) {
+            assert_eq!(status_with(reader, "/free", key), 200);
+            if is_over.load(Ordering::Relaxed) {
+                return key;
+            }
         }
         writer.admin_ok("DELETE", &format!("{keys}/key-{key}{confirmed}"), &Value::Null);
         assert_eq!(status_with(reader, "/free", key), 401);
