@@ -76,7 +76,8 @@ impl MemoryShare {
             Self::Clients => 8,
             Self::Responses | Self::Sessions | Self::LuaCache => 4,
             Self::Metrics => 3,
-            Self::Tokens | Self::Searches => 1,
+            Self::Tokens => 1,
+            Self::Searches => return limit_bytes / PARTS / 2,
         };
         limit_bytes / PARTS * parts
     }
