@@ -20,6 +20,7 @@ use crate::scenario::client::read_last_response;
 use crate::scenario::http2;
 
 const MEMORY_MIB: usize = 96;
+const IDLE_MB_MAX: f64 = 40.0;
 /// Size in bytes of the bodies of one burst. Two copies of them do not fit.
 const BURST_BYTES: usize = 48_000_000;
 /// Lengths in bytes just below the usual limits of plugins. A burst has the first one that its plugin reads.
@@ -36,31 +37,18 @@ struct Case {
 
 #[test]
 fn many_large_bodies_fit_into_the_memory_with_each_plugin() {
-    let service = slow_service();
     let http2_address = free_address();
-    let mut node = start(http2_address);
-    node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
-    let authority = json!({"id": AUTHORITY, "cert": include_str!("../../scenarios/pki/ca.pem")});
-    node.admin_ok("POST", "/ca_certificates", &authority);
-    node.admin_ok("POST", "/routes", &json!({"name": "tested", "paths": ["/"]}));
+    check_each_reader(http2_address, Vec::new(), |node, length| burst(node, http2_address, length));
+}
 
-    let mut readers = Vec::new();
-    let mut faults = Vec::new();
-    for Case { plugin, config } in cases(&node, &service) {
-        let instance = node.admin_ok("POST", "/plugins", &json!({"name": plugin, "config": config}));
-        node.admin_ok("PATCH", "/routes/tested", &json!({"service": null, "request_buffering": false}));
-        if let Some(length) = LENGTHS.into_iter().find(|length| asks_for_body(node.proxy, *length)) {
-            node.admin_ok("PATCH", "/routes/tested", &json!({"service": {"name": "app"}, "request_buffering": true}));
-            faults.extend(burst(&mut node, http2_address, length).err().map(|fault| format!("{plugin}: {fault}")));
-            readers.push(plugin);
-        }
-        node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
-    }
-
-    assert!(faults.is_empty(), "{faults:#?}");
-    for known in ["ai-proxy", "key-auth", "oas-validation", "pre-function", "request-validator"] {
-        assert!(readers.iter().any(|reader| reader == known), "the probe has missed {known}: {readers:?}");
-    }
+#[test]
+fn a_body_of_many_values_fits_into_the_memory_with_each_plugin() {
+    let parsers = [
+        ("pre-function", json!({"access": ["kong.request.get_body(nil, nil, 8e6)"]})),
+        ("request-termination", json!({"echo": true})),
+    ];
+    let parsers = parsers.map(|(plugin, config)| Case { plugin: plugin.to_owned(), config });
+    check_each_reader(free_address(), parsers.into(), many_values);
 }
 
 #[test]
@@ -80,11 +68,58 @@ fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
     assert_eq!([5_000, 200_000].map(status), [Ok(200), Ok(413)]);
 }
 
+#[test]
+fn lua_code_fails_alone_when_the_node_has_less_memory_than_its_limit() {
+    let node = start(free_address());
+    let code = "local kept = {}
+        for i = 1, tonumber(kong.request.get_query_arg('mb')) do kept[i] = ('x'):rep(2 ^ 20) .. i end
+        kong.response.exit(200)";
+    node.admin_ok("POST", "/routes", &json!({"paths": ["/"]}));
+    node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"access": [code]}}));
+
+    assert_eq!([20, 105, 1].map(|mb| node.status_of(&format!("/?mb={mb}"))), [200, 500, 200]);
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
+    node.wait_for_log("MB for Lua code: add memory");
+}
+
+/// Calls `check` for each plugin that reads bodies, with the length that it reads. Also for the `further` cases.
+fn check_each_reader(
+    http2_address: SocketAddr,
+    further: Vec<Case>,
+    check: impl Fn(&mut Node, usize) -> Result<(), String>,
+) {
+    let service = slow_service();
+    let mut node = start(http2_address);
+    node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
+    let authority = json!({"id": AUTHORITY, "cert": include_str!("../../scenarios/pki/ca.pem")});
+    node.admin_ok("POST", "/ca_certificates", &authority);
+    node.admin_ok("POST", "/routes", &json!({"name": "tested", "paths": ["/"]}));
+
+    let mut readers = Vec::new();
+    let mut faults = Vec::new();
+    for Case { plugin, config } in cases(&node, &service).into_iter().chain(further) {
+        let instance = node.admin_ok("POST", "/plugins", &json!({"name": plugin, "config": config}));
+        node.admin_ok("PATCH", "/routes/tested", &json!({"service": null, "request_buffering": false}));
+        if let Some(length) = LENGTHS.into_iter().find(|length| asks_for_body(node.proxy, *length)) {
+            node.admin_ok("PATCH", "/routes/tested", &json!({"service": {"name": "app"}, "request_buffering": true}));
+            faults.extend(check(&mut node, length).err().map(|fault| format!("{plugin}: {fault}")));
+            readers.push(plugin);
+        }
+        node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
+    }
+
+    assert!(faults.is_empty(), "{faults:#?}");
+    for known in ["ai-proxy", "key-auth", "oas-validation", "pre-function", "request-validator"] {
+        assert!(readers.iter().any(|reader| reader == known), "the probe has missed {known}: {readers:?}");
+    }
+}
+
 fn start(http2_address: SocketAddr) -> Node {
     let http1_address = free_address();
     let mut node = Node::new([
         ("database", "embedded"),
         ("nginx_worker_processes", "2"),
+        ("lua_time_limit", "600s"),
         ("proxy_listen", &format!("{http1_address}, {http2_address} http2")),
         // No server answers, so the remaining host names of the examples lead nowhere.
         ("dns_resolver", &free_address().to_string()),
@@ -181,6 +216,22 @@ fn burst(node: &mut Node, http2_address: SocketAddr, length: usize) -> Result<()
     let unserved = Vec::from_iter(statuses.iter().filter(|status| status.is_err() || **status != alone));
     if peak_mb > MEMORY_MIB as f64 || !unserved.is_empty() {
         return Err(format!("{count} bodies take {peak_mb:.0} MB; alone {alone:?}, but together {unserved:?}"));
+    }
+    Ok(())
+}
+
+/// Sends a body whose tree takes many times its length. A plugin may refuse it.
+fn many_values(node: &mut Node, length: usize) -> Result<(), String> {
+    let value = r#"{"a":[[]]}"#;
+    let values = vec![value; length / (value.len() + 1) - 20].join(",");
+    let body = format!(r#"{{"messages":[{{"role":"user","content":"a"}}],"values":[{values}]}}"#);
+    node.wait_for("the memory of the previous case stays in use", WAIT_MAX, |node| node.memory().data_mb < IDLE_MB_MAX);
+    gauges::reset_peak(node.pid());
+
+    let status = post_by_http1(node.proxy, body.as_bytes(), &Barrier::new(1));
+    let peak_mb = node.memory().data_peak_mb;
+    if peak_mb > MEMORY_MIB as f64 || status.is_err() {
+        return Err(format!("a body of many values takes {peak_mb:.0} MB, and gets {status:?}"));
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::StatusCode;
-use tidegate_base::memory::free_bytes;
+use tidegate_base::memory::{free_bytes, limit_bytes};
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::log_throttled;
@@ -39,6 +39,10 @@ use crate::shedding::shortage::{Shortage, service_of};
 const RESERVED_COPIES: usize = 3;
 /// Maximum wait for a reservation; the default timeout of a service.
 const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
+/// Maximum size in bytes of a tree that is built without a look at the free memory.
+const SMALL_TREE_BYTES_MAX: usize = 8 << 20;
+/// A large tree leaves one of this many parts of the node's memory to other requests.
+const MARGIN_PARTS: u64 = 12;
 /// The allocator is still returning memory while this many bytes become free in each pause. It takes a second for all.
 const RETURNING_PAUSE: Duration = Duration::from_millis(300);
 const RETURNING_BYTES_MIN: u64 = 1 << 20;
@@ -189,11 +193,15 @@ async fn wait_and_load<C: ClientExchange>(
 
     let tree_bytes = values.tree_bytes();
     let reservation = reserve_and_complete(client, record, upload, bytes_max, tree_bytes).await?;
-    // A reservation beyond the limit is granted when there is no other, so only the free memory says whether it fits.
-    let fits = tree_bytes <= memory.limit_bytes() || becomes_free(tree_bytes as u64).await;
+    // A reservation knows neither that the previous tree may still be resident, nor whether one beyond the limit fits.
+    let needed_bytes = (RESERVED_COPIES * upload.length() as usize + tree_bytes) as u64;
+    let fits = tree_bytes <= SMALL_TREE_BYTES_MAX || becomes_free(needed_bytes).await;
     // Other plugins may not parse the body at all, and Lua code fails when it finds no memory.
     if translates && !fits {
-        return Err(beyond_memory(record, tree_bytes as u64, TOO_MANY_VALUES));
+        if tree_bytes <= memory.limit_bytes() {
+            return Err(EarlyEnd::Shed(Shortage::Memory));
+        }
+        return Err(beyond_memory(record, needed_bytes, TOO_MANY_VALUES));
     }
     if upload.length() <= bytes_max {
         load(record, upload, reservation).await?;
@@ -201,8 +209,9 @@ async fn wait_and_load<C: ClientExchange>(
     Ok(())
 }
 
-/// Whether the node has this much memory free, once the allocator has returned what earlier bodies took.
-async fn becomes_free(bytes: u64) -> bool {
+/// Whether the node has this much memory to spare, once the allocator has returned what earlier bodies took.
+async fn becomes_free(needed_bytes: u64) -> bool {
+    let bytes = needed_bytes + limit_bytes() / MARGIN_PARTS;
     let mut free = free_bytes();
     while free < bytes {
         tokio::time::sleep(RETURNING_PAUSE).await;
