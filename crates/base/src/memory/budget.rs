@@ -127,6 +127,18 @@ impl MemoryBudget {
         usize::try_from(free).unwrap_or(usize::MAX).max(share)
     }
 
+    /// As `client_bytes`, at a moment at which the connections grow. A peak of others takes nothing from them unless the
+    /// node is full.
+    pub fn growing_client_bytes(self, held_bytes: usize) -> usize {
+        let excess = self.used_bytes.saturating_sub(self.percent(FULL_PERCENT));
+        self.client_bytes(held_bytes).max(held_bytes.saturating_sub(excess as usize))
+    }
+
+    /// Returns the memory that is left until the node is full.
+    pub fn spare_bytes(self) -> u64 {
+        self.percent(FULL_PERCENT).saturating_sub(self.used_bytes)
+    }
+
     /// Returns the room of a Lua state, which holds `held_bytes` now. It borrows what is unused, as clients do. The copies
     /// of a long body fit into a part that it gets until the node is full.
     pub fn lua_bytes(self, held_bytes: usize) -> usize {
@@ -139,10 +151,9 @@ impl MemoryBudget {
     /// Returns the room of the configuration. It is less than planned if the process really uses more, whether by
     /// traffic or because the size of the configuration is underestimated.
     pub fn configuration_room(self) -> ConfigurationRoom {
-        let free = self.percent(FULL_PERCENT).saturating_sub(self.used_bytes);
         // Rounded, because each change is sent to all peers.
         let step = (self.limit_bytes / PARTS).max(1);
-        let measured = (self.configuration_bytes + free) / step * step;
+        let measured = (self.configuration_bytes + self.spare_bytes()) / step * step;
 
         let planned = ConfigurationRoom::planned(self.limit_bytes);
         ConfigurationRoom { max_bytes: planned.max_bytes.min(measured), ..planned }
@@ -255,6 +266,13 @@ mod tests {
             let room = budget.client_bytes(held as usize) as u64;
             prop_assert!(room == share || (room > share && others + room <= limit / 100 * 80));
             prop_assert!(room == limit / 2 || others > limit / 4);
+        }
+
+        #[test]
+        fn clients_stop_growing_before_they_have_to_shrink(limit in 128 * MIB..1 << 37, used in 50..=100_u64) {
+            let held = (limit / 100 * 40) as usize;
+            let room = MemoryBudget::new(limit, 0, limit / 100 * used).growing_client_bytes(held);
+            prop_assert_eq!((room > held, room < held), (used < 80, used > 92));
         }
 
         #[test]

@@ -41,7 +41,7 @@ pub struct CompiledMemory {
 pub struct MemoryLoan {
     /// What the borrower holds. It sets this number.
     pub held_bytes: AtomicUsize,
-    /// What the borrower may hold. The task that enforces the budget sets this number.
+    /// What the borrower may hold. The task that enforces the budget sets this number, and the borrower may lower it.
     pub room_bytes: AtomicUsize,
 }
 
@@ -86,6 +86,12 @@ impl MemoryLoan {
 /// Makes `MemoryShare::current_bytes` follow this budget.
 pub fn enforce(budget: MemoryBudget) {
     TABLE_SCALE.store(budget.table_scale().0, Relaxed);
+}
+
+/// Returns the budget by what the node uses at this moment, for a part that grows faster than the budget is enforced.
+/// It knows nothing of the configuration. Reads a file of the system, in some microseconds.
+pub fn measure() -> MemoryBudget {
+    MemoryBudget::new(limit_bytes(), 0, node_used_bytes())
 }
 
 impl MemoryShare {

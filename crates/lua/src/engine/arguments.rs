@@ -76,8 +76,13 @@ pub(crate) fn one(lua: &Lua, value: impl IntoLua) -> LuaResult {
 
 /// Returns a string of any bytes.
 pub(crate) fn bytes(lua: &Lua, bytes: &[u8]) -> LuaResult {
-    let string = || lua.create_string(bytes);
-    one(lua, if bytes.len() <= SHORT_LEN_MAX { without_limit(lua, string)? } else { string()? })
+    one(lua, string_of(lua, bytes)?)
+}
+
+/// Creates a string. A short one is not checked against the memory limit.
+pub(crate) fn string_of(lua: &Lua, bytes: &[u8]) -> LuaResult<Value> {
+    let string = || lua.create_string(bytes).map(Value::String);
+    if bytes.len() <= SHORT_LEN_MAX { without_limit(lua, string) } else { string() }
 }
 
 /// Returns a string of any bytes, or nil.

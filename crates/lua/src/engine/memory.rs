@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use mlua::Lua;
-use tidegate_base::memory::{MemoryBudget, limit_bytes, node_used_bytes};
+use tidegate_base::memory;
 
 /// The node's memory is measured again when a state has grown or shrunk by this many bytes, or after this time.
 const MEASURING_STEP_BYTES: usize = 2 << 20;
@@ -93,12 +93,12 @@ impl MemoryLimit {
         used
     }
 
-    /// Says for an operator what limits the state.
-    pub(super) fn describe(&self) -> String {
-        if self.room_bytes() < self.bytes_max() / 8 * 7 {
+    /// Says for an operator what limits the state. `setting_bytes`: the value of `lua_memory_limit`.
+    pub(super) fn describe(&self, setting_bytes: usize) -> String {
+        if self.room_bytes() < setting_bytes / 8 * 7 {
             format!("the node has only {} MB for Lua code: add memory", self.room_bytes() >> 20)
         } else {
-            format!("lua_memory_limit is {} MB", self.bytes_max() >> 20)
+            format!("lua_memory_limit is {} MB", setting_bytes >> 20)
         }
     }
 
@@ -109,7 +109,7 @@ impl MemoryLimit {
 
         // Never more than before, or a state would grow by that much at each measurement.
         let kept = self.room_bytes().min(used + KEPT_BYTES);
-        let granted = MemoryBudget::new(limit_bytes(), 0, node_used_bytes()).lua_bytes(used);
+        let granted = memory::measure().lua_bytes(used);
         self.room_bytes.set(granted.max(kept).min(self.bytes_max()));
         self.collect_at.set(self.collect_at.get().min(self.next_collection(used)));
         lua.set_memory_limit(self.room_bytes()).map(drop)
@@ -119,6 +119,15 @@ impl MemoryLimit {
     fn next_collection(&self, used: usize) -> usize {
         used + self.room_bytes().saturating_sub(used) / 4
     }
+}
+
+/// Fails unless the node can spare this many bytes. For a function that builds a long result outside the state, and then
+/// copies it into the state.
+pub(crate) fn check_spare(bytes: usize) -> Result<(), String> {
+    if bytes < MEASURING_STEP_BYTES || bytes as u64 <= memory::measure().spare_bytes() {
+        return Ok(());
+    }
+    Err(format!("the result needs {} MB, which the node does not have free: add memory", bytes >> 20))
 }
 
 /// Runs a function that allocates a small object. While there is a limit, the library `mlua` guards each allocation

@@ -207,7 +207,7 @@ impl Run {
         let is_exhausted = memory.collect(&self.lua) > memory.bytes_max() / 2;
         self.state.is_exhausted.set(is_exhausted || self.state.is_exhausted.get());
         let outlook = if is_exhausted { "; the worker's Lua state is replaced" } else { "" };
-        Poll::Ready(Err(format!("{reason} ({}{outlook})", memory.describe())))
+        Poll::Ready(Err(format!("{reason} ({}{outlook})", memory.describe(self.state.options.memory_bytes_max))))
     }
 }
 

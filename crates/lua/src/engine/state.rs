@@ -8,6 +8,7 @@ use mlua::{Function, Lua, Table, Thread};
 use tidegate_core::plugin::tools::Tools;
 use tokio_util::sync::CancellationToken;
 
+use crate::engine::limits::NO_MEMORY;
 use crate::engine::memory::MemoryLimit;
 use crate::options::LuaOptions;
 
@@ -43,16 +44,20 @@ impl StateData {
         self.memory.make_room(lua, true);
     }
 
-    /// Keeps the limit within the node's memory. For the loop of a function that builds a large value.
-    pub(crate) fn follow_size(&self, lua: &Lua) {
+    /// Fails if the state has outgrown its limit or the node's memory. For the loop of a function that builds a large value.
+    pub(crate) fn check_size(&self, lua: &Lua) -> mlua::Result<()> {
         self.memory.follow_size(lua);
+        if lua.used_memory() > self.memory.room_bytes() {
+            return Err(mlua::Error::MemoryError(NO_MEMORY.to_owned()));
+        }
+        Ok(())
     }
 
     /// Whether the state has room for further calls. Collects garbage if that is due.
     pub(crate) fn is_usable(&self, lua: &Lua) -> bool {
         self.memory.follow_time(lua);
         if !self.is_exhausted.get() && !self.memory.make_room(lua, false) {
-            let limit = self.memory.describe();
+            let limit = self.memory.describe(self.options.memory_bytes_max);
             tracing::error!("the Lua state of a worker is replaced, because its data fills its memory ({limit})");
             self.is_exhausted.set(true);
         }

@@ -12,6 +12,7 @@ use tidegate_plugin_kit::decode::lenient_base64;
 
 use crate::engine::arguments::{LuaArguments, LuaResult, bytes, failure, one, optional_bytes};
 use crate::engine::host_function::{HostFunction, plain};
+use crate::engine::memory::check_spare;
 use crate::pdk::list_len::ListKind::QueryArguments;
 use crate::pdk::query::{arguments_table, encode_arguments};
 use crate::pdk::values::{is_true, scalar_text, type_of};
@@ -19,10 +20,14 @@ use crate::pdk::values::{is_true, scalar_text, type_of};
 /// The characters that `ngx.escape_uri` encodes in a whole URI.
 const ENCODED_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'#').add(b'%').add(b'?');
 
+/// The memory of an encoded text and of its copy in the state, in multiples of the original.
+const BASE64_COPIES: usize = 3;
+const PERCENT_COPIES: usize = 6;
+
 pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("ngx.encode_base64", |lua, arguments| {
         let engine = if is_true(arguments.value(1)) { &STANDARD_NO_PAD } else { &STANDARD };
-        one(lua, engine.encode(text(arguments)?))
+        one(lua, engine.encode(text_to_encode(arguments, BASE64_COPIES)?))
     }),
     plain("ngx.decode_base64", |lua, arguments| {
         optional_bytes(
@@ -30,7 +35,9 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
             lenient_base64::decode::<[u8; 64]>(&lenient_base64::STANDARD, &encoded(arguments)?).as_deref(),
         )
     }),
-    plain("ngx.encode_base64url", |lua, arguments| one(lua, URL_SAFE_NO_PAD.encode(text(arguments)?))),
+    plain("ngx.encode_base64url", |lua, arguments| {
+        one(lua, URL_SAFE_NO_PAD.encode(text_to_encode(arguments, BASE64_COPIES)?))
+    }),
     plain("ngx.decode_base64url", |lua, arguments| {
         optional_bytes(
             lua,
@@ -39,10 +46,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("ngx.escape_uri", |lua, arguments| {
         let is_whole_uri = arguments.number(1, "type").is_ok_and(|kind| kind == 0.0);
-        one(
-            lua,
-            percent_encode(&text(arguments)?, if is_whole_uri { ENCODED_URI } else { ENCODED_ARGUMENT }).to_string(),
-        )
+        let text = text_to_encode(arguments, PERCENT_COPIES)?;
+        one(lua, percent_encode(&text, if is_whole_uri { ENCODED_URI } else { ENCODED_ARGUMENT }).to_string())
     }),
     plain("ngx.unescape_uri", |lua, arguments| bytes(lua, &decode(&text(arguments)?))),
     plain("ngx.encode_args", |lua, arguments| one(lua, encode_arguments(arguments.table(0, "args")?)?)),
@@ -69,6 +74,13 @@ fn text(arguments: &LuaArguments) -> LuaResult<Vec<u8>> {
         Value::Nil => Ok(Vec::new()),
         value => scalar_text(value).ok_or_else(|| failure(format!("expected a string, got {}", type_of(value)))),
     }
+}
+
+/// As `text`, and fails if the node lacks the memory for this many copies.
+fn text_to_encode(arguments: &LuaArguments, copies: usize) -> LuaResult<Vec<u8>> {
+    let text = text(arguments)?;
+    check_spare(copies * text.len()).map_err(failure)?;
+    Ok(text)
 }
 
 /// Returns the first argument, which must be a string.

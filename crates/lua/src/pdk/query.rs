@@ -5,14 +5,21 @@ use percent_encoding::percent_encode;
 use tidegate_core::plugin::values::parameter::{ENCODED_ARGUMENT, arguments};
 
 use crate::engine::arguments::{LuaResult, failure};
+use crate::engine::state::StateData;
 use crate::pdk::values::{add_member, listed, scalar_text, type_of};
+
+/// Number of arguments between two looks at the memory.
+const MEASURING_STEP: usize = 4_096;
 
 /// Returns a table of at most `len_max` arguments. An argument without `=` is `true`, and one that occurs several times
 /// has a list.
 pub(super) fn arguments_table(lua: &Lua, form: &[u8], len_max: usize) -> LuaResult {
     let table = lua.create_table()?;
     let mut all = arguments(form);
-    for (name, value) in all.by_ref().take(len_max) {
+    for (number, (name, value)) in (1_usize..).zip(all.by_ref().take(len_max)) {
+        if number.is_multiple_of(MEASURING_STEP) {
+            StateData::of(lua)?.check_size(lua)?;
+        }
         add_member(lua, &table, &name, argument_value(lua, value.as_deref())?)?;
     }
     listed(lua, table, all.next().is_some())

@@ -8,8 +8,12 @@ use flate2::Compression;
 use flate2::read::{DeflateDecoder, DeflateEncoder, GzEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder};
 use mlua::BString;
 
+use crate::engine::memory::check_spare;
+
 /// Maximum size of a result in bytes. A small input can inflate to a thousand times its size.
-const OUTPUT_BYTES_MAX: u64 = 32 << 20;
+const OUTPUT_BYTES_MAX: usize = 32 << 20;
+/// Length in bytes of the output between two looks at the node's memory.
+const STEP_BYTES: usize = 2 << 20;
 
 const GZIP_FIRST_BYTE: u8 = 0x1f;
 
@@ -35,13 +39,17 @@ pub(super) fn inflate((data, window_bits): (BString, i8)) -> Result<BString, Str
 
 fn read_all(reader: &mut dyn Read) -> Result<BString, String> {
     let mut output = Vec::new();
-    match reader.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut output) {
-        Ok(size) if size as u64 > OUTPUT_BYTES_MAX => {
-            Err(format!("the result is larger than {OUTPUT_BYTES_MAX} bytes"))
+    loop {
+        match reader.take(STEP_BYTES as u64).read_to_end(&mut output) {
+            Ok(_) if output.len() > OUTPUT_BYTES_MAX => {
+                return Err(format!("the result is larger than {OUTPUT_BYTES_MAX} bytes"));
+            }
+            // The state gets a copy.
+            Ok(STEP_BYTES) => check_spare(output.len() + 2 * STEP_BYTES)?,
+            Ok(_) => return Ok(output.into()),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Err("incomplete data".to_owned()),
+            Err(error) => return Err(error.to_string()),
         }
-        Ok(_) => Ok(output.into()),
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err("incomplete data".to_owned()),
-        Err(error) => Err(error.to_string()),
     }
 }
 

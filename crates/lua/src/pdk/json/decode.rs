@@ -7,12 +7,15 @@ use std::borrow::Cow;
 
 use mlua::{Lua, Table, Value};
 
-use crate::engine::arguments::{LuaResult, failure};
+use crate::engine::arguments::{LuaResult, failure, string_of};
+use crate::engine::memory::without_limit;
 use crate::engine::state::StateData;
 use crate::pdk::json::settings::JsonSettings;
 
 /// Length in bytes of the text that is read between two looks at the memory. It makes at most half a megabyte of tables.
 const MEASURING_STEP_BYTES: usize = 8 << 10;
+/// Number of elements from which the growth of a table is checked against the memory limit.
+const LARGE_TABLE_LEN: usize = 16 << 10;
 
 struct JsonDecoder<'a> {
     lua: &'a Lua,
@@ -31,6 +34,8 @@ struct OpenTable<'a> {
     table: Table,
     /// In an object, the name of the member that is being read; `None` in an array.
     name: Option<Cow<'a, [u8]>>,
+    /// Number of elements that are stored.
+    len: usize,
 }
 
 enum JsonToken<'a> {
@@ -66,21 +71,21 @@ impl<'a> JsonDecoder<'a> {
         loop {
             if self.at >= measured_at + MEASURING_STEP_BYTES {
                 measured_at = self.at;
-                self.state.follow_size(self.lua);
+                self.state.check_size(self.lua)?;
             }
             let mut value = match first {
                 JsonToken::Punctuation(bracket @ (b'{' | b'[')) => {
                     let is_object = bracket == b'{';
                     let table = self.table(is_object, open.len() + 1)?;
                     if let Some(token) = self.first_element(if is_object { b'}' } else { b']' }) {
-                        let mut entered = OpenTable { table, name: is_object.then(Cow::default) };
+                        let mut entered = OpenTable { table, name: is_object.then(Cow::default), len: 0 };
                         first = self.begin_element(&mut entered, token)?;
                         open.push(entered);
                         continue;
                     }
                     Value::Table(table)
                 }
-                JsonToken::Text(text) => Value::String(self.lua.create_string(&*text)?),
+                JsonToken::Text(text) => string_of(self.lua, &text)?,
                 JsonToken::Number(number) => Value::Number(number),
                 JsonToken::Boolean(boolean) => Value::Boolean(boolean),
                 JsonToken::Null => Value::NULL,
@@ -89,7 +94,7 @@ impl<'a> JsonDecoder<'a> {
             // Each table that ends here is an element of the table around it.
             first = loop {
                 let Some(mut around) = open.pop() else { return Ok(value) };
-                if let Some(token) = self.end_element(&around, value)? {
+                if let Some(token) = self.end_element(&mut around, value)? {
                     let next = self.begin_element(&mut around, token)?;
                     open.push(around);
                     break next;
@@ -104,7 +109,7 @@ impl<'a> JsonDecoder<'a> {
         if depth > self.settings.decode_max_depth as usize {
             return Err(failure(format!("Found too many nested data structures ({depth}) at character {}", self.at)));
         }
-        let table = self.lua.create_table()?;
+        let table = without_limit(self.lua, || self.lua.create_table())?;
         if !is_object {
             table.set_metatable(self.array_metatable.cloned())?;
         }
@@ -125,16 +130,23 @@ impl<'a> JsonDecoder<'a> {
     }
 
     /// Stores the value of an element. Returns the first token of the next element; `None` at the end of the table.
-    fn end_element(&mut self, open: &OpenTable<'a>, value: Value) -> LuaResult<Option<JsonToken<'a>>> {
-        match &open.name {
-            Some(name) => {
-                open.table.raw_set(self.lua.create_string(&**name)?, value)?;
-                self.next_element(b'}', "comma or object end")
-            }
-            None => {
-                open.table.raw_push(value)?;
-                self.next_element(b']', "comma or array end")
-            }
+    fn end_element(&mut self, open: &mut OpenTable<'a>, value: Value) -> LuaResult<Option<JsonToken<'a>>> {
+        let name = open.name.as_ref().map(|name| string_of(self.lua, name)).transpose()?;
+        let store = || match name {
+            Some(name) => open.table.raw_set(name, value),
+            None => open.table.raw_push(value),
+        };
+        // The guard of the limit leaves more garbage than a value takes, but a large table grows in large steps.
+        if open.len >= LARGE_TABLE_LEN {
+            store()?;
+        } else {
+            without_limit(self.lua, store)?;
+        }
+        open.len += 1;
+
+        match open.name {
+            Some(_) => self.next_element(b'}', "comma or object end"),
+            None => self.next_element(b']', "comma or array end"),
         }
     }
 

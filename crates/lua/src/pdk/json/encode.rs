@@ -7,11 +7,14 @@ use std::ops::RangeInclusive;
 use mlua::{BString, Table, Value};
 
 use crate::engine::arguments::{LuaResult, failure};
+use crate::engine::memory::check_spare;
 use crate::pdk::json::settings::{ARRAY, ARRAY_IF_EMPTY, EMPTY_ARRAY, InvalidNumbers, JsonSettings, has_mark};
 use crate::pdk::values::{number_text, type_of};
 
 /// Maximum length of the output in bytes. A few tables that contain each other twice would otherwise fill any memory.
 const BYTES_MAX: usize = 32 << 20;
+/// Maximum length in bytes of a string that is written without a look at the node's memory.
+const SHORT_STRING_LEN_MAX: usize = 256 << 10;
 
 struct JsonEncoder {
     settings: JsonSettings,
@@ -94,7 +97,10 @@ impl JsonEncoder {
                 return Err(failure(format!("Cannot serialise, excessive nesting ({})", self.open.len() + 1)));
             }
             Value::Table(table) => return self.begin(table),
-            Value::String(text) => self.string(&text.as_bytes()),
+            Value::String(text) => {
+                self.check_memory(&text.as_bytes())?;
+                self.string(&text.as_bytes());
+            }
             Value::Integer(number) => self.number(*number as f64)?,
             Value::Number(number) => self.number(*number)?,
             Value::Boolean(boolean) => self.write(if *boolean { "true" } else { "false" }),
@@ -207,6 +213,16 @@ impl JsonEncoder {
     }
 
     /// Writes a string. Bytes that are not UTF-8 stay as they are.
+    /// Fails if the node lacks the memory for the output with a long string.
+    fn check_memory(&self, text: &[u8]) -> LuaResult<()> {
+        if text.len() <= SHORT_STRING_LEN_MAX {
+            return Ok(());
+        }
+        let escapes = text.iter().filter(|byte| byte.is_ascii_control()).count();
+        let written = text.len() + escapes * r"u0000".len();
+        check_spare(self.out.len() + 2 * written).map_err(failure)
+    }
+
     fn string(&mut self, text: &[u8]) {
         self.write("\"");
         for &byte in text {
