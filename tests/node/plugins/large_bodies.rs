@@ -38,17 +38,12 @@ struct Case {
 #[test]
 fn many_large_bodies_fit_into_the_memory_with_each_plugin() {
     let http2_address = free_address();
-    check_each_reader(http2_address, Vec::new(), |node, length| burst(node, http2_address, length));
+    check_each_reader(http2_address, |node, length| burst(node, http2_address, length));
 }
 
 #[test]
 fn a_body_of_many_values_fits_into_the_memory_with_each_plugin() {
-    let parsers = [
-        ("pre-function", json!({"access": ["kong.request.get_body(nil, nil, 8e6)"]})),
-        ("request-termination", json!({"echo": true})),
-    ];
-    let parsers = parsers.map(|(plugin, config)| Case { plugin: plugin.to_owned(), config });
-    check_each_reader(free_address(), parsers.into(), many_values);
+    check_each_reader(free_address(), many_values);
 }
 
 #[test]
@@ -66,6 +61,11 @@ fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
         post_by_http1(node.proxy, format!(r#"{{"messages":[{messages}]}}"#).as_bytes(), &Barrier::new(1))
     };
     assert_eq!([5_000, 200_000].map(status), [Ok(200), Ok(413)]);
+
+    let arguments = format!("[{}]", vec!["{}"; 200_000].join(","));
+    let call = json!({"id": "1", "type": "function", "function": {"name": "f", "arguments": arguments}});
+    let body = json!({"messages": [{"role": "assistant", "tool_calls": [call]}]}).to_string();
+    assert_eq!(post_by_http1(node.proxy, body.as_bytes(), &Barrier::new(1)), Ok(413));
 }
 
 #[test]
@@ -82,12 +82,32 @@ fn lua_code_fails_alone_when_the_node_has_less_memory_than_its_limit() {
     node.wait_for_log("MB for Lua code: add memory");
 }
 
-/// Calls `check` for each plugin that reads bodies, with the length that it reads. Also for the `further` cases.
-fn check_each_reader(
-    http2_address: SocketAddr,
-    further: Vec<Case>,
-    check: impl Fn(&mut Node, usize) -> Result<(), String>,
-) {
+#[test]
+fn long_results_and_responses_of_lua_code_fit_into_the_memory() {
+    let node = start(free_address());
+    let long = "string.rep('\\1', 15e6)";
+    let cases = [
+        (format!("ngx.encode_base64(ngx.escape_uri({long}))"), 1),
+        (format!("kong.response.exit(200, {{text = {long}}})"), 1),
+        ("kong.response.exit(200, string.rep('x', 4e6))".to_owned(), 48),
+    ];
+    for (number, (code, count)) in cases.into_iter().enumerate() {
+        let route = node.admin_ok("POST", "/routes", &json!({"paths": [format!("/{number}")]}));
+        let plugin = json!({"name": "pre-function", "route": {"id": route["id"]}, "config": {"access": [code]}});
+        node.admin_ok("POST", "/plugins", &plugin);
+
+        // No client reads more than the first byte, so the responses stay in the node.
+        let request = format!("GET /{number} HTTP/1.1\r\nHost: app\r\n\r\n");
+        let mut clients = Vec::from_iter((0..count).map(|_| requests::begin(node.proxy, &request)));
+        for client in &mut clients {
+            let _ = client.read(&mut [0]);
+        }
+        assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{code}: {:?}", node.memory());
+    }
+}
+
+/// Calls `check` for each plugin that reads bodies, with the length that it reads.
+fn check_each_reader(http2_address: SocketAddr, check: impl Fn(&mut Node, usize) -> Result<(), String>) {
     let service = slow_service();
     let mut node = start(http2_address);
     node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
@@ -97,7 +117,7 @@ fn check_each_reader(
 
     let mut readers = Vec::new();
     let mut faults = Vec::new();
-    for Case { plugin, config } in cases(&node, &service).into_iter().chain(further) {
+    for Case { plugin, config } in cases(&node, &service) {
         let instance = node.admin_ok("POST", "/plugins", &json!({"name": plugin, "config": config}));
         node.admin_ok("PATCH", "/routes/tested", &json!({"service": null, "request_buffering": false}));
         if let Some(length) = LENGTHS.into_iter().find(|length| asks_for_body(node.proxy, *length)) {
@@ -148,6 +168,8 @@ fn cases(node: &Node, service: &Backend) -> Vec<Case> {
     let document = json!({"openapi": "3.1.0", "paths": {"/": {"post": {"requestBody": {"content": content}}}}});
     let lua = "local body = kong.request.get_raw_body() kong.service.request.set_raw_body(body .. ' ')";
     let further = [
+        ("pre-function", json!({"access": ["kong.request.get_body(nil, nil, 8e6)"]})),
+        ("request-termination", json!({"echo": true, "status_code": 200})),
         ("oas-validation", json!({"api_spec": document.to_string()})),
         ("oas-validation", json!({"api_spec": document.to_string(), "notify_only_request_validation_failure": true})),
         ("pre-function", json!({"access": [lua]})),

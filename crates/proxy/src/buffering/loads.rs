@@ -48,12 +48,18 @@ pub struct LoadReservation {
     bytes: usize,
 }
 
+/// A response that counts for its service until the value is dropped. For other services, its connection counts it.
+pub struct UnsentResponse {
+    line: Arc<ServiceLine>,
+    bytes: usize,
+}
+
 /// The memory in bytes at the moment of a decision.
 #[derive(Clone, Copy)]
 struct LoadRoom {
     room: usize,
     reserved: usize,
-    /// The part of `reserved` that the service of the body holds.
+    /// The part of `reserved` that the service of the body holds, and its unsent responses.
     own: usize,
 }
 
@@ -90,7 +96,7 @@ impl ServiceLine {
         let _place = place.acquire().await;
         let _first_place = self.first_place.acquire().await;
         loop {
-            // Before the decision, so that no release is missed. One comes, because a body waits only for reservations.
+            // Before the decision, so that no release is missed. One comes, because a body waits only for such values.
             let released = pin!(self.all.released.notified());
             if let Some(reservation) = self.reserve_now(bytes, room_bytes(), true) {
                 return reservation;
@@ -116,6 +122,19 @@ impl LoadReservation {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         Self { line: Arc::clone(&self.line), bytes }
+    }
+
+    /// Counts the response to the body of this reservation.
+    pub fn unsent(&self, bytes: usize) -> UnsentResponse {
+        self.line.reserved_bytes.fetch_add(bytes, Relaxed);
+        UnsentResponse { line: Arc::clone(&self.line), bytes }
+    }
+}
+
+impl Drop for UnsentResponse {
+    fn drop(&mut self) {
+        self.line.reserved_bytes.fetch_sub(self.bytes, Relaxed);
+        self.line.all.released.notify_waiters();
     }
 }
 
@@ -155,7 +174,7 @@ impl LoadRoom {
             return true;
         }
         // Connections may hold the whole room with bodies that wait for this one, so one body is always admitted.
-        is_first && (self.reserved == 0 || self.own + bytes <= free)
+        is_first && (self.reserved + self.own == 0 || self.own + bytes <= free)
     }
 }
 
@@ -183,6 +202,19 @@ mod tests {
         assert!(busy.try_reserve(3 * MIB, ROOM).is_none(), "it would overtake the waiting body");
         assert!(loads.line_of(Uuid::from_u128(2)).try_reserve(24 * MIB, ROOM).is_some());
         drop(held);
+        assert!(waiting.now_or_never().is_some());
+    }
+
+    #[test]
+    fn unsent_responses_hold_back_only_the_bodies_of_their_service() {
+        let loads = Arc::<BodyLoads>::default();
+        let line = loads.line_of(Uuid::from_u128(1));
+        let unsent = line.try_reserve(MIB, ROOM).unwrap().unsent(ROOM);
+        let mut waiting = Box::pin(line.reserve(Uuid::nil(), 15 * MIB, || ROOM));
+        assert!(waiting.as_mut().now_or_never().is_none());
+
+        assert!(loads.line_of(Uuid::from_u128(2)).try_reserve(2 * ROOM, ROOM).is_some());
+        drop(unsent);
         assert!(waiting.now_or_never().is_some());
     }
 

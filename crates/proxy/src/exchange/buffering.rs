@@ -45,7 +45,7 @@ pub struct RunAhead {
 
 /// In the data of plugins: the memory for their copies of a loaded body, until the end of `access`.
 pub(super) struct WorkingMemory {
-    pub _reservation: LoadReservation,
+    pub reservation: LoadReservation,
 }
 
 /// Receives the body of a request. Returns `None`, or the start, for a body that will be streamed. A body of at most
@@ -139,6 +139,19 @@ pub(super) fn memory_room(record: &ExchangeRecord) -> BodyMemoryRoom {
     let needed_bytes = Rc::strong_count(&connection.worker.uploads) * UPLOAD_BYTES;
     let borrowable_bytes = connection.open.spare_bytes().saturating_sub(needed_bytes);
     BodyMemoryRoom::Shared { plentiful_bytes: connection.open.plentiful_bytes(), borrowable_bytes }
+}
+
+/// Counts a long response that plugins have made of a loaded body for its service, until the exchange ends. Otherwise
+/// further bodies would be loaded faster than their responses leave.
+pub(super) fn hold_line_for_response(record: &ExchangeRecord, bytes: usize) {
+    if bytes <= SHORT_BODY_BYTES_MAX {
+        return;
+    }
+    let unsent =
+        record.plugins.state().extensions.find().map(|WorkingMemory { reservation }| reservation.unsent(bytes));
+    if let Some(unsent) = unsent {
+        record.plugins.keep(unsent);
+    }
 }
 
 /// Ends the memory that was reserved for plugins, and takes the upload out of their data.

@@ -122,6 +122,11 @@ impl LocalResponse {
         }
     }
 
+    /// Returns the length of a body that a plugin has given; 0 for any other.
+    pub fn given_bytes(&self) -> usize {
+        if let LocalContent::Bytes(body) = &self.content { body.len() } else { 0 }
+    }
+
     /// Whether nginx generates this response in Kong.
     fn is_server_error(&self) -> bool {
         matches!(self.content, LocalContent::Message(ErrorSource::Server, _) | LocalContent::Plain(_))

@@ -131,6 +131,9 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
 
 #[cold]
 fn end_early<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord, end: EarlyEnd) -> StartedResponse {
+    if let EarlyEnd::Respond(local) = &end {
+        buffering::hold_line_for_response(record, local.given_bytes());
+    }
     // The response may take long, and needs neither the buffered body nor its memory.
     drop(buffering::unload(record));
     match end {

@@ -191,7 +191,7 @@ async fn wait_and_load<C: ClientExchange>(
         return Ok(());
     }
 
-    let tree_bytes = values.tree_bytes();
+    let tree_bytes = if translates { values.translation_bytes() } else { values.parsing_bytes() };
     let reservation = reserve_and_complete(client, record, upload, bytes_max, tree_bytes).await?;
     // A reservation knows neither that the previous tree may still be resident, nor whether one beyond the limit fits.
     let needed_bytes = (RESERVED_COPIES * upload.length() as usize + tree_bytes) as u64;
@@ -277,7 +277,7 @@ async fn load(
         record.facts.connection.worker.turns.watch(Instant::now());
     }
     record.plugins.set_body(Bytes::from_owner(LoadedBody { data, _reservation: reservation.split_off(length) }));
-    record.plugins.keep(WorkingMemory { _reservation: reservation });
+    record.plugins.keep(WorkingMemory { reservation });
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use tidegate_core::http1::framing::{Framing, is_bodiless};
 use tidegate_core::http1::parse_decimal;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::Step;
-use tidegate_core::plugin::chain::BodyFilters;
+use tidegate_core::plugin::chain::{BodyFilters, LONG_BODY_BYTES};
 use tidegate_core::plugin::entry::LogSource;
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::exchange::response_control::{
@@ -41,6 +41,7 @@ use crate::gzip::{self, GzipOptions};
 use crate::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
 use crate::hint::rarely;
 use crate::representation;
+use crate::shedding::shortage::Shortage;
 use crate::upstream::download::Download;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
@@ -197,12 +198,20 @@ pub(super) fn start_local_response<C: ClientExchange>(
     record: &mut ExchangeRecord,
     local: LocalResponse,
 ) -> StartedResponse {
+    let replayed = record.plugins.state().extensions.find::<ReplayedResponse>().map(|replayed| replayed.0);
+    // Closing connections frees their memory only later, and each request that is ready until then would add its response.
+    if local.given_bytes() > LONG_BODY_BYTES
+        && replayed.is_none()
+        && record.facts.connection.worker.open_connections.is_freeing_memory()
+    {
+        let refusal = record.shed(Shortage::Memory);
+        return start_local_response(client, record, refusal);
+    }
     if !record.cause.has_answer() {
         record.cause.answer(Responder::Gateway, None, local.message().map_or(NotedReason::None, NotedReason::Text));
     }
     let mut head = record.facts.connection.worker.buffers.take_head();
     head.version = Version::HTTP_11;
-    let replayed = record.plugins.state().extensions.find::<ReplayedResponse>().map(|replayed| replayed.0);
     let origin = local.origin;
     let source = replayed.unwrap_or(local.source());
     let closes_connection = local.closes();

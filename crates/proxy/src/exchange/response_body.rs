@@ -32,6 +32,8 @@ use crate::upstream::failure::ResponseFault;
 /// The body of one response.
 pub struct ResponseBody {
     source: ResponseBodySource,
+    /// The length of a source that is given whole. All of it stays in memory until its last byte is sent.
+    given_bytes: usize,
     filters: BodyFilters,
     /// Follows the filters; `None` after the end of the body, too.
     compressor: Option<Box<Compressor>>,
@@ -63,6 +65,7 @@ impl ResponseBody {
     pub fn new(source: ResponseBodySource, filters: BodyFilters, compressor: Option<Box<Compressor>>) -> Self {
         let is_filtered = !filters.is_empty() || compressor.is_some();
         Self {
+            given_bytes: if let ResponseBodySource::Bytes(bytes) = &source { bytes.len() } else { 0 },
             source,
             filters,
             compressor,
@@ -318,7 +321,8 @@ impl ResponseBody {
                 ResponseBodySource::Upstream(download) => download.buffer_bytes(),
                 ResponseBodySource::Cached(body) => body.download().map_or(0, Download::buffer_bytes),
                 ResponseBodySource::Queued(body) => body.buffer_bytes(),
-                ResponseBodySource::Bytes(bytes) | ResponseBodySource::Stream(_, bytes) => bytes.len(),
+                ResponseBodySource::Bytes(_) => self.given_bytes,
+                ResponseBodySource::Stream(_, bytes) => bytes.len(),
             }
     }
 

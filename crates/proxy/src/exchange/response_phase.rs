@@ -32,6 +32,11 @@ pub(super) struct ReceivedPart {
     trailers: Option<HeaderMap>,
 }
 
+/// In the data of plugins: counts the body of their `BufferedResponse`, which stays while the client gets a copy.
+struct BufferedMemory {
+    _memory: HeldMemory,
+}
+
 impl ReceivedPart {
     /// Returns the end of a body that has these trailers.
     pub(super) fn of_trailers(trailers: HeaderMap) -> Self {
@@ -77,7 +82,7 @@ pub(super) async fn buffer<C: ClientExchange>(
     // The plugins read the map.
     response.head.header_map();
     let bytes = Bytes::from(receive(client, record, response, framing, BUFFERED_RESPONSE_BYTES_MAX).await?);
-    let _memory = HeldMemory::new(&record.facts.connection, bytes.len());
+    let memory = HeldMemory::new(&record.facts.connection, bytes.len());
     let is_whole = response.download.is_ended();
     let trailers = if is_whole { response.download.take_trailers() } else { None };
     if let Some(trailers) = &trailers {
@@ -87,6 +92,7 @@ pub(super) async fn buffer<C: ClientExchange>(
     if is_whole {
         let head = &mut response.head;
         record.plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: bytes });
+        record.plugins.keep(BufferedMemory { _memory: memory });
     }
     match buffering {
         ResponseBuffering::IfPossible => Ok(()),

@@ -36,12 +36,14 @@ pub(super) async fn receive<C: ClientExchange>(
     bytes_max: usize,
 ) -> Result<Vec<u8>, EarlyEnd> {
     download.begin(framing, READ_BYTES);
-    let mut body = Vec::new();
+    let announced = download.remaining().unwrap_or_default();
+    if announced > bytes_max as u64 {
+        return Ok(Vec::new());
+    }
+    // Unused pages take no memory, whereas a buffer that grows leaves copies behind.
+    let mut body = Vec::with_capacity(announced as usize);
     let mut deadline = Deadline::default();
     let mut _memory = None;
-    if download.remaining().is_some_and(|length| length > bytes_max as u64) {
-        return Ok(body);
-    }
     let awaited = if head.version == Version::HTTP_2 { Awaited::SharedSocket } else { Awaited::Socket };
     let listed = record.begin_wait(record.plugins.plan(), awaited, client.park_body());
     while !download.is_ended() {
@@ -60,7 +62,8 @@ pub(super) async fn receive<C: ClientExchange>(
         download.slices(&mut slices);
         slices.into_iter().for_each(|slice| body.extend_from_slice(slice));
         download.consume(length);
-        _memory = Some(HeldMemory::new(&record.facts.connection, body.capacity()));
+        _memory = None;
+        _memory = Some(HeldMemory::new(&record.facts.connection, body.capacity().min(2 * body.len())));
     }
     Ok(body)
 }

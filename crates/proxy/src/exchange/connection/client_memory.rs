@@ -4,13 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use tidegate_base::memory::MemoryLoan;
+use tidegate_base::memory::{self, MemoryLoan};
 use tidegate_core::listen::log_interval::LogInterval;
 
 use crate::buffering::loads::BodyLoads;
 use crate::io::receive_window::WindowBudget;
 use crate::shedding::borrowing::CommonSockets;
 use crate::shedding::shortage::ShortageLog;
+
+/// The node's memory is measured each time that the claims have grown by this many bytes.
+const MEASURING_STEP_BYTES: usize = 4 << 20;
 
 /// The node's memory limit for client connections, of which each worker claims a part.
 #[derive(Debug)]
@@ -23,6 +26,8 @@ pub struct ClientMemory {
     pub connections: Arc<CommonSockets>,
     /// Sum of all workers' claims in bytes.
     claimed_bytes: AtomicUsize,
+    /// Sum of all increases of claims in bytes.
+    grown_bytes: AtomicUsize,
     /// The bodies that are loaded for plugins. They take what the workers have not claimed.
     pub loads: Arc<BodyLoads>,
     /// The part of the limit that widened HTTP/2 windows for request bodies may take.
@@ -48,6 +53,7 @@ impl ClientMemory {
             workers: workers.max(1),
             connections: Arc::default(),
             claimed_bytes: AtomicUsize::new(0),
+            grown_bytes: AtomicUsize::new(0),
             loads: Arc::default(),
             request_windows: WindowBudget::new(limit_bytes / 4),
             response_windows: WindowBudget::new(limit_bytes / 4),
@@ -110,8 +116,18 @@ impl ClientMemory {
         };
         if let Some(loan) = self.loan {
             loan.held_bytes.store(claimed, Relaxed);
+            self.follow_growth(loan, claimed, now.saturating_sub(before));
         }
         now.saturating_sub(self.room_bytes(now))
+    }
+
+    /// Lowers the loan if the node is short of memory. The next update of the budget could be too late, because a growing
+    /// body leaves copies behind that no claim counts.
+    fn follow_growth(&self, loan: &MemoryLoan, claimed: usize, added: usize) {
+        let grown = self.grown_bytes.fetch_add(added, Relaxed);
+        if grown % MEASURING_STEP_BYTES + added >= MEASURING_STEP_BYTES {
+            loan.room_bytes.fetch_min(memory::measure().growing_client_bytes(claimed), Relaxed);
+        }
     }
 }
 

@@ -307,6 +307,11 @@ impl OpenConnections {
         }
     }
 
+    /// Whether the worker has given up connections or requests that still hold much memory.
+    pub fn is_freeing_memory(&self) -> bool {
+        self.leaving_bytes() >= CLAIM_BYTES
+    }
+
     /// Returns the memory in bytes that closed connections and shed requests are about to free.
     fn leaving_bytes(&self) -> usize {
         self.closing_bytes.get() + self.waiting.leaving(Shortage::Memory)
