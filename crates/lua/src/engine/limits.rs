@@ -10,6 +10,7 @@ use mlua::{Lua, VmState};
 use crate::engine::arguments::{LuaResult, failure};
 use crate::engine::current::{CallData, CallUsage, Phase, phase, stack_address, with_call};
 use crate::engine::errors::{located, note_traceback, position};
+use crate::engine::memory::NO_MEMORY;
 use crate::engine::state::StateData;
 
 /// Number of instructions between two checks of the limits.
@@ -46,9 +47,6 @@ pub(crate) fn timed<R>(lua: &Lua, work: impl FnOnce(Duration) -> R) -> LuaResult
     });
     check(lua).map(|_| result)
 }
-
-/// The text of LuaJIT's error when an allocation fails.
-pub(super) const NO_MEMORY: &str = "not enough memory";
 
 /// Adds the time since the last check to the run time of a call, and returns the sum. One interval counts as a quarter
 /// of the limit at most, so that neither one slow library call nor a pause of the machine fails a call.

@@ -8,6 +8,9 @@ use std::time::{Duration, Instant};
 use mlua::Lua;
 use tidegate_base::memory;
 
+/// The text of LuaJIT's error when an allocation fails.
+pub(super) const NO_MEMORY: &str = "not enough memory";
+
 /// The node's memory is measured again when a state has grown or shrunk by this many bytes, or after this time.
 const MEASURING_STEP_BYTES: usize = 2 << 20;
 const MEASURING_INTERVAL: Duration = Duration::from_secs(1);

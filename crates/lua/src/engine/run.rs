@@ -13,7 +13,8 @@ use crate::engine::arguments::{LuaResult, failure};
 use crate::engine::current::{CallData, Origin, Phase, WaitingThread};
 use crate::engine::errors::{definition, describe, describe_value, located, with_traceback};
 use crate::engine::host_function::wait_mark;
-use crate::engine::limits::{NO_MEMORY, count_time};
+use crate::engine::limits::count_time;
+use crate::engine::memory::NO_MEMORY;
 use crate::engine::state::StateData;
 
 /// Maximum number of idle coroutines per state. Each takes about 1 KB.

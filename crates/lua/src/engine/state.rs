@@ -8,8 +8,7 @@ use mlua::{Function, Lua, Table, Thread};
 use tidegate_core::plugin::tools::Tools;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::limits::NO_MEMORY;
-use crate::engine::memory::MemoryLimit;
+use crate::engine::memory::{MemoryLimit, NO_MEMORY};
 use crate::options::LuaOptions;
 
 /// The engine's data of one state.

@@ -15,6 +15,8 @@ use serde_json::value::RawValue;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Maximum number of members under `NameRule::Unique`, because each name is compared with all others.
 const UNIQUE_MEMBERS_MAX: usize = 200;
+/// Number of members from which room is allocated for as many as the text can have.
+const MANY_MEMBERS: usize = 8 << 10;
 
 /// The members of an object, in order.
 #[derive(Clone, Debug, Default)]
@@ -278,6 +280,10 @@ impl<'t> Visitor<'t> for MemberReader<'t> {
                 || name.bytes().any(|byte| !byte.is_ascii() || byte == b'\\') || object.find(name).is_some();
             if self.rule == NameRule::Unique && (object.members.len() == UNIQUE_MEMBERS_MAX || is_ambiguous()) {
                 return Err(A::Error::custom("ambiguous name"));
+            }
+            // Unused pages take no memory, whereas a long list that grows leaves copies behind.
+            if object.members.len() == MANY_MEMBERS {
+                let _ = object.members.try_reserve_exact(self.strict.len() / r#""":0,"#.len());
             }
             let name = original(name);
             let value = original(value.get());

@@ -1,7 +1,7 @@
 //! Counts the values and names of a JSON text, to estimate the memory of its tree before a plugin parses it.
 
 /// Memory in bytes of the trees before and after a translation.
-const TRANSLATED: TreeCost = TreeCost { value: 224, list: 256, object: 960 };
+const TRANSLATED: TreeCost = TreeCost { value: 224, list: 320, object: 960 };
 /// Memory in bytes of the tables of Lua, or of the members that another plugin lists.
 const PARSED: TreeCost = TreeCost { value: 64, list: 64, object: 64 };
 /// Memory in bytes for a control character of a text that is written as a JSON string: two copies of its escape.
