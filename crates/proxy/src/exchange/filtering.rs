@@ -2,13 +2,21 @@
 
 use std::borrow::Cow;
 use std::rc::Rc;
+use std::sync::Mutex;
 use std::time::Instant;
 
+use tidegate_base::lock::Lock;
+use tidegate_base::memory;
 use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 
 use crate::shedding::cpu::turns::RequestTurns;
 use crate::upstream::failure::ResponseFault;
+
+/// Memory in bytes that two filters may need for each byte that they parse.
+const TREE_BYTES_PER_BYTE: usize = 32;
+
+static LONG_STEP: Mutex<()> = Mutex::new(());
 
 /// Passes the end of a body through its filters in steps, so that the worker can serve other requests in between.
 ///
@@ -40,6 +48,10 @@ impl FilterEnding {
         {
             turns.watch(Instant::now());
         }
+        // Nothing has reserved the tree of a response, so workers build one at a time while memory is short.
+        let tree_bytes = long.map(|position| running[position].buffered_bytes() * TREE_BYTES_PER_BYTE);
+        let is_short = tree_bytes.is_some_and(|bytes| bytes as u64 > memory::measure().spare_bytes());
+        let _alone = is_short.then(|| LONG_STEP.locked());
 
         let (ending, later) = running.split_at_mut(long.map_or(running.len(), |position| position + 1));
         if later.is_empty() {
