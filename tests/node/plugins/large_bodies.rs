@@ -61,11 +61,32 @@ fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
         post_by_http1(node.proxy, format!(r#"{{"messages":[{messages}]}}"#).as_bytes(), &Barrier::new(1))
     };
     assert_eq!([5_000, 200_000].map(status), [Ok(200), Ok(413)]);
+}
 
-    let arguments = format!("[{}]", vec!["{}"; 200_000].join(","));
-    let call = json!({"id": "1", "type": "function", "function": {"name": "f", "arguments": arguments}});
-    let body = json!({"messages": [{"role": "assistant", "tool_calls": [call]}]}).to_string();
-    assert_eq!(post_by_http1(node.proxy, body.as_bytes(), &Barrier::new(1)), Ok(413));
+#[test]
+fn json_within_a_string_is_refused_only_where_its_tree_would_be_built() {
+    let service = slow_service();
+    let node = start(free_address());
+    node.admin_ok("POST", "/routes", &json!({"paths": ["/"]}));
+    let model = json!({"provider": "gemini", "name": "m", "options": {"upstream_url": service.url()}});
+    let auth = json!({"header_name": "x-goog-api-key", "header_value": "key"});
+    let config = json!({"route_type": "llm/v1/chat", "model": model, "auth": auth});
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": config}));
+
+    let status = |prompt: &str, arguments: &str, result: &str| {
+        let call = json!({"id": "1", "type": "function", "function": {"name": "f", "arguments": arguments}});
+        let messages = json!([
+            {"role": "user", "content": prompt},
+            {"role": "assistant", "tool_calls": [call]},
+            {"role": "tool", "tool_call_id": "1", "content": result},
+        ]);
+        post_by_http1(node.proxy, json!({"messages": messages}).to_string().as_bytes(), &Barrier::new(1))
+    };
+    let long = format!(r#"{{"rows":[{}]}}"#, vec![r#"{"a":1}"#; 200_000].join(","));
+    let served = status("a", "{}", "b");
+    assert_ne!(served, Ok(400));
+    assert_eq!([status(&long, "{}", &long), status("a", &long, "b")], [served, Ok(400)]);
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
 }
 
 #[test]

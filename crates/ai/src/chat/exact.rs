@@ -10,8 +10,13 @@ use std::sync::LazyLock;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value};
+use tidegate_base::memory;
+use tidegate_base::memory::json_values::JsonValues;
 use tidegate_plugin_kit::decode::json_object::JsonObject;
 use uuid::Uuid;
+
+/// Maximum length in bytes of JSON in a string that is parsed without a look at the node's memory.
+const SHORT_TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// The name of a stand-in's member. It is random, so that no document has it by chance.
 static STAND_IN: LazyLock<String> = LazyLock::new(|| Uuid::new_v4().simple().to_string());
@@ -42,6 +47,18 @@ pub(crate) fn decode(text: &[u8]) -> serde_json::Result<Value> {
     drop(value);
     replaced.extend_from_slice(&text[copied..]);
     serde_json::from_slice(&replaced)
+}
+
+/// As `decode`, for the content of a string in a request. The error says so if its tree does not fit into the memory.
+pub(crate) fn decode_embedded(text: &str) -> Result<Option<Value>, &'static str> {
+    if text.len() > SHORT_TEXT_BYTES_MAX {
+        let mut values = JsonValues::default();
+        values.push(text.as_bytes());
+        if values.translation_bytes() as u64 > memory::measure().spare_bytes() {
+            return Err("too many values for the free memory of the gateway");
+        }
+    }
+    Ok(decode(text.as_bytes()).ok())
 }
 
 /// Decodes all members of a request. The error names one that is nested too deeply or has invalid escapes.

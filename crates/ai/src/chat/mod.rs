@@ -295,13 +295,15 @@ pub(crate) fn required<'a>(object: &'a Value, name: &str) -> Result<&'a str, Str
 /// empty text stand for no arguments.
 pub(crate) fn call_arguments(id: &str, arguments: &Value) -> Result<Value, String> {
     let decoded = match arguments.as_str().map(str::trim) {
-        Some("") => Ok(Value::Null),
-        Some(text) => exact::decode(text.as_bytes()),
-        None => Ok(arguments.clone()),
+        Some("") => Some(Value::Null),
+        Some(text) => {
+            exact::decode_embedded(text).map_err(|reason| format!("the arguments of the call '{id}' have {reason}"))?
+        }
+        None => Some(arguments.clone()),
     };
     match decoded {
-        Ok(Value::Null) => Ok(serde_json::json!({})),
-        Ok(object @ Value::Object(_)) => Ok(object),
+        Some(Value::Null) => Ok(serde_json::json!({})),
+        Some(object @ Value::Object(_)) => Ok(object),
         _ => Err(format!("the arguments of the call '{id}' are no JSON object")),
     }
 }

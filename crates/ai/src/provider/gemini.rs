@@ -100,7 +100,7 @@ fn part(part: &Part<'_>, takes_ids: bool) -> Result<Value, String> {
             present(json!({"functionCall": call, "thoughtSignature": signature}))
         }
         Part::Result { id, tool, text, is_error } => {
-            let object = exact::decode(text.as_bytes()).ok().filter(|value| value.is_object() && !is_error);
+            let object = exact::decode_embedded(text).ok().flatten().filter(|value| value.is_object() && !is_error);
             let response = object.unwrap_or_else(|| json!({(if *is_error { "error" } else { "output" }): text}));
             json!({"functionResponse": present(json!({"id": sent_id(id), "name": tool, "response": response}))})
         }

@@ -6,6 +6,7 @@
 
 mod budget;
 pub mod compilation;
+pub mod json_values;
 mod system;
 
 use std::sync::atomic::Ordering::Relaxed;

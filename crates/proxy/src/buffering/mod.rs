@@ -9,7 +9,6 @@
 //! A long body that a plugin reads waits in the same queue, until `loads` has reserved the memory for it.
 
 pub mod download;
-pub mod json_values;
 pub mod loads;
 mod queue;
 pub mod request_body;

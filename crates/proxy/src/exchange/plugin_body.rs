@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::StatusCode;
+use tidegate_base::memory::json_values::JsonValues;
 use tidegate_base::memory::{free_bytes, limit_bytes};
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
@@ -19,7 +20,6 @@ use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::body_demand::{BodyDemand, BodyOutcome, BodyPurpose, UnreadBody};
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 
-use crate::buffering::json_values::JsonValues;
 use crate::buffering::loads::LoadReservation;
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::room::{Appetite, BodyMemoryRoom};
@@ -191,17 +191,23 @@ async fn wait_and_load<C: ClientExchange>(
         return Ok(());
     }
 
-    let tree_bytes = if translates { values.translation_bytes() } else { values.parsing_bytes() };
+    // A tree that may never be built refuses no request. Lua code, and a translation that parses a string, fail later if
+    // they find no memory.
+    let certain_bytes = if translates { values.translation_bytes() } else { 0 };
+    let tree_bytes = certain_bytes + if translates { values.embedded_bytes() } else { values.parsing_bytes() };
     let reservation = reserve_and_complete(client, record, upload, bytes_max, tree_bytes).await?;
+
     // A reservation knows neither that the previous tree may still be resident, nor whether one beyond the limit fits.
-    let needed_bytes = (RESERVED_COPIES * upload.length() as usize + tree_bytes) as u64;
-    let fits = tree_bytes <= SMALL_TREE_BYTES_MAX || becomes_free(needed_bytes).await;
-    // Other plugins may not parse the body at all, and Lua code fails when it finds no memory.
-    if translates && !fits {
-        if tree_bytes <= memory.limit_bytes() {
-            return Err(EarlyEnd::Shed(Shortage::Memory));
+    if tree_bytes > SMALL_TREE_BYTES_MAX {
+        let copies_bytes = RESERVED_COPIES as u64 * upload.length();
+        let spare_bytes = wait_for_spare(copies_bytes + tree_bytes as u64).await;
+        let needed_bytes = copies_bytes + certain_bytes as u64;
+        if certain_bytes > SMALL_TREE_BYTES_MAX && needed_bytes > spare_bytes {
+            if certain_bytes <= memory.limit_bytes() {
+                return Err(EarlyEnd::Shed(Shortage::Memory));
+            }
+            return Err(beyond_memory(record, needed_bytes, TOO_MANY_VALUES));
         }
-        return Err(beyond_memory(record, needed_bytes, TOO_MANY_VALUES));
     }
     if upload.length() <= bytes_max {
         load(record, upload, reservation).await?;
@@ -209,18 +215,19 @@ async fn wait_and_load<C: ClientExchange>(
     Ok(())
 }
 
-/// Whether the node has this much memory to spare, once the allocator has returned what earlier bodies took.
-async fn becomes_free(needed_bytes: u64) -> bool {
-    let bytes = needed_bytes + limit_bytes() / MARGIN_PARTS;
-    let mut free = free_bytes();
-    while free < bytes {
+/// Returns the memory that the node can spare. If that is less than wanted, first waits until the allocator has returned
+/// what earlier bodies took.
+async fn wait_for_spare(wanted_bytes: u64) -> u64 {
+    let measure = || free_bytes().saturating_sub(limit_bytes() / MARGIN_PARTS);
+    let mut spare = measure();
+    while spare < wanted_bytes {
         tokio::time::sleep(RETURNING_PAUSE).await;
-        let before = std::mem::replace(&mut free, free_bytes());
-        if free < before + RETURNING_BYTES_MIN {
-            return free >= bytes;
+        let before = std::mem::replace(&mut spare, measure());
+        if spare < before + RETURNING_BYTES_MIN {
+            break;
         }
     }
-    true
+    spare
 }
 
 /// Whether a plugin gets the whole body with each request, or runs code that may ask for it.

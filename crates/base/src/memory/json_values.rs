@@ -11,7 +11,7 @@ const CONTROL_BYTES: usize = 12;
 #[derive(Default)]
 pub struct JsonValues {
     own: TreeParts,
-    /// Those in strings that look like JSON, such as the arguments of a tool. A translation parses them too.
+    /// Those in strings that look like JSON, such as the arguments of a tool.
     in_strings: TreeParts,
     controls: usize,
     /// `None` between values.
@@ -72,7 +72,12 @@ impl JsonValues {
 
     /// Returns the memory that a plugin needs which translates the whole text.
     pub fn translation_bytes(&self) -> usize {
-        self.own.bytes(&TRANSLATED) + self.in_strings.bytes(&TRANSLATED)
+        self.own.bytes(&TRANSLATED)
+    }
+
+    /// Returns the further memory that a translation needs if it parses all JSON within strings.
+    pub fn embedded_bytes(&self) -> usize {
+        self.in_strings.bytes(&TRANSLATED)
     }
 
     /// Returns the memory that any other plugin may need beyond copies of the text.
