@@ -38,8 +38,6 @@ pub enum MemoryShare {
     LuaCache,
     /// The series by consumer and status of one worker.
     Metrics,
-    /// The search caches of all regular expressions. They are among the caches of `PROGRAM_BYTES`.
-    Searches,
 }
 
 /// The memory of a node at one moment.
@@ -77,7 +75,6 @@ impl MemoryShare {
             Self::Responses | Self::Sessions | Self::LuaCache => 4,
             Self::Metrics => 3,
             Self::Tokens => 1,
-            Self::Searches => return limit_bytes / PARTS / 2,
         };
         limit_bytes / PARTS * parts
     }

@@ -95,6 +95,11 @@ pub fn measure() -> MemoryBudget {
     MemoryBudget::new(limit_bytes(), 0, node_used_bytes())
 }
 
+/// Returns the room for the search caches of all regular expressions: half of the smallest share.
+pub fn search_cache_bytes() -> usize {
+    MemoryShare::Tokens.current_bytes() / 2
+}
+
 impl MemoryShare {
     /// Returns the greatest size of the share, which it has beside a small configuration. The first call reads files of
     /// the system.

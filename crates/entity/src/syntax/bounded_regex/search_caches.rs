@@ -13,7 +13,7 @@ use foldhash::fast::RandomState;
 use regex_automata::dfa::onepass;
 use regex_automata::hybrid::dfa;
 use regex_automata::nfa::thompson::{backtrack, pikevm};
-use tidegate_base::memory::MemoryShare;
+use tidegate_base::memory::search_cache_bytes;
 
 /// Bytes that a thread may keep however much the others hold, because it cannot evict the caches of an idle thread.
 const THREAD_BYTES_MIN: usize = 512 << 10;
@@ -64,7 +64,7 @@ pub(super) fn with_cache<T>(program: u64, search: impl FnOnce(&mut SearchCache, 
         let added = cache.present_bytes().saturating_sub(cache.bytes);
         if added > 0 {
             cache.bytes += added;
-            caches.grow(added, MemoryShare::Searches.current_bytes());
+            caches.grow(added, search_cache_bytes());
         }
         found
     })
