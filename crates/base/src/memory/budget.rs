@@ -124,8 +124,8 @@ impl MemoryBudget {
         usize::try_from(free).unwrap_or(usize::MAX).max(share)
     }
 
-    /// As `client_bytes`, at a moment at which the connections grow. A peak of others takes nothing from them unless the
-    /// node is full.
+    /// As `client_bytes`, for connections that are taking more memory right now. They may keep what they hold, unless the
+    /// node uses more than `FULL_PERCENT`.
     pub fn growing_client_bytes(self, held_bytes: usize) -> usize {
         let excess = self.used_bytes.saturating_sub(self.percent(FULL_PERCENT));
         self.client_bytes(held_bytes).max(held_bytes.saturating_sub(excess as usize))
@@ -136,8 +136,8 @@ impl MemoryBudget {
         self.percent(FULL_PERCENT).saturating_sub(self.used_bytes)
     }
 
-    /// Returns the room of a Lua state, which holds `held_bytes` now. It borrows what is unused, as clients do. The copies
-    /// of a long body fit into a part that it gets until the node is full.
+    /// Returns the room of a Lua state, which holds `held_bytes` now. It may borrow unused memory, as clients do. Until
+    /// the node is full, it may have an eighth of the memory in any case, so that code can still read a long body.
     pub fn lua_bytes(self, held_bytes: usize) -> usize {
         let others = self.used_bytes.saturating_sub(held_bytes as u64);
         let borrowed = self.percent(COUNTERS_YIELD_PERCENT).saturating_sub(others);

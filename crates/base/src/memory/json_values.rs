@@ -70,7 +70,7 @@ impl JsonValues {
         }
     }
 
-    /// Returns the memory that a plugin needs which translates the whole text.
+    /// Returns the estimated memory in bytes for converting the text to another API, as `ai-proxy` does.
     pub fn translation_bytes(&self) -> usize {
         self.own.bytes(&TRANSLATED)
     }

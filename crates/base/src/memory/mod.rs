@@ -89,13 +89,13 @@ pub fn enforce(budget: MemoryBudget) {
     TABLE_SCALE.store(budget.table_scale().0, Relaxed);
 }
 
-/// Returns the budget by what the node uses at this moment, for a part that grows faster than the budget is enforced.
-/// It knows nothing of the configuration. Reads a file of the system, in some microseconds.
+/// Returns a budget from the node's present memory use, for callers that cannot wait for the next regular update.
+/// Its size of the configuration is 0, so do not use it for `configuration_room`. Reads `/proc`, which takes microseconds.
 pub fn measure() -> MemoryBudget {
     MemoryBudget::new(limit_bytes(), 0, node_used_bytes())
 }
 
-/// Returns the room for the search caches of all regular expressions: half of the smallest share.
+/// Returns the bytes that the search caches of all regular expressions may take together: up to 1/128 of the memory.
 pub fn search_cache_bytes() -> usize {
     MemoryShare::Tokens.current_bytes() / 2
 }

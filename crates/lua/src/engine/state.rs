@@ -43,7 +43,8 @@ impl StateData {
         self.memory.make_room(lua, true);
     }
 
-    /// Fails if the state has outgrown its limit or the node's memory. For the loop of a function that builds a large value.
+    /// Fails if the state uses more memory than it may. Rust code that builds a large table calls this regularly, because
+    /// the usual check runs only between Lua instructions.
     pub(crate) fn check_size(&self, lua: &Lua) -> mlua::Result<()> {
         self.memory.follow_size(lua);
         if lua.used_memory() > self.memory.room_bytes() {

@@ -12,7 +12,7 @@ use crate::json::tree::{JsonKind, JsonToken, JsonTree};
 const PAIRWISE_MEMBERS_MAX: u32 = 64;
 /// Number of characters up to which an integer is surely within the range of a double.
 const FINITE_DIGITS: usize = 300;
-/// Maximum length in bytes of a text whose tokens are too few to matter for the memory of a node.
+/// Up to this length in bytes, a text starts with a small list of tokens, because growing that list costs little.
 const SHORT_TEXT_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of tokens that are allocated in case a text needs them; more than a request may have.
 const TOKENS_AHEAD_MAX: usize = 1 << 20;
@@ -96,7 +96,8 @@ fn token_capacity(len: usize, bounds: JsonBounds) -> usize {
     if len <= SHORT_TEXT_BYTES_MAX {
         return usual;
     }
-    // As many as the text can have: unused pages take no memory, whereas a list that grows leaves copies behind.
+    // Allocate for the worst case. Untouched pages are not resident, whereas each reallocation keeps the old buffer
+    // resident for a second.
     usual.max((len / 2).min(TOKENS_AHEAD_MAX))
 }
 

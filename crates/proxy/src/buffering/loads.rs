@@ -48,8 +48,9 @@ pub struct LoadReservation {
     bytes: usize,
 }
 
-/// A response that counts for its service until the value is dropped. For other services, its connection counts it.
-pub struct UnsentResponse {
+/// Counts a response against its service until the value is dropped. It is not in the total of all services, because its
+/// connection counts it already.
+pub(crate) struct UnsentResponse {
     line: Arc<ServiceLine>,
     bytes: usize,
 }
@@ -96,7 +97,7 @@ impl ServiceLine {
         let _place = place.acquire().await;
         let _first_place = self.first_place.acquire().await;
         loop {
-            // Before the decision, so that no release is missed. One comes, because a body waits only for such values.
+            // Before the decision, so that no release is missed. A body waits only while something is reserved, so one comes.
             let released = pin!(self.all.released.notified());
             if let Some(reservation) = self.reserve_now(bytes, room_bytes(), true) {
                 return reservation;
@@ -125,7 +126,7 @@ impl LoadReservation {
     }
 
     /// Counts the response to the body of this reservation.
-    pub fn unsent(&self, bytes: usize) -> UnsentResponse {
+    pub(crate) fn unsent(&self, bytes: usize) -> UnsentResponse {
         self.line.reserved_bytes.fetch_add(bytes, Relaxed);
         UnsentResponse { line: Arc::clone(&self.line), bytes }
     }

@@ -13,9 +13,10 @@ use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use crate::shedding::cpu::turns::RequestTurns;
 use crate::upstream::failure::ResponseFault;
 
-/// Memory in bytes that two filters may need for each byte that they parse.
+/// Memory in bytes for each parsed byte of a response, if two workers parse such a response at once.
 const TREE_BYTES_PER_BYTE: usize = 32;
 
+/// Held while a worker parses a long response and memory is short.
 static LONG_STEP: Mutex<()> = Mutex::new(());
 
 /// Passes the end of a body through its filters in steps, so that the worker can serve other requests in between.

@@ -123,7 +123,7 @@ impl LocalResponse {
     }
 
     /// Returns the length of a body that a plugin has given; 0 for any other.
-    pub fn given_bytes(&self) -> usize {
+    pub(crate) fn given_bytes(&self) -> usize {
         if let LocalContent::Bytes(body) = &self.content { body.len() } else { 0 }
     }
 

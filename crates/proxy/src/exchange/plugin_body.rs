@@ -41,9 +41,9 @@ const RESERVED_COPIES: usize = 3;
 const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum size in bytes of a tree that is built without a look at the free memory.
 const SMALL_TREE_BYTES_MAX: usize = 8 << 20;
-/// A large tree leaves one of this many parts of the node's memory to other requests.
+/// The node's memory divided by this number must stay free beside a large tree, for other requests.
 const MARGIN_PARTS: u64 = 12;
-/// The allocator is still returning memory while this many bytes become free in each pause. It takes a second for all.
+/// The allocator returns freed memory over one second. A body waits for that until a pause frees fewer than these bytes.
 const RETURNING_PAUSE: Duration = Duration::from_millis(300);
 const RETURNING_BYTES_MIN: u64 = 1 << 20;
 /// Maximum length in bytes of a copy that the estimate for each exchange covers.

@@ -34,7 +34,7 @@ struct OpenTable<'a> {
     table: Table,
     /// In an object, the name of the member that is being read; `None` in an array.
     name: Option<Cow<'a, [u8]>>,
-    /// Number of elements that are stored.
+    /// Number of elements or members in `table` so far.
     len: usize,
 }
 

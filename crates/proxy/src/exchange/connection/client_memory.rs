@@ -26,7 +26,7 @@ pub struct ClientMemory {
     pub connections: Arc<CommonSockets>,
     /// Sum of all workers' claims in bytes.
     claimed_bytes: AtomicUsize,
-    /// Sum of all increases of claims in bytes.
+    /// Bytes that workers have claimed since the start, without subtracting releases. It times the measurements.
     grown_bytes: AtomicUsize,
     /// The bodies that are loaded for plugins. They take what the workers have not claimed.
     pub loads: Arc<BodyLoads>,

@@ -308,7 +308,7 @@ impl OpenConnections {
     }
 
     /// Whether the worker has given up connections or requests that still hold much memory.
-    pub fn is_freeing_memory(&self) -> bool {
+    pub(crate) fn is_freeing_memory(&self) -> bool {
         self.leaving_bytes() >= CLAIM_BYTES
     }
 
