@@ -12,6 +12,7 @@ use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::listen::tls::{self, Certificates, client_verifier};
 use tidegate_proxy::ProxyExtras;
 use tidegate_proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
+use tidegate_proxy::reply_memory::ReplyMemory;
 use tidegate_proxy::stream::options::StreamOptions;
 use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
 
@@ -22,7 +23,7 @@ use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
 use crate::settings::streams::StreamEntry;
 
-/// Certificates and access logs of all listeners.
+/// Certificates and access logs of all listeners, and the access to the proxy's memory for the calls of plugins.
 #[derive(Clone)]
 pub struct ListenerResources {
     proxy_certificates: Option<Arc<Certificates>>,
@@ -38,6 +39,7 @@ pub struct ListenerResources {
     admin_log: AccessLog,
     console_log: AccessLog,
     status_log: AccessLog,
+    pub(crate) reply_memory: ReplyMemory,
 }
 
 impl ListenerResources {
@@ -73,6 +75,7 @@ impl ListenerResources {
             admin_log: log(&logs.admin_access, LogFormat::default(), ADMIN_QUEUE_LINES)?,
             console_log: log(&console.access_log, LogFormat::default(), ADMIN_QUEUE_LINES)?,
             status_log: log(&logs.status_access, LogFormat::default(), ADMIN_QUEUE_LINES)?,
+            reply_memory: ReplyMemory::default(),
         })
     }
 
@@ -184,6 +187,7 @@ impl ListenerResources {
         extras.header_screen = settings.proxy.header_screen.clone();
         extras.next_upstream = settings.next_upstream.clone();
         extras.error_templates = Arc::clone(&settings.error_templates);
+        extras.reply_memory = self.reply_memory.clone();
         let borrows = settings.proxy.client_memory_max.is_none() && !has_limited_address_space();
         extras.memory_loan = borrows.then_some(&CLIENT_LOAN);
         Ok(extras)

@@ -50,7 +50,9 @@ impl BodyFilter for LuaFilter {
         if chunk.is_last {
             *state = FilterState::Ended;
         }
-        out.append(&mut chunk.data);
+        // A whole body is neither copied again, nor does its buffer stay with the filter.
+        let data = std::mem::take(&mut chunk.data);
+        if out.is_empty() { *out = data } else { out.extend(data) }
     }
 
     fn failure(&self) -> Option<&'static str> {

@@ -29,6 +29,7 @@ mod io;
 pub mod next_upstream;
 pub mod options;
 mod relay;
+pub mod reply_memory;
 mod representation;
 mod shedding;
 pub mod stream;
@@ -66,6 +67,7 @@ use crate::exchange::connection::context::{Listener, SharedResources, WorkerCont
 use crate::header_screen::HeaderScreen;
 use crate::next_upstream::NextUpstreamOptions;
 use crate::options::{BodyOptions, ProxyOptions};
+use crate::reply_memory::ReplyMemory;
 use crate::stream::listener::{StreamListener, StreamSocket};
 use crate::stream::options::StreamOptions;
 use crate::upstream::pool::resources::NodePools;
@@ -102,6 +104,8 @@ pub struct ProxyExtras {
     pub memory_loan: Option<&'static MemoryLoan>,
     pub error_templates: Arc<ErrorTemplates>,
     pub header_screen: HeaderScreen,
+    /// Is connected to the memory of this proxy's clients.
+    pub reply_memory: ReplyMemory,
 }
 
 struct WorkerThread {
@@ -162,13 +166,16 @@ impl Proxy {
             error_templates,
             header_screen,
             charset,
+            reply_memory,
         } = extras;
         let (sockets, addresses) = bind_all(&options, streams.as_ref(), &live)?;
         let (shutdown, shutdown_receiver) = watch::channel(None);
         let has_successor = watch::Sender::new(false);
         let client_memory = ClientMemory::new(options.client_limits.memory_bytes, options.workers);
+        let client_memory = Arc::new(client_memory.borrowing(memory_loan));
+        reply_memory.take_from(&client_memory);
         let shared = SharedResources {
-            client_memory: Arc::new(client_memory.borrowing(memory_loan)),
+            client_memory,
             spool: Arc::new(Spool::new(bodies.spool_folder, bodies.spool_bytes_max)?),
             gzip: bodies.gzip.map(Arc::new),
             error_templates,

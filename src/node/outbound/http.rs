@@ -8,15 +8,18 @@ use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{Extensions, HeaderValue, Method, Request, Response};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError, RemoteServer, Security};
 use tidegate_core::plugin::values::utf8_value::utf8_value;
+use tidegate_proxy::reply_memory::{NoReplyMemory, ReplyMemory};
 use tokio::time::timeout;
 
 use crate::node::outbound::connect::{OutboundConnector, ResolvedServer};
 use crate::node::outbound::idle::IdlePool;
+
+const NO_MEMORY: &str = "the reply has found no memory: raise client_memory_max, or add memory";
 
 /// The sending half of an HTTP connection. When this half is dropped, the task that drives the connection ends.
 pub(super) type PooledHttp = SendRequest<Full<Bytes>>;
@@ -35,6 +38,7 @@ enum Attempt {
 pub(super) async fn call(
     connector: &OutboundConnector,
     idle: &IdlePool<PooledHttp>,
+    memory: &ReplyMemory,
     call: HttpCall,
     header_case: Extensions,
 ) -> Result<(HttpReply, Extensions), OutboundError> {
@@ -42,7 +46,7 @@ pub(super) async fn call(
     *request.extensions_mut() = header_case;
     let (server, time_left) = ResolvedServer::of(&call.remote, call.connect_timeout).await?;
     if let Some(kept) = idle.take(&server).filter(|(sender, _)| sender.is_ready()) {
-        match with_timeout(&call, exchange(&call, idle, kept, request)).await? {
+        match with_timeout(&call, exchange(&call, idle, memory, kept, request)).await? {
             Attempt::Replied(reply, extensions) => return Ok((reply, extensions)),
             Attempt::Unsent(unsent) => request = *unsent,
         }
@@ -53,7 +57,7 @@ pub(super) async fn call(
         let (sender, connection) = handshaken.map_err(|error| broken(&call.remote, &error))?;
         // The task's errors are also returned by the request.
         tokio::spawn(connection);
-        exchange(&call, idle, (sender, address), request).await
+        exchange(&call, idle, memory, (sender, address), request).await
     };
     match with_timeout(&call, on_new_connection).await? {
         Attempt::Replied(reply, extensions) => Ok((reply, extensions)),
@@ -75,6 +79,7 @@ async fn with_timeout(
 async fn exchange(
     call: &HttpCall,
     idle: &IdlePool<PooledHttp>,
+    memory: &ReplyMemory,
     (mut sender, address): (PooledHttp, SocketAddr),
     request: OutboundRequest,
 ) -> Result<Attempt, OutboundError> {
@@ -86,7 +91,7 @@ async fn exchange(
         },
     };
     let extensions = std::mem::take(response.extensions_mut());
-    let reply = read(call, response).await?;
+    let reply = read(call, memory, response).await?;
     if !sender.is_closed() {
         idle.keep(call.remote.clone(), (sender, address), call.keepalive);
     }
@@ -94,15 +99,21 @@ async fn exchange(
 }
 
 /// Reads the body of a response, up to the maximum size of the call.
-async fn read(call: &HttpCall, response: Response<Incoming>) -> Result<HttpReply, OutboundError> {
-    let (head, body) = response.into_parts();
-    match Limited::new(body, call.body_max).collect().await {
-        Ok(body) => Ok(HttpReply { status: head.status, headers: head.headers, body: body.to_bytes() }),
-        Err(error) if error.is::<LengthLimitError>() => {
-            Err(OutboundError::ReplyTooLarge { remote: call.remote.to_string(), body_max: call.body_max })
-        }
-        Err(error) => Err(broken(&call.remote, &*error)),
+async fn read(call: &HttpCall, memory: &ReplyMemory, response: Response<Incoming>) -> Result<HttpReply, OutboundError> {
+    let (head, incoming) = response.into_parts();
+    let mut body = memory.begin(incoming.size_hint().exact(), call.body_max);
+    let mut limited = Limited::new(incoming, call.body_max);
+    while let Some(frame) = limited.frame().await {
+        let piece = match frame {
+            Ok(frame) => frame.into_data().unwrap_or_default(),
+            Err(error) if error.is::<LengthLimitError>() => {
+                return Err(OutboundError::ReplyTooLarge { remote: call.remote.to_string(), body_max: call.body_max });
+            }
+            Err(error) => return Err(broken(&call.remote, &*error)),
+        };
+        body.push(&piece).await.map_err(|NoReplyMemory| OutboundError::broken(&call.remote, &NO_MEMORY))?;
     }
+    Ok(HttpReply { status: head.status, headers: head.headers, body: body.finish() })
 }
 
 /// Returns the HTTP request of a call, with `Host` and `User-Agent` if the call has none. Errors do not contain the

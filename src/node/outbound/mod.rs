@@ -29,6 +29,7 @@ use futures_util::future::BoxFuture;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::listen::socket_budget::{CalledServer, SOCKETS, SocketUse};
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
+use tidegate_proxy::reply_memory::ReplyMemory;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -57,6 +58,7 @@ pub struct NodeOutbound {
     calls_functions: bool,
     /// The extensions of HTTP requests, from which hyper takes the spelling of header names.
     header_case: Arc<::http::Extensions>,
+    reply_memory: ReplyMemory,
 }
 
 /// The state that all clones of a `NodeOutbound` share.
@@ -83,7 +85,12 @@ impl NodeOutbound {
     /// same certificates.
     pub fn for_functions(&self) -> Self {
         let outbound = Self::with_limits(self.shared.connector.clone(), FUNCTION_CALLS_MAX, WAITING_MAX);
-        Self { calls_functions: true, ..outbound }
+        Self { calls_functions: true, reply_memory: self.reply_memory.clone(), ..outbound }
+    }
+
+    /// Lets long replies to HTTP calls wait for their memory.
+    pub(crate) fn reserving_in(self, reply_memory: ReplyMemory) -> Self {
+        Self { reply_memory, ..self }
     }
 
     fn with_limits(connector: Arc<OutboundConnector>, calls_max: usize, waiting_max: usize) -> Self {
@@ -99,6 +106,7 @@ impl NodeOutbound {
             shared: Arc::new(shared),
             calls_functions: false,
             header_case: Arc::new(header_case::extensions_for(&[])),
+            reply_memory: ReplyMemory::default(),
         }
     }
 
@@ -157,8 +165,9 @@ impl Shared {
 impl Outbound for NodeOutbound {
     fn http(&self, call: HttpCall) -> BoxFuture<'static, Result<HttpReply, OutboundError>> {
         let header_case = self.header_case.as_ref().clone();
+        let memory = self.reply_memory.clone();
         self.run(self.server_of(&call), |shared| async move {
-            let (reply, _) = http::call(&shared.connector, &shared.http, call, header_case).await?;
+            let (reply, _) = http::call(&shared.connector, &shared.http, &memory, call, header_case).await?;
             Ok(reply)
         })
     }
@@ -169,8 +178,9 @@ impl Outbound for NodeOutbound {
         names: &[SpelledName],
     ) -> BoxFuture<'static, Result<(HttpReply, Vec<SpelledName>), OutboundError>> {
         let header_case = header_case::extensions_for(names);
+        let memory = self.reply_memory.clone();
         self.run(self.server_of(&call), |shared| async move {
-            let (reply, extensions) = http::call(&shared.connector, &shared.http, call, header_case).await?;
+            let (reply, extensions) = http::call(&shared.connector, &shared.http, &memory, call, header_case).await?;
             let names =
                 if reply.status.is_success() { Vec::new() } else { header_case::names_in(&reply.headers, extensions) };
             Ok((reply, names))

@@ -83,7 +83,8 @@ impl Groundwork {
             ..plugin_tools::of_node(
                 NodeIdentity { id: uuid_of_node(&node_id), hostname: hostname() },
                 settings.node.prefix.clone(),
-                NodeOutbound::new(settings.proxy.upstream.trusted_certificates.clone()),
+                NodeOutbound::new(settings.proxy.upstream.trusted_certificates.clone())
+                    .reserving_in(process.listener_resources.reply_memory.clone()),
                 LedgerEntityWriter::new(ledger.clone(), live.clone(), settings.node.enabled_plugins()),
                 plugin_tasks.clone(),
                 sessions.replica.clone(),

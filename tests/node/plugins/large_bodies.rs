@@ -19,7 +19,7 @@ use crate::plugins::reference::examples::PluginExample;
 use crate::scenario::client::read_last_response;
 use crate::scenario::http2;
 
-const MEMORY_MIB: usize = 96;
+pub(super) const MEMORY_MIB: usize = 96;
 const IDLE_MB_MAX: f64 = 40.0;
 /// Size in bytes of the bodies of one burst. Two copies of them do not fit.
 const BURST_BYTES: usize = 48_000_000;
@@ -30,9 +30,9 @@ const QUIET_TIME: Duration = Duration::from_millis(50);
 const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/chains/shop.proto");
 
 /// The only plugin of the node for a while.
-struct Case {
-    plugin: String,
-    config: Value,
+pub(super) struct Case {
+    pub plugin: String,
+    pub config: Value,
 }
 
 #[test]
@@ -110,6 +110,13 @@ fn long_results_and_responses_of_lua_code_fit_into_the_memory() {
     let cases = [
         (format!("ngx.encode_base64(ngx.escape_uri({long}))"), 1),
         (format!("kong.response.exit(200, {{text = {long}}})"), 1),
+        (format!("local text = {long} ngx.encode_args({{a = text, b = text}})"), 1),
+        (
+            "require('kong.tools.gzip').inflate_gzip(require('kong.tools.gzip').deflate_gzip(('x'):rep(2e7)))"
+                .to_owned(),
+            1,
+        ),
+        ("ngx.decode_args(('a&'):rep(5e6), 0)".to_owned(), 1),
         ("kong.response.exit(200, string.rep('x', 4e6))".to_owned(), 48),
     ];
     for (number, (code, count)) in cases.into_iter().enumerate() {
@@ -130,11 +137,7 @@ fn long_results_and_responses_of_lua_code_fit_into_the_memory() {
 /// Calls `check` for each plugin that reads bodies, with the length that it reads.
 fn check_each_reader(http2_address: SocketAddr, check: impl Fn(&mut Node, usize) -> Result<(), String>) {
     let service = slow_service();
-    let mut node = start(http2_address);
-    node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
-    let authority = json!({"id": AUTHORITY, "cert": include_str!("../../scenarios/pki/ca.pem")});
-    node.admin_ok("POST", "/ca_certificates", &authority);
-    node.admin_ok("POST", "/routes", &json!({"name": "tested", "paths": ["/"]}));
+    let mut node = start_with_route(http2_address, &service);
 
     let mut readers = Vec::new();
     let mut faults = Vec::new();
@@ -155,12 +158,23 @@ fn check_each_reader(http2_address: SocketAddr, check: impl Fn(&mut Node, usize)
     }
 }
 
-fn start(http2_address: SocketAddr) -> Node {
+/// Starts a node whose route `tested` leads to the service, with the entities that the examples of plugins refer to.
+pub(super) fn start_with_route(http2_address: SocketAddr, service: &Backend) -> Node {
+    let node = start(http2_address);
+    node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
+    let authority = json!({"id": AUTHORITY, "cert": include_str!("../../scenarios/pki/ca.pem")});
+    node.admin_ok("POST", "/ca_certificates", &authority);
+    node.admin_ok("POST", "/services/app/routes", &json!({"name": "tested", "paths": ["/"]}));
+    node
+}
+
+pub(super) fn start(http2_address: SocketAddr) -> Node {
     let http1_address = free_address();
     let mut node = Node::new([
         ("database", "embedded"),
         ("nginx_worker_processes", "2"),
         ("lua_time_limit", "600s"),
+        ("untrusted_lua_sandbox_requires", "kong.tools.gzip"),
         ("proxy_listen", &format!("{http1_address}, {http2_address} http2")),
         // No server answers, so the remaining host names of the examples lead nowhere.
         ("dns_resolver", &free_address().to_string()),
@@ -170,8 +184,8 @@ fn start(http2_address: SocketAddr) -> Node {
     node.into_ready()
 }
 
-/// Returns the example of each plugin with all its flags about request bodies set, and what no flag makes a plugin read.
-fn cases(node: &Node, service: &Backend) -> Vec<Case> {
+/// Returns the example of each plugin with all its flags about request bodies set.
+pub(super) fn examples(node: &Node, service: &Backend) -> Vec<Case> {
     let mut cases = Vec::new();
     for plugin in PluginExample::all().into_keys().filter(|name| ABSENT.iter().all(|(absent, _)| absent != name)) {
         let mut config = Value::Object(PluginExample::config_of(&plugin));
@@ -184,7 +198,12 @@ fn cases(node: &Node, service: &Backend) -> Vec<Case> {
         point_at(service, &mut config);
         cases.push(Case { plugin, config });
     }
+    cases
+}
 
+/// Returns the examples, and what no flag makes a plugin read.
+fn cases(node: &Node, service: &Backend) -> Vec<Case> {
+    let mut cases = examples(node, service);
     let content = json!({"application/json": {"schema": {"type": "object"}}});
     let document = json!({"openapi": "3.1.0", "paths": {"/": {"post": {"requestBody": {"content": content}}}}});
     let lua = "local body = kong.request.get_raw_body() kong.service.request.set_raw_body(body .. ' ')";

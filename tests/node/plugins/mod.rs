@@ -14,6 +14,7 @@ mod forward_auth;
 mod identity;
 #[cfg(feature = "lua")]
 mod large_bodies;
+mod large_responses;
 pub mod log_receivers;
 pub mod logins;
 mod mtls;

@@ -10,13 +10,15 @@ use std::sync::LazyLock;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value};
-use tidegate_base::memory;
 use tidegate_base::memory::json_values::JsonValues;
+use tidegate_base::memory::step::{StepMemory, StepShortage};
 use tidegate_plugin_kit::decode::json_object::JsonObject;
 use uuid::Uuid;
 
-/// Maximum length in bytes of JSON in a string that is parsed without a look at the node's memory.
+/// Maximum length in bytes of JSON that is parsed without a reservation.
 const SHORT_TEXT_BYTES_MAX: usize = 16 << 10;
+/// Number of copies of a string during a translation: in both trees, in the collected answer, and in the output.
+const TEXT_COPIES: usize = 4;
 
 /// The name of a stand-in's member. It is random, so that no document has it by chance.
 static STAND_IN: LazyLock<String> = LazyLock::new(|| Uuid::new_v4().simple().to_string());
@@ -49,16 +51,21 @@ pub(crate) fn decode(text: &[u8]) -> serde_json::Result<Value> {
     serde_json::from_slice(&replaced)
 }
 
-/// As `decode`, for the content of a string in a request. The error says so if its tree does not fit into the memory.
-pub(crate) fn decode_embedded(text: &str) -> Result<Option<Value>, &'static str> {
-    if text.len() > SHORT_TEXT_BYTES_MAX {
-        let mut values = JsonValues::default();
-        values.push(text.as_bytes());
-        if values.translation_bytes() as u64 > memory::measure().spare_bytes() {
-            return Err("too many values for the free memory of the gateway");
-        }
-    }
+/// As `decode`, for the content of a string in a request.
+pub(crate) fn decode_embedded(text: &str) -> Result<Option<Value>, StepShortage> {
+    let _memory = reserve_trees([text.as_bytes()].into_iter())?;
     Ok(decode(text.as_bytes()).ok())
+}
+
+/// Reserves the memory for decoding and translating JSON texts.
+pub(crate) fn reserve_trees<'a>(texts: impl Iterator<Item = &'a [u8]> + Clone) -> Result<StepMemory, StepShortage> {
+    let length: usize = texts.clone().map(<[u8]>::len).sum();
+    if length <= SHORT_TEXT_BYTES_MAX {
+        return Ok(StepMemory::default());
+    }
+    let mut values = JsonValues::default();
+    texts.for_each(|text| values.push(text));
+    StepMemory::reserve(TEXT_COPIES * length + values.translation_bytes())
 }
 
 /// Decodes all members of a request. The error names one that is nested too deeply or has invalid escapes.

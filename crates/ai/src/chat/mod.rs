@@ -296,9 +296,8 @@ pub(crate) fn required<'a>(object: &'a Value, name: &str) -> Result<&'a str, Str
 pub(crate) fn call_arguments(id: &str, arguments: &Value) -> Result<Value, String> {
     let decoded = match arguments.as_str().map(str::trim) {
         Some("") => Some(Value::Null),
-        Some(text) => {
-            exact::decode_embedded(text).map_err(|reason| format!("the arguments of the call '{id}' have {reason}"))?
-        }
+        Some(text) => exact::decode_embedded(text)
+            .map_err(|shortage| format!("cannot parse the arguments of the call '{id}': {shortage}"))?,
         None => Some(arguments.clone()),
     };
     match decoded {

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use tidegate_core::traffic::models::TokenCounts;
 
 use crate::chat::event::{AnswerEvent, Finish, ModelError};
-use crate::chat::exact::Exact;
+use crate::chat::exact::{self, Exact};
 use crate::chat::reasoning::CALL_SIGNATURE;
 use crate::client::request::Api;
 
@@ -228,6 +228,11 @@ impl Translation {
                 return Err(ModelError::new(format!("the arguments of the model's call of '{}' {fault}", call.name)));
             }
         }
+        // Only this API has the arguments as an object.
+        let parsed = calls.iter().filter(|_| self.api == Api::Messages).map(|call| call.arguments.as_bytes());
+        let _memory = exact::reserve_trees(parsed)
+            .map_err(|shortage| ModelError::new(format!("cannot parse the arguments of a call: {shortage}")))?;
+
         self.end_thought(None, tokens, out);
         without_arguments.into_iter().for_each(|position| self.write(Piece::NoArguments { position }, tokens, out));
         let finish = if calls.is_empty() || is_cut { self.finish } else { Some(Finish::ToolCalls) };

@@ -93,8 +93,15 @@ impl Dialect {
         if *frame.data == *b"[DONE]" {
             emit(AnswerEvent::End);
         }
+        let _memory = match exact::reserve_trees([&*frame.data].into_iter()) {
+            Ok(memory) => memory,
+            Err(shortage) => {
+                read_undecodable(&frame.data, &format!("cannot parse the answer: {shortage}"), emit);
+                return false;
+            }
+        };
         let Ok(document @ Value::Object(_)) = exact::decode(&frame.data) else {
-            read_undecodable(&frame.data, emit);
+            read_undecodable(&frame.data, "a part of the answer is not valid JSON", emit);
             return false;
         };
         if !document["error"].is_null() || document["type"] == "error" || frame.name.ends_with("Exception") {
@@ -119,11 +126,11 @@ impl Dialect {
 
 /// Emits the failure for an object that cannot be decoded, and its usage if that can. An event may repeat parts of the
 /// request, so a client can have it nested too deeply.
-fn read_undecodable(data: &[u8], emit: Emit<'_>) {
+fn read_undecodable(data: &[u8], reason: &str, emit: Emit<'_>) {
     if !data.starts_with(b"{") {
         return;
     }
-    emit(AnswerEvent::Failure("a part of the answer is not valid JSON".to_owned()));
+    emit(AnswerEvent::Failure(reason.to_owned()));
     let event = JsonObject::parse(&Bytes::copy_from_slice(data)).unwrap_or_default();
     let answer = event.object("response").unwrap_or(event);
     let usage = answer.raw("usage").or(answer.raw("usageMetadata"));

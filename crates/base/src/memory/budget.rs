@@ -140,7 +140,9 @@ impl MemoryBudget {
     /// the node is full, it may have an eighth of the memory in any case, so that code can still read a long body.
     pub fn lua_bytes(self, held_bytes: usize) -> usize {
         let others = self.used_bytes.saturating_sub(held_bytes as u64);
-        let borrowed = self.percent(COUNTERS_YIELD_PERCENT).saturating_sub(others);
+        // The state of another worker may be granted the same memory at this moment.
+        let half = held_bytes as u64 + self.spare_bytes() / 2;
+        let borrowed = self.percent(COUNTERS_YIELD_PERCENT).saturating_sub(others).min(half);
         let own = self.percent(FULL_PERCENT).saturating_sub(others).min(MemoryShare::Clients.of(self.limit_bytes));
         usize::try_from(borrowed.max(own)).unwrap_or(usize::MAX)
     }
@@ -279,6 +281,7 @@ mod tests {
 
             prop_assert!(room == 0 || others + room <= limit / 100 * 92);
             prop_assert!(room <= limit / 8 || others + room <= limit / 100 * 80);
+            prop_assert!(room <= limit / 8 || others + held + 2 * room.saturating_sub(held) <= limit);
             prop_assert!(room >= limit / 10 || others > limit / 100 * 80);
         }
 

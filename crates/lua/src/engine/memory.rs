@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use mlua::Lua;
 use tidegate_base::memory;
+use tidegate_base::memory::step::{StepMemory, StepShortage};
 
 /// The text of LuaJIT's error when an allocation fails.
 pub(super) const NO_MEMORY: &str = "not enough memory";
@@ -124,13 +125,21 @@ impl MemoryLimit {
     }
 }
 
-/// Fails unless the node can spare this many bytes. For a function that builds a long result outside the state, and then
-/// copies it into the state.
-pub(crate) fn check_spare(bytes: usize) -> Result<(), String> {
-    if bytes < MEASURING_STEP_BYTES || bytes as u64 <= memory::measure().spare_bytes() {
-        return Ok(());
-    }
-    Err(format!("the result needs {} MB, which the node does not have free: add memory", bytes >> 20))
+/// Reserves the memory of a function that builds a long result outside the state. `bytes`: what it has yet to allocate,
+/// with the copy that the state or the exchange gets.
+pub(crate) fn reserve(memory: &mut StepMemory, bytes: usize) -> mlua::Result<()> {
+    memory.raise_to(bytes).map_err(|shortage| mlua::Error::RuntimeError(too_long(shortage)))
+}
+
+/// Copies a string of the state, which can be long.
+pub(crate) fn copy_out(text: &[u8]) -> mlua::Result<Vec<u8>> {
+    let mut memory = StepMemory::default();
+    reserve(&mut memory, text.len())?;
+    Ok(text.to_vec())
+}
+
+pub(crate) fn too_long(shortage: StepShortage) -> String {
+    format!("the result is too long: {shortage}")
 }
 
 /// Runs a function that allocates a small object. While there is a limit, the library `mlua` guards each allocation

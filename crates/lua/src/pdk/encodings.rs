@@ -7,12 +7,13 @@ use md5::{Digest, Md5};
 use mlua::Value;
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use tidegate_base::hex::hex;
+use tidegate_base::memory::step::StepMemory;
 use tidegate_core::plugin::values::parameter::{ENCODED_ARGUMENT, decode};
 use tidegate_plugin_kit::decode::lenient_base64;
 
 use crate::engine::arguments::{LuaArguments, LuaResult, bytes, failure, one, optional_bytes};
 use crate::engine::host_function::{HostFunction, plain};
-use crate::engine::memory::check_spare;
+use crate::engine::memory::reserve;
 use crate::pdk::list_len::ListKind::QueryArguments;
 use crate::pdk::query::{arguments_table, encode_arguments};
 use crate::pdk::values::{is_true, scalar_text, type_of};
@@ -20,14 +21,16 @@ use crate::pdk::values::{is_true, scalar_text, type_of};
 /// The characters that `ngx.escape_uri` encodes in a whole URI.
 const ENCODED_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'#').add(b'%').add(b'?');
 
-/// The memory of an encoded text and of its copy in the state, in multiples of the original.
-const BASE64_COPIES: usize = 3;
-const PERCENT_COPIES: usize = 6;
+/// The memory of a text, of its encoding, and of the copy of that in the state, in multiples of the text.
+const BASE64_COPIES: usize = 4;
+const QUOTED_COPIES: usize = 5;
+const PERCENT_COPIES: usize = 7;
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("ngx.encode_base64", |lua, arguments| {
         let engine = if is_true(arguments.value(1)) { &STANDARD_NO_PAD } else { &STANDARD };
-        one(lua, engine.encode(text_to_encode(arguments, BASE64_COPIES)?))
+        let _memory = reserve_copies(arguments, BASE64_COPIES)?;
+        one(lua, engine.encode(text(arguments)?))
     }),
     plain("ngx.decode_base64", |lua, arguments| {
         optional_bytes(
@@ -36,7 +39,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         )
     }),
     plain("ngx.encode_base64url", |lua, arguments| {
-        one(lua, URL_SAFE_NO_PAD.encode(text_to_encode(arguments, BASE64_COPIES)?))
+        let _memory = reserve_copies(arguments, BASE64_COPIES)?;
+        one(lua, URL_SAFE_NO_PAD.encode(text(arguments)?))
     }),
     plain("ngx.decode_base64url", |lua, arguments| {
         optional_bytes(
@@ -46,7 +50,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("ngx.escape_uri", |lua, arguments| {
         let is_whole_uri = arguments.number(1, "type").is_ok_and(|kind| kind == 0.0);
-        let text = text_to_encode(arguments, PERCENT_COPIES)?;
+        let _memory = reserve_copies(arguments, PERCENT_COPIES)?;
+        let text = text(arguments)?;
         one(lua, percent_encode(&text, if is_whole_uri { ENCODED_URI } else { ENCODED_ARGUMENT }).to_string())
     }),
     plain("ngx.unescape_uri", |lua, arguments| bytes(lua, &decode(&text(arguments)?))),
@@ -54,7 +59,10 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("ngx.decode_args", |lua, arguments| {
         arguments_table(lua, &arguments.bytes(0, "str")?, QueryArguments.nginx_maximum(lua, arguments, 1))
     }),
-    plain("ngx.quote_sql_str", |lua, arguments| bytes(lua, &quote_sql(&arguments.bytes(0, "str")?))),
+    plain("ngx.quote_sql_str", |lua, arguments| {
+        let _memory = reserve_copies(arguments, QUOTED_COPIES)?;
+        bytes(lua, &quote_sql(&arguments.bytes(0, "str")?))
+    }),
     plain("ngx.md5", |lua, arguments| one(lua, hex(&Md5::digest(text(arguments)?)))),
     plain("ngx.md5_bin", |lua, arguments| bytes(lua, &Md5::digest(text(arguments)?))),
     plain("ngx.sha1_bin", |lua, arguments| {
@@ -76,11 +84,11 @@ fn text(arguments: &LuaArguments) -> LuaResult<Vec<u8>> {
     }
 }
 
-/// As `text`, and fails if the node lacks the memory for this many copies.
-fn text_to_encode(arguments: &LuaArguments, copies: usize) -> LuaResult<Vec<u8>> {
-    let text = text(arguments)?;
-    check_spare(copies * text.len()).map_err(failure)?;
-    Ok(text)
+/// Reserves the memory for this many copies of the first argument.
+fn reserve_copies(arguments: &LuaArguments, copies: usize) -> LuaResult<StepMemory> {
+    let mut memory = StepMemory::default();
+    reserve(&mut memory, copies * arguments.value(0).as_string().map_or(0, |text| text.as_bytes().len()))?;
+    Ok(memory)
 }
 
 /// Returns the first argument, which must be a string.

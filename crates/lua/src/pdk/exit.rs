@@ -20,6 +20,7 @@ use crate::engine::arguments::{LuaArguments, LuaResult, failure, nothing, one};
 use crate::engine::current::{origin, with_request};
 use crate::engine::errors::describe;
 use crate::engine::host_function::{HostFunction, function, plain};
+use crate::engine::memory::copy_out;
 use crate::pdk::headers::{FieldValues, header_value, kong_headers, response_name};
 use crate::pdk::json::encode_body;
 use crate::pdk::phases::{REQUEST_BODY, UNTIL_HEAD_SENT};
@@ -95,7 +96,7 @@ fn exit(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaRes
     let mut headers = header_list(call, arguments.value(2))?;
     let body = match arguments.value(1) {
         Value::Nil => Vec::new(),
-        Value::String(text) => text.as_bytes().to_vec(),
+        Value::String(text) => copy_out(&text.as_bytes())?,
         Value::Table(table) => {
             if !headers.iter().any(|(name, _)| *name == CONTENT_TYPE) {
                 headers.push((CONTENT_TYPE, JSON_TYPE));

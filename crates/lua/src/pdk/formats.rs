@@ -1,13 +1,18 @@
 //! Converts bodies between Lua tables and JSON, forms and multipart forms.
 
 use mlua::{IntoLuaMulti, Lua, Table, Value};
+use tidegate_base::memory::step::StepMemory;
 use tidegate_plugin_kit::decode::body::{multipart_boundary, split_multipart};
 use uuid::Uuid;
 
 use crate::engine::arguments::{LuaResult, failure, nil_and};
+use crate::engine::memory::reserve;
 use crate::pdk::json;
 use crate::pdk::query::{arguments_table, encode_arguments};
 use crate::pdk::values::{add_member, scalar_text, type_of};
+
+/// Length in bytes of the boundary and the header of a part, without its name.
+const PART_HEAD_BYTES: usize = 80;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const JSON: &str = "application/json";
@@ -76,6 +81,8 @@ fn multipart_table(lua: &Lua, parameters: &str, body: &[u8]) -> LuaResult<Option
 
 fn encode_multipart(table: &Table, parameters: &str) -> LuaResult<(Vec<u8>, String)> {
     let mut fields = Vec::new();
+    let mut memory = StepMemory::default();
+    let mut listed_bytes = 0;
     table.for_each(|name: Value, value: Value| {
         let text = name.to_string()?;
         if !name.is_string() {
@@ -84,7 +91,10 @@ fn encode_multipart(table: &Table, parameters: &str) -> LuaResult<(Vec<u8>, Stri
         let mut add = |value: Value| {
             let invalid =
                 || format!("invalid value {text:?}: got {}, expected string, number or boolean", type_of(&value));
-            fields.push((text.clone(), scalar_text(&value).ok_or_else(|| failure(invalid()))?));
+            let content = scalar_text(&value).ok_or_else(|| failure(invalid()))?;
+            listed_bytes += PART_HEAD_BYTES + text.len() + content.len();
+            reserve(&mut memory, 2 * listed_bytes)?;
+            fields.push((text.clone(), content));
             Ok(())
         };
         match value {

@@ -6,11 +6,13 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 use mlua::{Lua, Table, Value};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use smallvec::SmallVec;
+use tidegate_base::memory::step::StepMemory;
 use tidegate_core::http1::header_name::is_same_name;
 use tidegate_core::http1::spelled_name::SpelledName;
 
 use crate::engine::arguments::{LuaResult, failure};
 use crate::engine::current::worker_data;
+use crate::engine::memory::reserve;
 use crate::pdk::values::{add_member, listed, scalar_text, type_of};
 
 /// The ASCII characters that are not allowed in the name of a header (RFC 9110 §5.6.2).
@@ -108,6 +110,8 @@ pub(super) fn response_name(name: SpelledName) -> SpelledName {
 
 /// Returns a text as a header value. As in OpenResty, control characters are percent-encoded, so no text adds a line.
 pub(super) fn header_value(text: &[u8]) -> LuaResult<HeaderValue> {
+    let mut memory = StepMemory::default();
+    reserve(&mut memory, 2 * text.len())?;
     HeaderValue::from_bytes(text.trim_ascii()).or_else(|_| {
         let escape = |byte: &u8| match byte.is_ascii() {
             true => percent_encode(&[*byte], CONTROLS).to_string().into_bytes(),

@@ -18,6 +18,7 @@ use crate::context::LuaContext;
 use crate::engine::arguments::{LuaArguments, LuaResult, bytes, failure, nil_and, nothing, one, optional_bytes};
 use crate::engine::current::with_request;
 use crate::engine::host_function::{HostFunction, Wait, plain, waiting};
+use crate::engine::memory::copy_out;
 use crate::pdk::formats;
 use crate::pdk::headers::header_value;
 use crate::pdk::list_len::ListKind::FormArguments;
@@ -53,7 +54,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         })
     }),
     plain("internal.set_raw_body", |_, arguments| {
-        UNTIL_FORWARDED.with(|call| replace(call.exchange, string(arguments, 0, "body")?.to_vec()))?;
+        UNTIL_FORWARDED.with(|call| replace(call.exchange, copy_out(&string(arguments, 0, "body")?)?))?;
         nothing()
     }),
     plain("internal.set_encoded_body", |lua, arguments| {

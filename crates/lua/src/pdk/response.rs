@@ -3,6 +3,7 @@
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap};
 use mlua::{Lua, Value};
+use tidegate_base::memory::step::StepMemory;
 use tidegate_core::http1::spelled_name::SpelledName;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::response_control::{BufferedResponse, ResponseBuffering};
@@ -10,6 +11,7 @@ use tidegate_core::plugin::exchange::response_control::{BufferedResponse, Respon
 use crate::call::{FilteredChunk, LuaCall, LuaPhase};
 use crate::engine::arguments::{LuaArguments, LuaResult, bytes, failure, nothing, one, optional_bytes};
 use crate::engine::host_function::{HostFunction, plain};
+use crate::engine::memory::{copy_out, reserve};
 use crate::pdk::formats;
 use crate::pdk::headers::{
     FieldValues, first_value, header_name, headers_table, kong_header, kong_headers, named_values, nginx_values,
@@ -64,7 +66,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.response.get_raw_body", |lua, _| with_chunk(|chunk| optional_bytes(lua, whole_body(chunk)?))),
     plain("kong.response.set_raw_body", |_, arguments| {
         with_chunk(|chunk| {
-            chunk.data = string(arguments, 0, "body")?.to_vec();
+            chunk.data = copy_out(&string(arguments, 0, "body")?)?;
             chunk.collected = Vec::new();
             chunk.is_last = true;
             nothing()
@@ -153,12 +155,21 @@ pub(super) fn status(arguments: &LuaArguments, lowest: u16) -> LuaResult<StatusC
 pub(super) fn print(out: &mut Vec<u8>, value: &Value) -> LuaResult<()> {
     let mut open_lists = Vec::new();
     let mut next = Some(value.clone());
+    let mut memory = StepMemory::default();
     for _ in 0..PRINTED_ITEMS_MAX {
         match next {
             Some(Value::Table(_)) if open_lists.len() == PRINTED_LEVELS_MAX => break,
             Some(Value::Table(list)) => open_lists.push((list, 0)),
             Some(_) if out.len() > BODY_BYTES_MAX => break,
             Some(Value::Nil) => out.extend_from_slice(b"nil"),
+            Some(Value::String(text)) => {
+                let text = text.as_bytes();
+                // A buffer that grows is copied.
+                if text.len() > out.capacity() - out.len() {
+                    reserve(&mut memory, 2 * out.len() + text.len())?;
+                }
+                out.extend_from_slice(&text);
+            }
             Some(value) if value.is_null() => out.extend_from_slice(b"null"),
             Some(value) => {
                 out.extend(scalar_text(&value).ok_or_else(|| failure(format!("cannot print a {}", type_of(&value))))?)

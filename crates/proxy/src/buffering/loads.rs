@@ -1,4 +1,4 @@
-//! Reserves the memory into which long request bodies are loaded for plugins.
+//! Reserves the memory into which long bodies are loaded for plugins.
 //!
 //! A body that is small beside the free room gets its memory at once. The other bodies of a service stand in one line,
 //! and the first one gets its memory if at least as much stays free as its service holds already. So small bodies do not
@@ -10,15 +10,31 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
 
+use bytes::Bytes;
 use foldhash::HashMap;
 use tidegate_base::lock::Lock;
 use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
+/// Number of copies of a long body for which memory is reserved: the loaded one, and two that plugins keep while they
+/// wait, such as an edited body and the payload of a call.
+pub(crate) const RESERVED_COPIES: usize = 3;
+/// Maximum length in bytes of a response or a reply that needs no reservation. One of unknown length reserves for the
+/// longest that plugins take, which would be too much for ordinary ones.
+pub(crate) const LONG_RESPONSE_BYTES: usize = 512 * 1024;
 /// A body is small if it needs at most one of this many parts of the free room.
 const SMALL_PARTS: usize = 16;
 
-/// The reservations of all workers.
+/// Each kind of body has `BodyLoads` of its own, because an exchange that holds one kind may wait for another.
+#[derive(Clone, Copy)]
+pub(crate) enum LoadKind {
+    Request,
+    Response,
+    /// The reply to a call that a plugin makes.
+    Reply,
+}
+
+/// The reservations of all workers for one `LoadKind`.
 #[derive(Debug, Default)]
 pub struct BodyLoads {
     reserved_bytes: AtomicUsize,
@@ -48,6 +64,12 @@ pub struct LoadReservation {
     bytes: usize,
 }
 
+/// The owner of the bytes that plugins get.
+pub(crate) struct LoadedBody {
+    data: Vec<u8>,
+    _reservation: LoadReservation,
+}
+
 /// Counts a response against its service until the value is dropped. It is not in the total of all services, because its
 /// connection counts it already.
 pub(crate) struct UnsentResponse {
@@ -65,6 +87,10 @@ struct LoadRoom {
 }
 
 impl BodyLoads {
+    pub(crate) fn reserved_bytes(&self) -> usize {
+        self.reserved_bytes.load(Relaxed)
+    }
+
     pub fn line_of(self: &Arc<Self>, service: Uuid) -> Arc<ServiceLine> {
         self.lines.find_or_add(service, || ServiceLine {
             all: Arc::clone(self),
@@ -106,6 +132,12 @@ impl ServiceLine {
         }
     }
 
+    /// Counts a response that was made of a body of this line.
+    pub(crate) fn unsent(self: &Arc<Self>, bytes: usize) -> UnsentResponse {
+        self.reserved_bytes.fetch_add(bytes, Relaxed);
+        UnsentResponse { line: Arc::clone(self), bytes }
+    }
+
     fn reserve_now(self: &Arc<Self>, bytes: usize, room: usize, is_first: bool) -> Option<LoadReservation> {
         let add = |reserved| {
             let state = LoadRoom { room, reserved, own: self.reserved_bytes.load(Relaxed) };
@@ -118,17 +150,28 @@ impl ServiceLine {
 }
 
 impl LoadReservation {
-    /// Moves up to `bytes` into a reservation of their own.
-    pub fn split_off(&mut self, bytes: usize) -> Self {
-        let bytes = bytes.min(self.bytes);
-        self.bytes -= bytes;
-        Self { line: Arc::clone(&self.line), bytes }
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Counts the response to the body of this reservation.
     pub(crate) fn unsent(&self, bytes: usize) -> UnsentResponse {
-        self.line.reserved_bytes.fetch_add(bytes, Relaxed);
-        UnsentResponse { line: Arc::clone(&self.line), bytes }
+        self.line.unsent(bytes)
+    }
+}
+
+impl LoadedBody {
+    /// Returns bytes that take their part out of `reservation`, and keep it until their last reference is dropped.
+    pub(crate) fn shared(data: Vec<u8>, reservation: &mut LoadReservation) -> Bytes {
+        let bytes = data.len().min(reservation.bytes);
+        reservation.bytes -= bytes;
+        Bytes::from_owner(Self { data, _reservation: LoadReservation { line: Arc::clone(&reservation.line), bytes } })
+    }
+}
+
+impl AsRef<[u8]> for LoadedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
     }
 }
 
@@ -174,8 +217,10 @@ impl LoadRoom {
         if bytes <= free / SMALL_PARTS {
             return true;
         }
-        // Connections may hold the whole room with bodies that wait for this one, so one body is always admitted.
-        is_first && (self.reserved + self.own == 0 || self.own + bytes <= free)
+        // Connections may hold the whole room with bodies that wait for this one, so one body is always admitted,
+        // unless the unsent responses of its service are what takes the room.
+        let needed = if self.reserved == 0 { 0 } else { bytes };
+        is_first && self.own + needed <= free
     }
 }
 
@@ -210,13 +255,20 @@ mod tests {
     fn unsent_responses_hold_back_only_the_bodies_of_their_service() {
         let loads = Arc::<BodyLoads>::default();
         let line = loads.line_of(Uuid::from_u128(1));
-        let unsent = line.try_reserve(MIB, ROOM).unwrap().unsent(ROOM);
+        let unsent = line.unsent(ROOM + 1);
         let mut waiting = Box::pin(line.reserve(Uuid::nil(), 15 * MIB, || ROOM));
         assert!(waiting.as_mut().now_or_never().is_none());
 
         assert!(loads.line_of(Uuid::from_u128(2)).try_reserve(2 * ROOM, ROOM).is_some());
         drop(unsent);
         assert!(waiting.now_or_never().is_some());
+    }
+
+    #[test]
+    fn one_slow_reader_does_not_hold_back_a_body_that_has_to_be_loaded_alone() {
+        let line = Arc::<BodyLoads>::default().line_of(Uuid::nil());
+        let _unsent = line.unsent(MIB);
+        assert!(line.try_reserve(2 * ROOM, ROOM).is_some());
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! Both directions use one `queue`. It holds data in memory while that is little, and otherwise in the temporary file of
 //! the `spool`. A body gets a part of the `room` in each, and its rest is streamed when those parts are used up.
 //!
-//! A long body that a plugin reads waits in the same queue, until `loads` has reserved the memory for it.
+//! A long request that a plugin reads waits in the same queue, until `loads` has reserved the memory for it.
 
 pub mod download;
 pub mod loads;

@@ -22,6 +22,7 @@ use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::forwarding::plan;
 use crate::exchange::handover::AccelBuffering;
 use crate::exchange::held_memory::HeldMemory;
+use crate::exchange::made_bodies;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::shedding::waiting::Awaited;
@@ -64,7 +65,7 @@ pub(super) async fn buffer_body<C: ClientExchange>(
             return Ok(Some(BufferedBody::Bytes(body)));
         }
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
-        return Ok(Some(Box::pin(queue_replacement(record, body)).await));
+        return Ok(Some(Box::pin(queue_replacement(record, body)).await?));
     }
     if client.framing() == Framing::None {
         return Ok(Some(BufferedBody::Empty));
@@ -141,19 +142,6 @@ pub(super) fn memory_room(record: &ExchangeRecord) -> BodyMemoryRoom {
     BodyMemoryRoom::Shared { plentiful_bytes: connection.open.plentiful_bytes(), borrowable_bytes }
 }
 
-/// Counts a long response that plugins have made of a loaded body for its service, until the exchange ends. Otherwise
-/// further bodies would be loaded faster than their responses leave.
-pub(super) fn hold_line_for_response(record: &ExchangeRecord, bytes: usize) {
-    if bytes <= SHORT_BODY_BYTES_MAX {
-        return;
-    }
-    let unsent =
-        record.plugins.state().extensions.find().map(|WorkingMemory { reservation }| reservation.unsent(bytes));
-    if let Some(unsent) = unsent {
-        record.plugins.keep(unsent);
-    }
-}
-
 /// Ends the memory that was reserved for plugins, and takes the upload out of their data.
 pub(super) fn unload(record: &ExchangeRecord) -> Option<QueuedUpload> {
     if let Some(working_memory) = record.plugins.take::<WorkingMemory>() {
@@ -191,14 +179,15 @@ async fn queue_body<C: ClientExchange>(
 }
 
 /// Puts a long body that a plugin has made into the buffer, where it waits for the service like that of a client.
-async fn queue_replacement(record: &ExchangeRecord, body: Bytes) -> BufferedBody {
+async fn queue_replacement(record: &ExchangeRecord, body: Bytes) -> Result<BufferedBody, EarlyEnd> {
     drop(record.plugins.take::<QueuedUpload>());
+    let memory = made_bodies::hold(record, body.len())?;
     let mut upload = QueuedUpload::new(&record.facts.connection.worker.spool, Appetite::Whole);
     upload.store(&body, || memory_room(record)).await;
-    drop(body);
+    drop((body, memory));
     drop(unload(record));
     count(record, &mut upload);
-    BufferedBody::Queued(Rc::new(upload))
+    Ok(BufferedBody::Queued(Rc::new(upload)))
 }
 
 /// Counts the memory of an upload that has stopped growing, and its wait for the disk.

@@ -1,23 +1,17 @@
 //! Passes the pieces and the end of a response body through the body filters of plugins.
 
 use std::borrow::Cow;
-use std::rc::Rc;
-use std::sync::Mutex;
 use std::time::Instant;
 
-use tidegate_base::lock::Lock;
-use tidegate_base::memory;
+use tidegate_base::memory::step::StepMemory;
 use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 
-use crate::shedding::cpu::turns::RequestTurns;
+use crate::exchange::response_memory::ResponseMemory;
 use crate::upstream::failure::ResponseFault;
 
-/// Memory in bytes for each parsed byte of a response, if two workers parse such a response at once.
-const TREE_BYTES_PER_BYTE: usize = 32;
-
-/// Held while a worker parses a long response and memory is short.
-static LONG_STEP: Mutex<()> = Mutex::new(());
+/// Number of copies that filters make of the data that they pass on in one step.
+const STEP_COPIES: usize = 2;
 
 /// Passes the end of a body through its filters in steps, so that the worker can serve other requests in between.
 ///
@@ -27,13 +21,19 @@ static LONG_STEP: Mutex<()> = Mutex::new(());
 pub(super) struct FilterEnding {
     /// Number of filters that earlier steps have ended.
     ended: usize,
-    /// The worker's CPU scheduler. It is told of each long step, so that it detects an overload.
-    pub(super) turns: Option<Rc<RequestTurns>>,
+    /// `None` if the body has no filters.
+    pub(super) memory: Option<Box<ResponseMemory>>,
 }
 
 impl FilterEnding {
     pub(super) fn has_begun(&self) -> bool {
         self.ended > 0
+    }
+
+    /// Reserves the memory of a step in which the filters pass this many bytes on.
+    pub(super) fn reserve_copies(&self, bytes: usize) -> Result<Option<StepMemory>, ResponseFault> {
+        let Some(memory) = &self.memory else { return Ok(None) };
+        StepMemory::reserve(STEP_COPIES * bytes).map(Some).map_err(|shortage| memory.cut_off(shortage.to_string()))
     }
 
     /// Ends the filters up to the next one that holds a long body. Returns whether all filters have ended.
@@ -44,15 +44,13 @@ impl FilterEnding {
     ) -> Result<bool, ResponseFault> {
         let running = &mut filters[self.ended..];
         let long = running.iter().position(|filter| filter.buffered_bytes() >= LONG_BODY_BYTES);
+        // So the worker detects an overload.
         if long.is_some()
-            && let Some(turns) = &self.turns
+            && let Some(memory) = &self.memory
         {
-            turns.watch(Instant::now());
+            memory.connection.worker.turns.watch(Instant::now());
         }
-        // Nothing has reserved the tree of a response, so workers build one at a time while memory is short.
-        let tree_bytes = long.map(|position| running[position].buffered_bytes() * TREE_BYTES_PER_BYTE);
-        let is_short = tree_bytes.is_some_and(|bytes| bytes as u64 > memory::measure().spare_bytes());
-        let _alone = is_short.then(|| LONG_STEP.locked());
+        let _copies = self.reserve_copies(long.map_or(0, |position| running[position].buffered_bytes()))?;
 
         let (ending, later) = running.split_at_mut(long.map_or(running.len(), |position| position + 1));
         if later.is_empty() {

@@ -122,9 +122,13 @@ impl LocalResponse {
         }
     }
 
-    /// Returns the length of a body that a plugin has given; 0 for any other.
+    /// Returns the length of the body or the message; 0 for a stream.
     pub(crate) fn given_bytes(&self) -> usize {
-        if let LocalContent::Bytes(body) = &self.content { body.len() } else { 0 }
+        match &self.content {
+            LocalContent::Bytes(body) => body.len(),
+            LocalContent::Message(_, text) | LocalContent::Plain(text) => text.len(),
+            LocalContent::Stream(_) => 0,
+        }
     }
 
     /// Whether nginx generates this response in Kong.

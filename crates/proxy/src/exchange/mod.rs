@@ -21,6 +21,7 @@ pub(crate) mod handover;
 pub(crate) mod held_memory;
 mod local_response;
 pub mod log_capture;
+mod made_bodies;
 mod phase_scope;
 pub mod phase_state;
 mod plugin_body;
@@ -33,6 +34,7 @@ mod request_view;
 mod respond;
 pub mod response_body;
 mod response_headers;
+mod response_memory;
 mod response_phase;
 pub(crate) mod routing;
 pub mod steps;
@@ -131,11 +133,10 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
 
 #[cold]
 fn end_early<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord, end: EarlyEnd) -> StartedResponse {
-    if let EarlyEnd::Respond(local) = &end {
-        buffering::hold_line_for_response(record, local.given_bytes());
-    }
+    let end = if let EarlyEnd::Respond(local) = end { made_bodies::admit_response(record, local) } else { end };
     // The response may take long, and needs neither the buffered body nor its memory.
     drop(buffering::unload(record));
+    drop(record.plugins.take_body());
     match end {
         EarlyEnd::Respond(local) if !local.is_withheld() => {
             return respond::start_local_response(client, record, local);

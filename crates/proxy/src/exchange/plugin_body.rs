@@ -20,7 +20,7 @@ use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::body_demand::{BodyDemand, BodyOutcome, BodyPurpose, UnreadBody};
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 
-use crate::buffering::loads::LoadReservation;
+use crate::buffering::loads::{LoadKind, LoadReservation, LoadedBody, RESERVED_COPIES};
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::room::{Appetite, BodyMemoryRoom};
 use crate::buffering::upload::{QueuedUpload, UploadProgress};
@@ -34,11 +34,6 @@ use crate::exchange::waiting;
 use crate::shedding::cpu::turns::id_of_client;
 use crate::shedding::shortage::{Shortage, service_of};
 
-/// Number of copies of a long body for which memory is reserved: the loaded one, and two that plugins keep while they
-/// wait, such as an edited body and the payload of a call.
-const RESERVED_COPIES: usize = 3;
-/// Maximum wait for a reservation; the default timeout of a service.
-const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum size in bytes of a tree that is built without a look at the free memory.
 const SMALL_TREE_BYTES_MAX: usize = 8 << 20;
 /// The node's memory divided by this number must stay free beside a large tree, for other requests.
@@ -53,12 +48,6 @@ const LONGER_THAN_LIMIT: &str =
     "a plugin reads the request body, which is longer than client_memory_max: raise that setting";
 const TOO_MANY_VALUES: &str =
     "a plugin translates the request body, which has too many values for the free memory: add memory";
-
-/// The owner of the bytes that plugins get.
-struct LoadedBody {
-    data: Vec<u8>,
-    _reservation: LoadReservation,
-}
 
 /// In the data of plugins: counts the copy of a short body.
 struct ShortCopy {
@@ -154,10 +143,10 @@ async fn copy_if_short<C: ClientExchange>(
 
 async fn load_if_room(record: &ExchangeRecord, upload: &QueuedUpload) -> Result<BodyOutcome, EarlyEnd> {
     let memory = &record.facts.connection.worker.client_memory;
-    let line = memory.loads.line_of(service_of(record.plugins.plan()));
+    let line = memory.line_of(LoadKind::Request, service_of(record.plugins.plan()));
     if upload.has_all_data()
         && let Some(reservation) =
-            line.try_reserve(RESERVED_COPIES * upload.length() as usize, memory.unclaimed_bytes())
+            line.try_reserve(RESERVED_COPIES * upload.length() as usize, memory.load_room_bytes(LoadKind::Request))
     {
         load(record, upload, reservation).await?;
         return Ok(BodyOutcome::Served);
@@ -255,13 +244,12 @@ async fn reserve_and_complete<C: ClientExchange>(
         _ => bytes_max,
     };
     let memory = &record.facts.connection.worker.client_memory;
-    let line = memory.loads.line_of(service_of(record.plugins.plan()));
+    let service = service_of(record.plugins.plan());
     let bytes = RESERVED_COPIES.saturating_mul(length as usize).saturating_add(tree_bytes);
-    let reserving = line.reserve(id_of_client(record.facts.client_ip), bytes, || memory.unclaimed_bytes());
-    let reserving = tokio::time::timeout(RESERVATION_WAIT_MAX, reserving);
+    let reserving = memory.reserve(LoadKind::Request, service, id_of_client(record.facts.client_ip), bytes);
     // Detecting a closed connection would read the rest of the body into memory.
     let reserved = waiting::wait(client, record, reserving, upload.has_all_data()).await?;
-    let reservation = reserved.map_err(|_| EarlyEnd::Shed(Shortage::Memory))?;
+    let reservation = reserved.ok_or(EarlyEnd::Shed(Shortage::Memory))?;
 
     // The rest goes into the memory that is reserved for the copies of plugins.
     if !upload.has_all_data() {
@@ -283,7 +271,7 @@ async fn load(
     if length >= LONG_BODY_BYTES {
         record.facts.connection.worker.turns.watch(Instant::now());
     }
-    record.plugins.set_body(Bytes::from_owner(LoadedBody { data, _reservation: reservation.split_off(length) }));
+    record.plugins.set_body(LoadedBody::shared(data, &mut reservation));
     record.plugins.keep(WorkingMemory { reservation });
     Ok(())
 }
@@ -301,10 +289,4 @@ fn unreadable(record: &ExchangeRecord, error: &io::Error) -> EarlyEnd {
     tracing::error!(%error, request_id = record.facts.id.as_str(), "cannot read the temporary file of a request body");
     record.cause.gateway_answers(format!("cannot read the temporary file of the request body: {error}"));
     LocalResponse::unexpected().into()
-}
-
-impl AsRef<[u8]> for LoadedBody {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
 }

@@ -12,7 +12,7 @@ use tidegate_core::http1::framing::{Framing, is_bodiless};
 use tidegate_core::http1::parse_decimal;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::Step;
-use tidegate_core::plugin::chain::{BodyFilters, LONG_BODY_BYTES};
+use tidegate_core::plugin::chain::BodyFilters;
 use tidegate_core::plugin::entry::LogSource;
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::exchange::response_control::{
@@ -110,6 +110,9 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         None if is_upgrade && head.status != StatusCode::SWITCHING_PROTOCOLS => Some(Bytes::new()),
         None => None,
         Some(ResponseOverride::Abort) => return abort(record),
+        Some(ResponseOverride::Body(body)) if !record.facts.connection.open.admits_made_body(body.len()) => {
+            return abort_for_memory(record);
+        }
         Some(ResponseOverride::Body(body)) if !head.status.is_success() => {
             cold_path();
             refusal = Some(head.status);
@@ -180,7 +183,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         }
         ResponseBody::new(source_of(download, record), filters, compressor)
     };
-    body.report_to(&facts.connection.worker.turns);
+    body.report_to(record);
     let is_uploading = !body.is_upload_finished();
     record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: false, is_uploading };
@@ -199,14 +202,6 @@ pub(super) fn start_local_response<C: ClientExchange>(
     local: LocalResponse,
 ) -> StartedResponse {
     let replayed = record.plugins.state().extensions.find::<ReplayedResponse>().map(|replayed| replayed.0);
-    // Closing connections frees their memory only later, and each request that is ready until then would add its response.
-    if local.given_bytes() > LONG_BODY_BYTES
-        && replayed.is_none()
-        && record.facts.connection.worker.open_connections.is_freeing_memory()
-    {
-        let refusal = record.shed(Shortage::Memory);
-        return start_local_response(client, record, refusal);
-    }
     if !record.cause.has_answer() {
         record.cause.answer(Responder::Gateway, None, local.message().map_or(NotedReason::None, NotedReason::Text));
     }
@@ -250,6 +245,9 @@ pub(super) fn start_local_response<C: ClientExchange>(
     match record.plugins.take() {
         None => {}
         Some(ResponseOverride::Abort) => return abort(record),
+        Some(ResponseOverride::Body(body)) if !record.facts.connection.open.admits_made_body(body.len()) => {
+            return abort_for_memory(record);
+        }
         Some(ResponseOverride::Body(replacement)) => {
             head.header_map().insert(CONTENT_LENGTH, replacement.len().into());
             body = LocalBody::Bytes(replacement);
@@ -331,7 +329,7 @@ pub(super) fn start_local_response<C: ClientExchange>(
         Framing::None => ResponseBody::empty(),
         _ => ResponseBody::new(body, filters, compressor),
     };
-    body.report_to(&worker.turns);
+    body.report_to(record);
     record.capture.capture_head(needs, LogSource::Kong, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
@@ -362,6 +360,14 @@ fn source_of(download: Download, record: &ExchangeRecord) -> ResponseBodySource 
 fn abort(record: &mut ExchangeRecord) -> StartedResponse {
     record.cause.plugin_answers(None, &Step::Fail("a plugin has failed in header_filter: see the error log".into()));
     record.set_status(StatusCode::INTERNAL_SERVER_ERROR);
+    StartedResponse::Aborted
+}
+
+/// Ends an exchange that has no room for the response of `header_filter`. A refusal would pass that phase again.
+#[cold]
+fn abort_for_memory(record: &mut ExchangeRecord) -> StartedResponse {
+    let refusal = record.shed(Shortage::Memory);
+    record.set_status(refusal.status);
     StartedResponse::Aborted
 }
 

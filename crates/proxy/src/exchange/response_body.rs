@@ -2,7 +2,6 @@
 //! compresses it.
 
 use std::pin::pin;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -15,19 +14,27 @@ use tidegate_core::plugin::ResponseStream;
 use tidegate_core::plugin::chain::BodyFilters;
 
 use crate::buffering::download::QueuedDownload;
+use crate::buffering::loads::LONG_RESPONSE_BYTES;
+use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::spool::Spool;
 use crate::cache::body::CachedBody;
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::exchange::filtering::{FilterEnding, run_filters};
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::response_memory::ResponseMemory;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use crate::io::deadline::Deadline;
 use crate::representation;
-use crate::shedding::cpu::turns::RequestTurns;
 use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::BodySource;
 use crate::upstream::download::Download;
 use crate::upstream::failure::ResponseFault;
+
+/// Maximum length in bytes of one read from an upstream.
+const PIECE_BYTES_MAX: usize = 256 * 1024;
+
+const NO_ROOM: &str = "client_memory_max is reached: raise that setting, or add memory";
 
 /// The body of one response.
 pub struct ResponseBody {
@@ -82,11 +89,11 @@ impl ResponseBody {
         Self::new(ResponseBodySource::Bytes(Bytes::new()), BodyFilters::new(), None)
     }
 
-    /// Lets the worker notice when filters keep it busy.
+    /// Lets the worker of an exchange watch the CPU time and the memory that the filters take.
     #[inline(always)]
-    pub(super) fn report_to(&mut self, turns: &Rc<RequestTurns>) {
+    pub(super) fn report_to(&mut self, record: &ExchangeRecord) {
         if rarely(!self.filters.is_empty()) {
-            self.ending.turns = Some(Rc::clone(turns));
+            self.ending.memory = Some(Box::new(ResponseMemory::new(record)));
         }
     }
 
@@ -116,10 +123,14 @@ impl ResponseBody {
                 (Poll::Pending, _) => return Poll::Pending,
                 (Poll::Ready(()), Some(compressor)) => {
                     ready!(compressor.poll_turn(cx));
-                    self.filter(STEP_BYTES_MAX)?;
+                    ready!(self.poll_filter(cx, STEP_BYTES_MAX))?;
                     self.compress()?;
                 }
-                (Poll::Ready(()), None) => self.filter(usize::MAX)?,
+                (Poll::Ready(()), None) => {
+                    // A body that is given whole is copied in pieces, unless a filter may expect it in one.
+                    let bytes_max = if self.keeps_length() { PIECE_BYTES_MAX } else { usize::MAX };
+                    ready!(self.poll_filter(cx, bytes_max))?;
+                }
             }
             if self.ending.has_begun() && !self.is_flushed && self.ready() == 0 {
                 // Unlike `wake_by_ref`, this lets the runtime look for new requests before it polls the task again.
@@ -223,6 +234,42 @@ impl ResponseBody {
         Ok(())
     }
 
+    fn keeps_length(&self) -> bool {
+        self.filters.iter().all(|filter| filter.keeps_length())
+    }
+
+    /// As `filter`, within the memory for clients: waits before the filters collect a long body, and fails if what they
+    /// have made has no room.
+    #[inline(never)]
+    fn poll_filter(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Result<(), ResponseFault>> {
+        let editing = self.filters.iter().filter(|filter| !filter.keeps_length());
+        let collected_bytes = editing.map(|filter| filter.buffered_bytes()).sum();
+        let piece_bytes = self.source.ready().min(bytes_max);
+        if let Some(memory) = self.ending.memory.as_mut().filter(|_| !self.source.is_ended()) {
+            if collected_bytes > SHORT_BODY_BYTES_MAX || piece_bytes > LONG_RESPONSE_BYTES {
+                let room = ready!(memory.poll_room(cx, collected_bytes, self.source.remaining()));
+                room.map_err(|_| memory.cut_off(NO_ROOM.to_owned()))?;
+            } else {
+                memory.release();
+            }
+        }
+
+        let expected_bytes = self.buffer_bytes() + piece_bytes.min(PIECE_BYTES_MAX);
+        let _copies = self.ending.reserve_copies(piece_bytes)?;
+        self.filter(bytes_max)?;
+        let made_bytes = self.buffer_bytes().saturating_sub(expected_bytes);
+        let Some(memory) = &mut self.ending.memory else { return Poll::Ready(Ok(())) };
+        if !memory.admits(made_bytes) {
+            self.filtered = Vec::new();
+            self.filters.clear();
+            return Poll::Ready(Err(memory.cut_off(NO_ROOM.to_owned())));
+        }
+        if self.is_flushed {
+            memory.pass_on(self.filtered.len());
+        }
+        Poll::Ready(Ok(()))
+    }
+
     /// Passes at most `bytes_max` bytes of the data that the source has ready through the filters.
     fn filter(&mut self, bytes_max: usize) -> Result<(), ResponseFault> {
         let mut slices = Slices::new();
@@ -244,7 +291,7 @@ impl ResponseBody {
             let mut trailers = self.take_trailers();
             self.filters.iter_mut().for_each(|filter| filter.trailers(&mut trailers));
             if let Some(trailers) = &mut trailers
-                && (self.compressor.is_some() || !self.filters.iter().all(|filter| filter.keeps_length()))
+                && (self.compressor.is_some() || !self.keeps_length())
             {
                 representation::mark_changed(trailers, None);
             }
@@ -298,13 +345,10 @@ impl ResponseBody {
     /// Returns the number of bytes that were not consumed, including those not yet received. `None` if the length is
     /// unknown.
     pub fn remaining(&self) -> Option<u64> {
-        match &self.source {
-            _ if self.is_filtered => (self.is_ended() && self.trailers.is_none()).then_some(0),
-            ResponseBodySource::Bytes(bytes) => Some(bytes.len() as u64),
-            ResponseBodySource::Upstream(download) => download.remaining(),
-            ResponseBodySource::Cached(body) => body.remaining(),
-            ResponseBodySource::Queued(body) => body.remaining(),
-            ResponseBodySource::Stream(..) => None,
+        if self.is_filtered {
+            (self.is_ended() && self.trailers.is_none()).then_some(0)
+        } else {
+            self.source.remaining()
         }
     }
 
@@ -422,6 +466,17 @@ impl ResponseBodySource {
             Self::Upstream(download) => download.ready(),
             Self::Cached(body) => body.ready(),
             Self::Queued(body) => body.piece().len(),
+        }
+    }
+
+    #[inline(always)]
+    fn remaining(&self) -> Option<u64> {
+        match self {
+            Self::Bytes(bytes) => Some(bytes.len() as u64),
+            Self::Upstream(download) => download.remaining(),
+            Self::Cached(body) => body.remaining(),
+            Self::Queued(body) => body.remaining(),
+            Self::Stream(..) => None,
         }
     }
 

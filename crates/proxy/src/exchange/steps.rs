@@ -27,7 +27,7 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::{InvalidRequest, RequestHost, admit};
 use crate::exchange::request::forwarded;
 use crate::exchange::routing::route_query;
-use crate::exchange::{fill, plugin_body, replay, turn, waiting};
+use crate::exchange::{fill, made_bodies, plugin_body, replay, turn, waiting};
 use crate::grpc;
 use crate::hint::rarely;
 use crate::upstream::tries::UpstreamResponse;
@@ -304,6 +304,8 @@ pub(super) async fn wait_for_plugin<C: ClientExchange>(
     wait: LocalBoxFuture<'static, Resume>,
 ) -> Result<Resume, EarlyEnd> {
     let _wait = record.facts.connection.worker.shutdown.begin_plugin_wait();
+    let edited_bytes = record.plugins.request_edits().body.as_ref().map(|body| body.len());
+    let _edited_memory = edited_bytes.map(|bytes| made_bodies::hold(record, bytes)).transpose()?;
     if let Some(demand) = record.plugins.take::<BodyDemand>() {
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         Box::pin(plugin_body::serve(client, record, demand)).await?;

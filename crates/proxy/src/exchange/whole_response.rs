@@ -2,17 +2,19 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::task::Poll;
+use std::task::{Poll, ready};
 
 use http::{Method, Version};
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::log_throttled;
 
+use crate::buffering::loads::LONG_RESPONSE_BYTES;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::record::ExchangeRecord;
+use crate::exchange::response_memory::ResponseMemory;
 use crate::io::deadline::Deadline;
 use crate::shedding::waiting::Awaited;
 use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
@@ -44,14 +46,21 @@ pub(super) async fn receive<C: ClientExchange>(
     let mut body = Vec::with_capacity(announced as usize);
     let mut deadline = Deadline::default();
     let mut _memory = None;
+    let mut reserved = ResponseMemory::new(record);
     let awaited = if head.version == Version::HTTP_2 { Awaited::SharedSocket } else { Awaited::Socket };
     let listed = record.begin_wait(record.plugins.plan(), awaited, client.park_body());
     while !download.is_ended() {
-        let ready = poll_fn(|cx| match download.poll_data(cx, client, &mut deadline) {
-            Poll::Pending if download.is_upload_finished() => {
-                client.poll_disconnect(cx).map(|()| Err(EarlyEnd::ClientGone))
+        let ready = poll_fn(|cx| {
+            let mut poll_data = || {
+                ready!(reserved.poll_room(cx, body.len(), download.remaining())).map_err(EarlyEnd::Shed)?;
+                download.poll_data(cx, client, &mut deadline).map_err(|fault| incomplete(fault, *timing, record))
+            };
+            match poll_data() {
+                Poll::Pending if download.is_upload_finished() => {
+                    client.poll_disconnect(cx).map(|()| Err(EarlyEnd::ClientGone))
+                }
+                polled => polled,
             }
-            polled => polled.map_err(|fault| incomplete(fault, *timing, record)),
         });
         listed.unless_shed(pin!(ready), |shortage| Err(EarlyEnd::Shed(shortage))).await?;
         let length = download.ready();
@@ -64,6 +73,12 @@ pub(super) async fn receive<C: ClientExchange>(
         download.consume(length);
         _memory = None;
         _memory = Some(HeldMemory::new(&record.facts.connection, body.capacity().min(2 * body.len())));
+    }
+
+    // The client gets a copy. The rest of a longer body may need a reservation, and must not wait for this one.
+    if download.is_ended() && body.len() > LONG_RESPONSE_BYTES {
+        reserved.pass_on(2 * body.len());
+        record.plugins.keep(reserved);
     }
     Ok(body)
 }

@@ -7,8 +7,9 @@ use std::io::{ErrorKind, Read};
 use flate2::Compression;
 use flate2::read::{DeflateDecoder, DeflateEncoder, GzEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder};
 use mlua::BString;
+use tidegate_base::memory::step::StepMemory;
 
-use crate::engine::memory::check_spare;
+use crate::engine::memory::too_long;
 
 /// Maximum size of a result in bytes. A small input can inflate to a thousand times its size.
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
@@ -39,13 +40,14 @@ pub(super) fn inflate((data, window_bits): (BString, i8)) -> Result<BString, Str
 
 fn read_all(reader: &mut dyn Read) -> Result<BString, String> {
     let mut output = Vec::new();
+    let mut memory = StepMemory::default();
     loop {
         match reader.take(STEP_BYTES as u64).read_to_end(&mut output) {
             Ok(_) if output.len() > OUTPUT_BYTES_MAX => {
                 return Err(format!("the result is larger than {OUTPUT_BYTES_MAX} bytes"));
             }
             // The state gets a copy.
-            Ok(STEP_BYTES) => check_spare(output.len() + 2 * STEP_BYTES)?,
+            Ok(STEP_BYTES) => memory.raise_to(output.len() + 2 * STEP_BYTES).map_err(too_long)?,
             Ok(_) => return Ok(output.into()),
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Err("incomplete data".to_owned()),
             Err(error) => return Err(error.to_string()),

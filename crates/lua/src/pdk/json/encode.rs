@@ -5,16 +5,17 @@
 use std::ops::RangeInclusive;
 
 use mlua::{BString, Table, Value};
+use tidegate_base::memory::step::StepMemory;
 
 use crate::engine::arguments::{LuaResult, failure};
-use crate::engine::memory::check_spare;
+use crate::engine::memory::reserve;
 use crate::pdk::json::settings::{ARRAY, ARRAY_IF_EMPTY, EMPTY_ARRAY, InvalidNumbers, JsonSettings, has_mark};
 use crate::pdk::values::{number_text, type_of};
 
 /// Maximum length of the output in bytes. A few tables that contain each other twice would otherwise fill any memory.
 const BYTES_MAX: usize = 32 << 20;
-/// Maximum length in bytes of a string that is written without a look at the node's memory.
-const SHORT_STRING_LEN_MAX: usize = 256 << 10;
+/// Maximum length in bytes of a string whose escapes are not counted before it is written.
+const SHORT_STRING_LEN_MAX: usize = 64 << 10;
 
 struct JsonEncoder {
     settings: JsonSettings,
@@ -23,6 +24,7 @@ struct JsonEncoder {
     open: Vec<(Table, RemainingElements)>,
     /// Least number of bytes that the names in `open` add to the output.
     promised_bytes: usize,
+    memory: StepMemory,
 }
 
 /// The elements of a table that are still to be written.
@@ -38,7 +40,8 @@ enum MemberName {
 }
 
 pub(super) fn encode(value: &Value, settings: JsonSettings) -> LuaResult<Vec<u8>> {
-    let mut encoder = JsonEncoder { settings, out: Vec::new(), open: Vec::new(), promised_bytes: 0 };
+    let mut encoder =
+        JsonEncoder { settings, out: Vec::new(), open: Vec::new(), promised_bytes: 0, memory: StepMemory::default() };
     encoder.value(value)?;
     while let Some((table, remaining)) = encoder.open.last_mut() {
         let element = match remaining {
@@ -54,7 +57,7 @@ pub(super) fn encode(value: &Value, settings: JsonSettings) -> LuaResult<Vec<u8>
                     let member = name.member_of(table)?;
                     encoder.promised_bytes -= name.bytes_min();
                     match name {
-                        MemberName::Text(text) => encoder.text_name(&text),
+                        MemberName::Text(text) => encoder.text_name(&text)?,
                         MemberName::Number(number) => encoder.number_name(number)?,
                     }
                     member
@@ -97,10 +100,7 @@ impl JsonEncoder {
                 return Err(failure(format!("Cannot serialise, excessive nesting ({})", self.open.len() + 1)));
             }
             Value::Table(table) => return self.begin(table),
-            Value::String(text) => {
-                self.check_memory(&text.as_bytes())?;
-                self.string(&text.as_bytes());
-            }
+            Value::String(text) => self.string(&text.as_bytes())?,
             Value::Integer(number) => self.number(*number as f64)?,
             Value::Number(number) => self.number(*number)?,
             Value::Boolean(boolean) => self.write(if *boolean { "true" } else { "false" }),
@@ -164,7 +164,7 @@ impl JsonEncoder {
             let name = match name {
                 _ if self.is_skipped(&member) => continue,
                 Value::String(text) if is_written => {
-                    self.text_name(&text.as_bytes());
+                    self.text_name(&text.as_bytes())?;
                     self.value(&member)?;
                     continue;
                 }
@@ -179,9 +179,10 @@ impl JsonEncoder {
         Ok(remaining)
     }
 
-    fn text_name(&mut self, name: &[u8]) {
-        self.string(name);
+    fn text_name(&mut self, name: &[u8]) -> LuaResult<()> {
+        self.string(name)?;
         self.write(":");
+        Ok(())
     }
 
     fn number_name(&mut self, name: f64) -> LuaResult<()> {
@@ -213,17 +214,11 @@ impl JsonEncoder {
     }
 
     /// Writes a string. Bytes that are not UTF-8 stay as they are.
-    /// Fails if the node lacks the memory for the output with a long string.
-    fn check_memory(&self, text: &[u8]) -> LuaResult<()> {
-        if text.len() <= SHORT_STRING_LEN_MAX {
-            return Ok(());
-        }
-        let escapes = text.iter().filter(|byte| byte.is_ascii_control()).count();
-        let written = text.len() + escapes * r"u0000".len();
-        check_spare(self.out.len() + 2 * written).map_err(failure)
-    }
+    fn string(&mut self, text: &[u8]) -> LuaResult<()> {
+        let counted = if text.len() > SHORT_STRING_LEN_MAX { text } else { &[] };
+        let escapes = counted.iter().filter(|byte| byte.is_ascii_control()).count();
+        reserve(&mut self.memory, self.out.len() + 2 * (text.len() + escapes * "u0000".len()))?;
 
-    fn string(&mut self, text: &[u8]) {
         self.write("\"");
         for &byte in text {
             match byte {
@@ -239,6 +234,7 @@ impl JsonEncoder {
             }
         }
         self.write("\"");
+        Ok(())
     }
 
     fn write(&mut self, text: &str) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::Value;
+use tidegate_base::memory::step::StepMemory;
 use tidegate_core::plugin::BodyFilter;
 use tidegate_plugin_kit::decode::content_coding::{ContentCoding, DecodingError};
 use tidegate_plugin_kit::decode::json_object::may_have_member;
@@ -19,10 +20,14 @@ use crate::transform::response_transformer::config::{Config, ResponseParts};
 /// Maximum length in bytes of a body that is changed, also after it was decompressed. Parsing and writing it
 /// delays other requests of the worker by at most about 20 ms.
 pub(super) const JSON_BYTES_MAX: usize = 4 << 20;
+/// The memory for editing a body: this many copies, and this many bytes for each member or element that may be listed.
+const BODY_COPIES: usize = 3;
+const MEMBER_BYTES: usize = 80;
 
 /// The reasons why a body is withheld, for the log.
 const TOO_LONG: &str = "response-transformer: the JSON body is longer than 4 MiB, so it cannot be edited";
 const MALFORMED: &str = "response-transformer: the body is not valid JSON, and may contain a field that must not pass";
+const NO_MEMORY: &str = "response-transformer: the node has too little free memory to parse the JSON body";
 const CORRUPT: &str = "response-transformer: the JSON body does not match its Content-Encoding";
 
 /// The JSON operations of one instance.
@@ -98,6 +103,9 @@ impl JsonOperations {
             DecodingError::Corrupt => CORRUPT,
         })?;
         let body = &Bytes::from(decoded.unwrap_or(body));
+        let members = memchr::memchr_iter(b',', body).count();
+        let _memory = StepMemory::reserve(BODY_COPIES * body.len() + members * MEMBER_BYTES).map_err(|_| NO_MEMORY)?;
+
         // An allow list applies to any member, and the empty name is in every text.
         let names = self.restricted_paths(set).map(JsonPath::last_name).chain(self.allow.first().map(|_| ""));
         match JsonTree::parse(body, self.read_list(set)) {

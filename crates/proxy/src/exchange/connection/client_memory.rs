@@ -3,17 +3,21 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use tidegate_base::memory::{self, MemoryLoan};
 use tidegate_core::listen::log_interval::LogInterval;
+use uuid::Uuid;
 
-use crate::buffering::loads::BodyLoads;
+use crate::buffering::loads::{BodyLoads, LoadKind, LoadReservation, ServiceLine};
 use crate::io::receive_window::WindowBudget;
 use crate::shedding::borrowing::CommonSockets;
 use crate::shedding::shortage::ShortageLog;
 
 /// The node's memory is measured each time that the claims have grown by this many bytes.
 const MEASURING_STEP_BYTES: usize = 4 << 20;
+/// Maximum wait for a reservation; the default timeout of a service.
+const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The node's memory limit for client connections, of which each worker claims a part.
 #[derive(Debug)]
@@ -28,8 +32,8 @@ pub struct ClientMemory {
     claimed_bytes: AtomicUsize,
     /// Bytes that workers have claimed since the start, without subtracting releases. It times the measurements.
     grown_bytes: AtomicUsize,
-    /// The bodies that are loaded for plugins. They take what the workers have not claimed.
-    pub loads: Arc<BodyLoads>,
+    /// The bodies that are loaded for plugins, by `LoadKind`. They take what the workers have not claimed.
+    loads: [Arc<BodyLoads>; 3],
     /// The part of the limit that widened HTTP/2 windows for request bodies may take.
     pub request_windows: Arc<WindowBudget>,
     /// The same for the responses of upstreams.
@@ -54,7 +58,7 @@ impl ClientMemory {
             connections: Arc::default(),
             claimed_bytes: AtomicUsize::new(0),
             grown_bytes: AtomicUsize::new(0),
-            loads: Arc::default(),
+            loads: Default::default(),
             request_windows: WindowBudget::new(limit_bytes / 4),
             response_windows: WindowBudget::new(limit_bytes / 4),
             report_memory: LogInterval::default(),
@@ -74,9 +78,28 @@ impl ClientMemory {
         self.loan.map_or(0, |loan| loan.room_bytes.load(Relaxed)).max(self.guaranteed_bytes)
     }
 
-    /// Returns the part of the limit that no worker has claimed.
-    pub fn unclaimed_bytes(&self) -> usize {
-        self.limit_bytes().saturating_sub(self.claimed_bytes.load(Relaxed))
+    pub(crate) fn line_of(&self, kind: LoadKind, service: Uuid) -> Arc<ServiceLine> {
+        self.loads[kind as usize].line_of(service)
+    }
+
+    /// Returns the part of the limit that neither the workers nor the other kinds of bodies hold.
+    pub(crate) fn load_room_bytes(&self, kind: LoadKind) -> usize {
+        let others = self.loads.iter().enumerate().filter(|(position, _)| *position != kind as usize);
+        let reserved_bytes: usize = others.map(|(_, loads)| loads.reserved_bytes()).sum();
+        self.limit_bytes().saturating_sub(self.claimed_bytes.load(Relaxed) + reserved_bytes)
+    }
+
+    /// Waits in the line of a service until the memory is reserved; `None` after `RESERVATION_WAIT_MAX`.
+    pub(crate) async fn reserve(
+        &self,
+        kind: LoadKind,
+        service: Uuid,
+        client: Uuid,
+        bytes: usize,
+    ) -> Option<LoadReservation> {
+        let line = self.line_of(kind, service);
+        let reserving = line.reserve(client, bytes, || self.load_room_bytes(kind));
+        tokio::time::timeout(RESERVATION_WAIT_MAX, reserving).await.ok()
     }
 
     /// Returns one worker's equal share of the limit.

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::traffic::Traffic;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -307,11 +308,6 @@ impl OpenConnections {
         }
     }
 
-    /// Whether the worker has given up connections or requests that still hold much memory.
-    pub(crate) fn is_freeing_memory(&self) -> bool {
-        self.leaving_bytes() >= CLAIM_BYTES
-    }
-
     /// Returns the memory in bytes that closed connections and shed requests are about to free.
     fn leaving_bytes(&self) -> usize {
         self.closing_bytes.get() + self.waiting.leaving(Shortage::Memory)
@@ -404,6 +400,14 @@ impl OpenConnection {
     /// Returns the number of bytes that the worker `can_spare`.
     pub fn spare_bytes(&self) -> usize {
         (self.all.memory.share_bytes() / 2).saturating_sub(self.all.held_bytes.get())
+    }
+
+    /// Whether the worker has room for a body that a plugin has made. While memory is scarce, a long one must leave as much
+    /// free as it takes, so that shorter ones still find room.
+    pub(crate) fn admits_made_body(&self, bytes: usize) -> bool {
+        let all = &self.all;
+        let free_bytes = || all.memory.room_bytes(all.claimed_bytes.get()).saturating_sub(all.held_bytes.get());
+        bytes <= LONG_BODY_BYTES || self.plentiful_bytes() > 0 || bytes <= free_bytes() / 2
     }
 
     /// Returns the number of bytes that the worker's connections can take before memory is scarce.
@@ -606,6 +610,18 @@ mod tests {
         let (_connections, tasks): (Vec<_>, Vec<_>) = opened.into_iter().unzip();
         let aborted: Vec<_> = tasks.into_iter().map(|task| fixture.is_aborted(task)).collect();
         assert_eq!(aborted, [false, false, true]);
+    }
+
+    #[test]
+    fn made_bodies_leave_room_for_shorter_ones_and_close_no_connection() {
+        let mb = 1 << 20;
+        let fixture = Fixture::new(99, 64 * mb, 1);
+        let (connection, _task) = fixture.open();
+        assert!(connection.admits_made_body(60 * mb), "an idle worker takes any");
+
+        let admit = |bytes| connection.admits_made_body(bytes).then(|| connection.change_held(0, bytes));
+        assert_eq!([8 * mb, mb].map(|bytes| std::iter::from_fn(|| admit(bytes)).count()), [7, 7]);
+        assert_eq!(fixture.traffic.closed_for_memory.load(Relaxed), 0);
     }
 
     #[test]

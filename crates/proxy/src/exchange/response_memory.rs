@@ -1,0 +1,108 @@
+//! Reserves the memory of a long response that plugins collect.
+//!
+//! While the worker can spare the memory, the body just counts for its connection. Otherwise the rest stays with the
+//! service until the peak is reserved, so that responses are completed in turn instead of all growing at once.
+
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll, ready};
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use tidegate_core::log_throttled;
+use tidegate_core::plugin::exchange::response_control::BUFFERED_RESPONSE_BYTES_MAX;
+use uuid::Uuid;
+
+use crate::buffering::loads::{LONG_RESPONSE_BYTES, LoadKind, LoadReservation, RESERVED_COPIES, UnsentResponse};
+use crate::exchange::connection::ClientConnection;
+use crate::exchange::record::ExchangeRecord;
+use crate::shedding::cpu::turns::id_of_client;
+use crate::shedding::shortage::{Shortage, service_of};
+use crate::upstream::failure::ResponseFault;
+
+/// The memory of one response.
+pub(super) struct ResponseMemory {
+    pub connection: Rc<ClientConnection>,
+    service: Uuid,
+    client: IpAddr,
+    state: MemoryState,
+}
+
+enum MemoryState {
+    Unreserved,
+    Waiting(LocalBoxFuture<'static, Option<LoadReservation>>),
+    Reserved(LoadReservation),
+    /// Plugins have passed the body on, and the client is receiving it.
+    Unsent {
+        _counted: UnsentResponse,
+    },
+}
+
+impl ResponseMemory {
+    pub(super) fn new(record: &ExchangeRecord) -> Self {
+        Self {
+            connection: Rc::clone(&record.facts.connection),
+            service: service_of(record.plugins.plan()),
+            client: record.facts.client_ip,
+            state: MemoryState::Unreserved,
+        }
+    }
+
+    /// Ready when plugins may collect more than `held_bytes`. `remaining_bytes`: the rest of the body, if that is known.
+    pub(super) fn poll_room(
+        &mut self,
+        cx: &mut Context<'_>,
+        held_bytes: usize,
+        remaining_bytes: Option<u64>,
+    ) -> Poll<Result<(), Shortage>> {
+        if let MemoryState::Unreserved = self.state {
+            let capped = |rest: u64| (held_bytes as u64).saturating_add(rest).min(BUFFERED_RESPONSE_BYTES_MAX as u64);
+            let certain_bytes = capped(remaining_bytes.unwrap_or(0)) as usize;
+            if certain_bytes <= LONG_RESPONSE_BYTES || self.connection.open.can_spare(RESERVED_COPIES * certain_bytes) {
+                return Poll::Ready(Ok(()));
+            }
+            let peak_bytes = RESERVED_COPIES * capped(remaining_bytes.unwrap_or(u64::MAX)) as usize;
+            let memory = Arc::clone(&self.connection.worker.client_memory);
+            let service = self.service;
+            let client = id_of_client(self.client);
+            let reserving = async move { memory.reserve(LoadKind::Response, service, client, peak_bytes).await };
+            self.state = MemoryState::Waiting(reserving.boxed_local());
+        }
+
+        if let MemoryState::Waiting(reserving) = &mut self.state {
+            let reservation = ready!(reserving.poll_unpin(cx));
+            self.state = MemoryState::Unreserved;
+            self.state = MemoryState::Reserved(reservation.ok_or(Shortage::Memory)?);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Whether the worker has room for this many bytes that plugins have added.
+    pub(super) fn admits(&self, made_bytes: usize) -> bool {
+        let reserved_bytes = if let MemoryState::Reserved(reservation) = &self.state { reservation.bytes() } else { 0 };
+        self.connection.open.admits_made_body(made_bytes.saturating_sub(reserved_bytes))
+    }
+
+    /// Ends the reservation while the body goes on.
+    pub(super) fn release(&mut self) {
+        self.state = MemoryState::Unreserved;
+    }
+
+    /// Ends the reservation of a complete body. Further ones of the service then come no faster than responses leave.
+    pub(super) fn pass_on(&mut self, unsent_bytes: usize) {
+        if let MemoryState::Reserved(reservation) = &self.state {
+            self.state = MemoryState::Unsent { _counted: reservation.unsent(unsent_bytes) };
+        }
+    }
+
+    /// Counts and logs a response that ends for lack of memory after its head was sent.
+    #[cold]
+    pub(super) fn cut_off(&self, reason: String) -> ResponseFault {
+        let service = self.service;
+        log_throttled!(warn, by: service, %service, "cutting off a response that plugins change: {reason}");
+        self.connection.worker.traffic.shed().memory.fetch_add(1, Relaxed);
+        ResponseFault::Plugin(reason.into())
+    }
+}

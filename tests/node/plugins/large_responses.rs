@@ -1,0 +1,158 @@
+//! A node stays within its memory, whichever plugin collects many large responses at once or makes large bodies itself.
+//!
+//! As in `large_bodies`, a probe finds the plugins that change responses, so a new one needs no entry here.
+
+use std::net::SocketAddr;
+use std::sync::Barrier;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::{Backend, response};
+use crate::harness::process::{Node, free_address};
+use crate::harness::time_limits::WAIT_MAX;
+use crate::harness::{gauges, requests};
+use crate::plugins::large_bodies::{Case, MEMORY_MIB, examples, start, start_with_route};
+use crate::scenario::client::{Response, read_last_response};
+use crate::scenario::http2;
+
+/// The responses of one burst do not fit into the memory together.
+const CLIENTS: usize = 30;
+const LENGTH: usize = 3_000_000;
+const REQUEST: &str = r#"{"messages":[{"role":"user","content":"a"}]}"#;
+
+/// What a client gets: the status, and the length of a complete body.
+type Outcome = Result<(u16, usize), String>;
+
+#[test]
+fn many_large_responses_fit_into_the_memory_with_each_plugin() {
+    let service = long_answers();
+    let http2_address = free_address();
+    let node = start_with_route(http2_address, &service);
+
+    let mut faults = Vec::new();
+    let probed = examples(&node, &service).into_iter().map(|case| (case, false));
+    for (Case { plugin, config }, is_known) in probed.chain(collectors(&service).map(|case| (case, true))) {
+        let instance = node.admin_ok("POST", "/plugins", &json!({"name": plugin, "config": config}));
+        let changes_length = |it: Response| it.status == 200 && it.header("content-length").is_none();
+        if is_known || post_by_http1(node.proxy, "/short").is_ok_and(changes_length) {
+            let alone = outcome(post_by_http1(node.proxy, "/"));
+            let outcomes = burst(&node, http2_address);
+            let is_long = alone.as_ref().is_ok_and(|(_, length)| *length > LENGTH / 2);
+            let peak_mb = node.memory().data_peak_mb;
+            let is_served = |it: &Outcome| it.as_ref().ok().map(|it| it.0) == Some(200) && *it == alone;
+            if peak_mb > MEMORY_MIB as f64 || (is_known && !is_long) || (is_long && !outcomes.iter().all(is_served)) {
+                faults.push(format!("{plugin} {config}: {peak_mb:.0} MB; alone {alone:?}, together {outcomes:?}"));
+            }
+        }
+        node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+#[test]
+fn bodies_that_lua_code_makes_fit_into_the_memory_in_each_phase() {
+    let service = Backend::responding_ok();
+    let http2_address = free_address();
+    let node = start_with_route(http2_address, &service);
+    for (phase, code) in [
+        ("access", "kong.response.exit(200, LONG)"),
+        ("access", "ngx.print(LONG) ngx.sleep(0.1)"),
+        ("access", "kong.service.request.set_raw_body(LONG)"),
+        ("access", "kong.service.request.set_raw_body(LONG) ngx.sleep(0.1)"),
+        ("header_filter", "kong.response.exit(200, LONG)"),
+        ("body_filter", "if ngx.arg[2] then ngx.arg[1] = LONG end"),
+    ] {
+        let code = format!("LONG = LONG or ('x'):rep(5e6) {code}");
+        let config = json!({phase: [code]});
+        let instance = node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": config}));
+
+        let outcomes = burst(&node, http2_address);
+        assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{code}: {:?}", node.memory());
+        assert!(outcomes.iter().any(|it| matches!(it, Ok((200, _)))), "{code}: {outcomes:?}");
+        node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
+    }
+}
+
+#[test]
+fn an_answer_whose_translation_would_not_fit_into_the_memory_fails_with_the_numbers() {
+    let input = format!(r#"{{"rows":[{}]}}"#, vec![r#"{"a":1}"#; 300_000].join(","));
+    let answer = format!(r#"{{"content":[{{"type":"tool_use","id":"1","name":"f","input":{input}}}]}}"#);
+    let provider = Backend::always(response("200 OK", "Content-Type: application/json\r\n", &answer));
+    let node = start(free_address());
+    node.admin_ok("POST", "/routes", &json!({"paths": ["/"]}));
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": translating(&provider)}));
+
+    let text = post_by_http1(node.proxy, "/").unwrap().text();
+    assert!(text.contains("cannot parse the answer: it needs") && text.contains("add memory"), "{text:.300}");
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
+}
+
+/// Returns the configs that collect a response, although the examples of their plugins do not.
+fn collectors(service: &Backend) -> impl Iterator<Item = Case> {
+    let filter = "local body = kong.response.get_raw_body() if body then kong.response.set_raw_body(body .. ' ') end";
+    let function = json!({
+        "aws_key": "key", "aws_secret": "secret", "aws_region": "us-east-1", "function_name": "f",
+        "host": "127.0.0.1", "port": service.address.port(), "disable_https": true,
+    });
+    let cases = [
+        ("response-transformer", json!({"add": {"json": ["a:b"]}})),
+        ("pre-function", json!({"body_filter": [filter]})),
+        ("pre-function", json!({"access": ["kong.service.request.enable_buffering()"]})),
+        ("ai-proxy", translating(service)),
+        ("aws-lambda", function),
+    ];
+    cases.into_iter().map(|(plugin, config)| Case { plugin: plugin.to_owned(), config })
+}
+
+fn translating(provider: &Backend) -> Value {
+    let options = json!({"upstream_url": provider.url(), "anthropic_version": "2023-06-01", "max_tokens": 9});
+    let model = json!({"provider": "anthropic", "name": "m", "options": options});
+    json!({"route_type": "llm/v1/chat", "model": model, "auth": {"header_name": "x-api-key", "header_value": "key"}})
+}
+
+/// Returns a service that is a language model too. Its answers are chunked by turns, and long except for `/short`.
+fn long_answers() -> Backend {
+    const FIELDS: &str = "Content-Type: application/json\r\n";
+    let answer = |length| json!({"content": [{"type": "text", "text": "x".repeat(length)}], "stop_reason": "end_turn"});
+    let long = answer(LENGTH).to_string();
+    let chunked =
+        format!("HTTP/1.1 200 OK\r\n{FIELDS}Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{long}\r\n0\r\n\r\n", long.len());
+    let answers = [response("200 OK", FIELDS, &long), chunked];
+    let count = AtomicUsize::new(0);
+    Backend::answering(move |request| match request.target() {
+        "/short" => response("200 OK", FIELDS, answer(1).to_string()),
+        _ => answers[count.fetch_add(1, Relaxed) % 2].clone(),
+    })
+}
+
+/// Sends many requests at once by both versions of HTTP. Afterwards the node's peak is that of the burst.
+fn burst(node: &Node, http2_address: SocketAddr) -> Vec<Outcome> {
+    gauges::reset_peak(node.pid());
+    let proxy = node.proxy;
+    let ready = Barrier::new(CLIENTS);
+    let post = |number: usize| {
+        let connection = (number % 2 == 1).then(|| http2::Connection::open(http2_address, WAIT_MAX).unwrap());
+        ready.wait();
+
+        let Some(connection) = connection else { return outcome(post_by_http1(proxy, "/")) };
+        let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
+        outcome(connection.request("POST", "/", &headers, REQUEST.as_bytes(), WAIT_MAX))
+    };
+    thread::scope(|scope| {
+        let clients = Vec::from_iter((0..CLIENTS).map(|number| scope.spawn(move || post(number))));
+        Vec::from_iter(clients.into_iter().map(|client| client.join().unwrap()))
+    })
+}
+
+fn post_by_http1(proxy: SocketAddr, path: &str) -> std::io::Result<Response> {
+    let fields = format!("Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close", REQUEST.len());
+    let socket = requests::begin(proxy, format!("POST {path} HTTP/1.1\r\nHost: app\r\n{fields}\r\n\r\n{REQUEST}"));
+    read_last_response(socket, "POST", WAIT_MAX)
+}
+
+fn outcome(response: std::io::Result<Response>) -> Outcome {
+    response.map(|response| (response.status, response.body.len())).map_err(|error| error.to_string())
+}
