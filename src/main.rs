@@ -1,11 +1,12 @@
 //! The program `tidegate`. `cli` parses the command line and runs the command.
 
+#[cfg(feature = "jemalloc")]
+mod allocator;
+
 use std::process::ExitCode;
 
-#[cfg(feature = "jemalloc")]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
 fn main() -> ExitCode {
+    #[cfg(feature = "jemalloc")]
+    allocator::return_large_blocks_at_once();
     tidegate::cli::run()
 }

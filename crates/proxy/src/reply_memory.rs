@@ -8,8 +8,12 @@ use tidegate_base::lock::Lock;
 use tidegate_core::plugin::exchange::response_control::BUFFERED_RESPONSE_BYTES_MAX;
 use uuid::Uuid;
 
-use crate::buffering::loads::{LONG_RESPONSE_BYTES, LoadKind, LoadReservation, LoadedBody, RESERVED_COPIES};
+use crate::buffering::loads::{LoadKind, LoadReservation, LoadedBody, RESERVED_COPIES};
 use crate::exchange::connection::client_memory::ClientMemory;
+
+/// Maximum length in bytes of a reply that needs no reservation. One of unknown length reserves for the longest that its
+/// call takes, which would let few ordinary ones arrive at a time.
+const SHORT_REPLY_BYTES_MAX: usize = 512 * 1024;
 
 /// The memory of the proxy that was started with a clone of this value. Without one, replies need no reservation.
 #[derive(Clone, Default)]
@@ -44,7 +48,7 @@ impl ReplyBody {
     /// Appends a piece. If the body turns out to be long, first waits until its peak is reserved.
     pub async fn push(&mut self, piece: &[u8]) -> Result<(), NoReplyMemory> {
         let certain_bytes = self.announced_bytes.unwrap_or(self.data.len() + piece.len());
-        let needs_reservation = certain_bytes > LONG_RESPONSE_BYTES && self.reservation.is_none();
+        let needs_reservation = certain_bytes > SHORT_REPLY_BYTES_MAX && self.reservation.is_none();
         if let Some(clients) = needs_reservation.then(|| self.memory.0.locked().upgrade()).flatten() {
             let peak_bytes =
                 RESERVED_COPIES * self.announced_bytes.unwrap_or(self.bytes_max).min(BUFFERED_RESPONSE_BYTES_MAX);

@@ -49,9 +49,7 @@ fn a_body_of_many_values_fits_into_the_memory_with_each_plugin() {
 #[test]
 fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
     let service = slow_service();
-    let node = start(free_address());
-    node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
-    node.admin_ok("POST", "/services/app/routes", &json!({"paths": ["/"]}));
+    let node = start_with_route(free_address(), &service);
     let mut config = Value::Object(PluginExample::config_of("ai-proxy"));
     point_at(&service, &mut config);
     node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": config}));
@@ -66,8 +64,7 @@ fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
 #[test]
 fn json_within_a_string_is_refused_only_where_its_tree_would_be_built() {
     let service = slow_service();
-    let node = start(free_address());
-    node.admin_ok("POST", "/routes", &json!({"paths": ["/"]}));
+    let node = start_with_route(free_address(), &service);
     let model = json!({"provider": "gemini", "name": "m", "options": {"upstream_url": service.url()}});
     let auth = json!({"header_name": "x-goog-api-key", "header_value": "key"});
     let config = json!({"route_type": "llm/v1/chat", "model": model, "auth": auth});
@@ -168,7 +165,7 @@ pub(super) fn start_with_route(http2_address: SocketAddr, service: &Backend) -> 
     node
 }
 
-pub(super) fn start(http2_address: SocketAddr) -> Node {
+fn start(http2_address: SocketAddr) -> Node {
     let http1_address = free_address();
     let mut node = Node::new([
         ("database", "embedded"),

@@ -14,7 +14,7 @@ use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, free_address};
 use crate::harness::time_limits::WAIT_MAX;
 use crate::harness::{gauges, requests};
-use crate::plugins::large_bodies::{Case, MEMORY_MIB, examples, start, start_with_route};
+use crate::plugins::large_bodies::{Case, MEMORY_MIB, examples, start_with_route};
 use crate::scenario::client::{Response, read_last_response};
 use crate::scenario::http2;
 
@@ -81,8 +81,7 @@ fn an_answer_whose_translation_would_not_fit_into_the_memory_fails_with_the_numb
     let input = format!(r#"{{"rows":[{}]}}"#, vec![r#"{"a":1}"#; 300_000].join(","));
     let answer = format!(r#"{{"content":[{{"type":"tool_use","id":"1","name":"f","input":{input}}}]}}"#);
     let provider = Backend::always(response("200 OK", "Content-Type: application/json\r\n", &answer));
-    let node = start(free_address());
-    node.admin_ok("POST", "/routes", &json!({"paths": ["/"]}));
+    let node = start_with_route(free_address(), &provider);
     node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": translating(&provider)}));
 
     let text = post_by_http1(node.proxy, "/").unwrap().text();
@@ -123,7 +122,7 @@ fn long_answers() -> Backend {
     let answers = [response("200 OK", FIELDS, &long), chunked];
     let count = AtomicUsize::new(0);
     Backend::answering(move |request| match request.target() {
-        "/short" => response("200 OK", FIELDS, answer(1).to_string()),
+        "/short" => response("200 OK", FIELDS, &answer(1).to_string()),
         _ => answers[count.fetch_add(1, Relaxed) % 2].clone(),
     })
 }

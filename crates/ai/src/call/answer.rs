@@ -7,6 +7,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, Header
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::Value;
+use tidegate_base::memory::step::StepMemory;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::BodyFilter;
 use tidegate_plugin_kit::decode::content_coding::{ContentCoding, remove_coding};
@@ -22,6 +23,8 @@ use crate::provider::Dialect;
 
 /// Maximum length in bytes of a whole answer that is translated.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// Number of copies of its text that writing a translated answer takes: in the levels of its tree, and in the output.
+const WRITTEN_COPIES: usize = 4;
 /// Maximum number of bytes that are kept of an error, and of the end of an answer that passes unchanged.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// Number of bytes that are also kept of the start of that answer, where some servers put the usage.
@@ -193,7 +196,14 @@ impl AnswerFilter {
         } else {
             let _ = FrameReader::for_documents().read(body, true, |frame| self.read_frame(&frame, false, out));
         }
-        self.end_of_body(out);
+
+        let written_bytes = if self.plan.translation.is_some() { WRITTEN_COPIES * body.len() } else { 0 };
+        match StepMemory::reserve(written_bytes) {
+            Err(shortage) if !self.has_ended => {
+                self.end(Err(ModelError::new(format!("cannot write the answer: {shortage}"))), out)
+            }
+            _reserved => self.end_of_body(out),
+        }
     }
 
     /// Writes an error of the provider, in the client's format if that is another.

@@ -17,8 +17,8 @@ use uuid::Uuid;
 
 /// Maximum length in bytes of JSON that is parsed without a reservation.
 const SHORT_TEXT_BYTES_MAX: usize = 16 << 10;
-/// Number of copies of a string during a translation: in both trees, in the collected answer, and in the output.
-const TEXT_COPIES: usize = 4;
+/// Number of copies of a string during a translation: in the parser, in the tree, and in its translation.
+const TEXT_COPIES: usize = 3;
 
 /// The name of a stand-in's member. It is random, so that no document has it by chance.
 static STAND_IN: LazyLock<String> = LazyLock::new(|| Uuid::new_v4().simple().to_string());

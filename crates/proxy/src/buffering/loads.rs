@@ -19,9 +19,6 @@ use uuid::Uuid;
 /// Number of copies of a long body for which memory is reserved: the loaded one, and two that plugins keep while they
 /// wait, such as an edited body and the payload of a call.
 pub(crate) const RESERVED_COPIES: usize = 3;
-/// Maximum length in bytes of a response or a reply that needs no reservation. One of unknown length reserves for the
-/// longest that plugins take, which would be too much for ordinary ones.
-pub(crate) const LONG_RESPONSE_BYTES: usize = 512 * 1024;
 /// A body is small if it needs at most one of this many parts of the free room.
 const SMALL_PARTS: usize = 16;
 

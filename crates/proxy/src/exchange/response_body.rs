@@ -14,7 +14,6 @@ use tidegate_core::plugin::ResponseStream;
 use tidegate_core::plugin::chain::BodyFilters;
 
 use crate::buffering::download::QueuedDownload;
-use crate::buffering::loads::LONG_RESPONSE_BYTES;
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::spool::Spool;
 use crate::cache::body::CachedBody;
@@ -31,7 +30,7 @@ use crate::upstream::body_source::BodySource;
 use crate::upstream::download::Download;
 use crate::upstream::failure::ResponseFault;
 
-/// Maximum length in bytes of one read from an upstream.
+/// Length in bytes of the longest read from an upstream. A much longer piece is a body that is given whole.
 const PIECE_BYTES_MAX: usize = 256 * 1024;
 
 const NO_ROOM: &str = "client_memory_max is reached: raise that setting, or add memory";
@@ -246,7 +245,7 @@ impl ResponseBody {
         let collected_bytes = editing.map(|filter| filter.buffered_bytes()).sum();
         let piece_bytes = self.source.ready().min(bytes_max);
         if let Some(memory) = self.ending.memory.as_mut().filter(|_| !self.source.is_ended()) {
-            if collected_bytes > SHORT_BODY_BYTES_MAX || piece_bytes > LONG_RESPONSE_BYTES {
+            if collected_bytes > SHORT_BODY_BYTES_MAX || piece_bytes > 2 * PIECE_BYTES_MAX {
                 let room = ready!(memory.poll_room(cx, collected_bytes, self.source.remaining()));
                 room.map_err(|_| memory.cut_off(NO_ROOM.to_owned()))?;
             } else {
@@ -355,6 +354,10 @@ impl ResponseBody {
     /// Whether the request was sent to the upstream completely, or sending it failed.
     pub fn is_upload_finished(&self) -> bool {
         self.source.download().is_none_or(Download::is_upload_finished)
+    }
+
+    pub(crate) fn is_given_whole(&self) -> bool {
+        self.given_bytes > 0
     }
 
     /// Returns the size in bytes of the buffers that hold the body's data.

@@ -12,10 +12,11 @@ use std::task::{Context, Poll, ready};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::response_control::BUFFERED_RESPONSE_BYTES_MAX;
 use uuid::Uuid;
 
-use crate::buffering::loads::{LONG_RESPONSE_BYTES, LoadKind, LoadReservation, RESERVED_COPIES, UnsentResponse};
+use crate::buffering::loads::{LoadKind, LoadReservation, RESERVED_COPIES, UnsentResponse};
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::record::ExchangeRecord;
 use crate::shedding::cpu::turns::id_of_client;
@@ -60,7 +61,7 @@ impl ResponseMemory {
         if let MemoryState::Unreserved = self.state {
             let capped = |rest: u64| (held_bytes as u64).saturating_add(rest).min(BUFFERED_RESPONSE_BYTES_MAX as u64);
             let certain_bytes = capped(remaining_bytes.unwrap_or(0)) as usize;
-            if certain_bytes <= LONG_RESPONSE_BYTES || self.connection.open.can_spare(RESERVED_COPIES * certain_bytes) {
+            if certain_bytes <= LONG_BODY_BYTES || self.connection.open.can_spare(RESERVED_COPIES * certain_bytes) {
                 return Poll::Ready(Ok(()));
             }
             let peak_bytes = RESERVED_COPIES * capped(remaining_bytes.unwrap_or(u64::MAX)) as usize;

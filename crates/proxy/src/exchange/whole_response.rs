@@ -8,8 +8,8 @@ use http::{Method, Version};
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 
-use crate::buffering::loads::LONG_RESPONSE_BYTES;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
@@ -76,7 +76,7 @@ pub(super) async fn receive<C: ClientExchange>(
     }
 
     // The client gets a copy. The rest of a longer body may need a reservation, and must not wait for this one.
-    if download.is_ended() && body.len() > LONG_RESPONSE_BYTES {
+    if download.is_ended() && body.len() > LONG_BODY_BYTES {
         reserved.pass_on(2 * body.len());
         record.plugins.keep(reserved);
     }

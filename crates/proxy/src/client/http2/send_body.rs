@@ -21,6 +21,7 @@ use crate::exchange::buffering::RunAhead;
 use crate::exchange::quiet_response::QuietResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
+use crate::hint::rarely;
 use crate::io::deadline::Deadline;
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::failure::ResponseFault;
@@ -57,9 +58,13 @@ impl ResponseTransfer {
     pub(super) fn new(
         body: ResponseBody,
         record: ExchangeRecord,
-        source: Http2RequestBody,
+        mut source: Http2RequestBody,
         connection: Rc<Http2Connection>,
     ) -> Self {
+        // The transfer may have to wait for its turn, while further responses are made.
+        if rarely(body.is_given_whole()) {
+            source.report_upstream_buffer(body.buffer_bytes());
+        }
         Self {
             body,
             record,
