@@ -5,15 +5,16 @@ use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use tidegate_base::lock::Lock;
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::response_control::BUFFERED_RESPONSE_BYTES_MAX;
 use uuid::Uuid;
 
 use crate::buffering::loads::{LoadKind, LoadReservation, LoadedBody, RESERVED_COPIES};
 use crate::exchange::connection::client_memory::ClientMemory;
 
-/// Maximum length in bytes of a reply that needs no reservation. One of unknown length reserves for the longest that its
-/// call takes, which would let few ordinary ones arrive at a time.
-const SHORT_REPLY_BYTES_MAX: usize = 512 * 1024;
+/// Maximum length in bytes of a reply of unknown length that needs no reservation. A longer one reserves for the longest
+/// that its call takes, which would let few ordinary ones arrive at a time.
+const UNANNOUNCED_BYTES_MAX: usize = 512 * 1024;
 
 /// The memory of the proxy that was started with a clone of this value. Without one, replies need no reservation.
 #[derive(Clone, Default)]
@@ -48,7 +49,8 @@ impl ReplyBody {
     /// Appends a piece. If the body turns out to be long, first waits until its peak is reserved.
     pub async fn push(&mut self, piece: &[u8]) -> Result<(), NoReplyMemory> {
         let certain_bytes = self.announced_bytes.unwrap_or(self.data.len() + piece.len());
-        let needs_reservation = certain_bytes > SHORT_REPLY_BYTES_MAX && self.reservation.is_none();
+        let unreserved_max = if self.announced_bytes.is_some() { LONG_BODY_BYTES } else { UNANNOUNCED_BYTES_MAX };
+        let needs_reservation = certain_bytes > unreserved_max && self.reservation.is_none();
         if let Some(clients) = needs_reservation.then(|| self.memory.0.locked().upgrade()).flatten() {
             let peak_bytes =
                 RESERVED_COPIES * self.announced_bytes.unwrap_or(self.bytes_max).min(BUFFERED_RESPONSE_BYTES_MAX);

@@ -77,6 +77,18 @@ fn bodies_that_lua_code_makes_fit_into_the_memory_in_each_phase() {
 }
 
 #[test]
+fn an_idle_node_sends_a_body_of_lua_code_that_is_longer_than_the_memory_for_clients() {
+    let service = Backend::answering(|request| response("200 OK", "", &request.body.len().to_string()));
+    let node = Node::new([("database", "embedded"), ("client_memory_max", "8m")]).into_ready();
+    node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
+    node.admin_ok("POST", "/services/app/routes", &json!({"paths": ["/"]}));
+    let code = "kong.service.request.set_raw_body(('x'):rep(1e7)) ngx.sleep(0.01)";
+    node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"access": [code]}}));
+
+    assert_eq!(post_by_http1(node.proxy, "/").unwrap().text(), "10000000");
+}
+
+#[test]
 fn an_answer_whose_translation_would_not_fit_into_the_memory_fails_with_the_numbers() {
     let input = format!(r#"{{"rows":[{}]}}"#, vec![r#"{"a":1}"#; 300_000].join(","));
     let answer = format!(r#"{{"content":[{{"type":"tool_use","id":"1","name":"f","input":{input}}}]}}"#);

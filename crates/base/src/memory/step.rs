@@ -1,7 +1,7 @@
 //! Reserves the memory of a step that takes megabytes and cannot wait in between, such as parsing a long document.
 //!
 //! The step gets its memory if the node does not become full with it and with the steps of other threads. Otherwise its
-//! thread waits for those steps, and for the allocator to return what they took. Only then is the step refused.
+//! thread waits for those steps, and for the allocator to return what they took. If that cannot help, the step is refused.
 
 use std::cell::Cell;
 use std::fmt;
@@ -48,7 +48,8 @@ struct RunningSteps {
     reserved_bytes: AtomicUsize,
     /// Held by the thread that waits, so that no later step overtakes it.
     turn: Mutex<()>,
-    last_end: Mutex<Option<Instant>>,
+    /// The largest step whose memory may still be resident: its end, and its bytes.
+    returning: Mutex<Option<(Instant, usize)>>,
 }
 
 impl StepMemory {
@@ -97,7 +98,9 @@ impl Default for StepMemory {
 impl Drop for StepMemory {
     fn drop(&mut self) {
         if self.bytes > 0 {
-            *self.steps.last_end.locked() = Some(Instant::now());
+            if self.bytes >= self.steps.returning_bytes() {
+                *self.steps.returning.locked() = Some((Instant::now(), self.bytes));
+            }
             self.steps.set_own(self.outer_bytes);
         }
     }
@@ -105,7 +108,7 @@ impl Drop for StepMemory {
 
 impl RunningSteps {
     const fn new() -> Self {
-        Self { reserved_bytes: AtomicUsize::new(0), turn: Mutex::new(()), last_end: Mutex::new(None) }
+        Self { reserved_bytes: AtomicUsize::new(0), turn: Mutex::new(()), returning: Mutex::new(None) }
     }
 
     fn set_own(&self, bytes: usize) {
@@ -113,15 +116,20 @@ impl RunningSteps {
         self.reserved_bytes.fetch_sub(OWN_BYTES.replace(bytes), Relaxed);
     }
 
+    fn returning_bytes(&self) -> usize {
+        self.returning.locked().filter(|(end, _)| end.elapsed() < RETURNING_TIME).map_or(0, |(_, bytes)| bytes)
+    }
+
     fn wait_for(&self, needed_bytes: usize, spare_bytes: impl Fn() -> usize) -> Result<(), StepShortage> {
         loop {
             let others_bytes = self.reserved_bytes.load(Relaxed);
-            let is_returning = self.last_end.locked().is_some_and(|end| end.elapsed() < RETURNING_TIME);
+            // Each of two threads may have left the memory of such a step behind.
+            let expected_bytes = others_bytes + 2 * self.returning_bytes();
             let spare_bytes = spare_bytes();
             if needed_bytes.saturating_add(others_bytes) <= spare_bytes {
                 return Ok(());
             }
-            if others_bytes == 0 && !is_returning {
+            if needed_bytes > spare_bytes + expected_bytes {
                 return Err(StepShortage { needed_bytes, spare_bytes });
             }
             std::thread::sleep(PAUSE);
@@ -161,6 +169,20 @@ mod tests {
         assert_eq!(STEPS.reserved_bytes.load(Relaxed), outer.bytes);
         drop(outer);
         assert_eq!(STEPS.reserved_bytes.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn a_step_waits_only_if_returning_memory_can_make_room_for_it() {
+        static STEPS: RunningSteps = RunningSteps::new();
+        // An end in the future does not expire during the test.
+        *STEPS.returning.locked() = Some((Instant::now() + Duration::from_hours(1), 10 * MIB));
+        let measurements = Cell::new(0);
+        let spare_bytes = || 100 * MIB + measurements.replace(measurements.get() + 1) * 5 * MIB;
+
+        assert!(STEPS.wait_for(200 * MIB, spare_bytes).is_err());
+        assert_eq!(measurements.take(), 1);
+        assert!(STEPS.wait_for(110 * MIB, spare_bytes).is_ok());
+        assert_eq!(measurements.take(), 3);
     }
 
     #[test]

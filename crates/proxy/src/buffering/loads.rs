@@ -34,6 +34,8 @@ pub(crate) enum LoadKind {
 /// The reservations of all workers for one `LoadKind`.
 #[derive(Debug, Default)]
 pub struct BodyLoads {
+    /// Whether connections count these bodies too, so that their limit holds whatever is reserved.
+    are_counted: bool,
     reserved_bytes: AtomicUsize,
     /// The services that have a reservation or a waiting body.
     lines: SharedById<ServiceLine>,
@@ -45,6 +47,7 @@ pub struct BodyLoads {
 pub struct ServiceLine {
     all: Arc<BodyLoads>,
     reserved_bytes: AtomicUsize,
+    unsent_bytes: AtomicUsize,
     /// The first body of the line has the only permit, so a release wakes one body of each service.
     first_place: Semaphore,
     /// The place of each client that waits.
@@ -81,9 +84,15 @@ struct LoadRoom {
     reserved: usize,
     /// The part of `reserved` that the service of the body holds, and its unsent responses.
     own: usize,
+    /// Whether no reservation exists that the body has to wait for.
+    is_alone: bool,
 }
 
 impl BodyLoads {
+    pub(crate) fn of(kind: LoadKind) -> Arc<Self> {
+        Arc::new(Self { are_counted: matches!(kind, LoadKind::Response), ..Self::default() })
+    }
+
     pub(crate) fn reserved_bytes(&self) -> usize {
         self.reserved_bytes.load(Relaxed)
     }
@@ -92,6 +101,7 @@ impl BodyLoads {
         self.lines.find_or_add(service, || ServiceLine {
             all: Arc::clone(self),
             reserved_bytes: AtomicUsize::new(0),
+            unsent_bytes: AtomicUsize::new(0),
             first_place: Semaphore::new(1),
             places: SharedById::default(),
         })
@@ -131,13 +141,16 @@ impl ServiceLine {
 
     /// Counts a response that was made of a body of this line.
     pub(crate) fn unsent(self: &Arc<Self>, bytes: usize) -> UnsentResponse {
-        self.reserved_bytes.fetch_add(bytes, Relaxed);
+        self.unsent_bytes.fetch_add(bytes, Relaxed);
         UnsentResponse { line: Arc::clone(self), bytes }
     }
 
     fn reserve_now(self: &Arc<Self>, bytes: usize, room: usize, is_first: bool) -> Option<LoadReservation> {
         let add = |reserved| {
-            let state = LoadRoom { room, reserved, own: self.reserved_bytes.load(Relaxed) };
+            let own_reserved = self.reserved_bytes.load(Relaxed);
+            // A service that stalls in the middle of its responses must not hold up those of the others.
+            let is_alone = if self.all.are_counted { own_reserved == 0 } else { reserved == 0 };
+            let state = LoadRoom { room, reserved, own: own_reserved + self.unsent_bytes.load(Relaxed), is_alone };
             state.admits(bytes, is_first).then_some(reserved + bytes)
         };
         self.all.reserved_bytes.try_update(Relaxed, Relaxed, add).ok()?;
@@ -174,7 +187,7 @@ impl AsRef<[u8]> for LoadedBody {
 
 impl Drop for UnsentResponse {
     fn drop(&mut self) {
-        self.line.reserved_bytes.fetch_sub(self.bytes, Relaxed);
+        self.line.unsent_bytes.fetch_sub(self.bytes, Relaxed);
         self.line.all.released.notify_waiters();
     }
 }
@@ -216,7 +229,7 @@ impl LoadRoom {
         }
         // Connections may hold the whole room with bodies that wait for this one, so one body is always admitted,
         // unless the unsent responses of its service are what takes the room.
-        let needed = if self.reserved == 0 { 0 } else { bytes };
+        let needed = if self.is_alone { 0 } else { bytes };
         is_first && self.own + needed <= free
     }
 }
@@ -266,6 +279,16 @@ mod tests {
         let line = Arc::<BodyLoads>::default().line_of(Uuid::nil());
         let _unsent = line.unsent(MIB);
         assert!(line.try_reserve(2 * ROOM, ROOM).is_some());
+    }
+
+    #[test]
+    fn each_service_may_collect_one_response_while_others_hold_the_room() {
+        let loads = BodyLoads::of(LoadKind::Response);
+        let [stalled, healthy] = [1, 2].map(|service| loads.line_of(Uuid::from_u128(service)));
+        let _held = stalled.try_reserve(ROOM, ROOM).unwrap();
+
+        let admitted = Vec::from_iter(std::iter::from_fn(|| healthy.try_reserve(ROOM, ROOM)));
+        assert_eq!(admitted.len(), 1);
     }
 
     #[test]

@@ -4,52 +4,69 @@
 //! Counting it would not suffice: a connection that is closed for it frees its memory only after all requests that are
 //! ready have made theirs.
 
+use std::sync::atomic::Ordering::Relaxed;
+
+use http::header::RETRY_AFTER;
+use http::{HeaderValue, StatusCode};
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
 use uuid::Uuid;
 
 use crate::buffering::loads::LoadKind;
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::exchange::buffering::WorkingMemory;
-use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
-use crate::shedding::shortage::Shortage;
+
+const NO_ROOM: &str =
+    "a plugin has made a long body, and client_memory_max is reached: raise that setting, or add memory";
 
 /// Counts a body for the request, as far as the memory that is reserved for plugins does not cover it.
-pub(super) fn hold(record: &ExchangeRecord, bytes: usize) -> Result<HeldMemory, EarlyEnd> {
-    Ok(HeldMemory::new(&record.facts.connection, admit(record, bytes)?))
+pub(super) fn hold(record: &ExchangeRecord, bytes: usize) -> Result<HeldMemory, LocalResponse> {
+    let connection = &record.facts.connection;
+    // A body that is admitted beyond the room must not close its own connection on its way to the disk.
+    let counted_bytes = admit(record, bytes)?.min(connection.open.made_body_bytes());
+    Ok(HeldMemory::new(connection, counted_bytes))
 }
 
 /// Returns the response, or else its refusal. Until it is sent, it holds back the line in which its source has waited.
 /// Otherwise further bodies would be loaded faster than their responses leave.
-pub(super) fn admit_response(record: &ExchangeRecord, response: LocalResponse) -> EarlyEnd {
+pub(super) fn admit_response(record: &ExchangeRecord, response: LocalResponse) -> LocalResponse {
     let bytes = response.given_bytes();
     // The cache counts the bodies that it has stored.
     if bytes <= SHORT_BODY_BYTES_MAX || record.plugins.state().extensions.find::<ReplayedResponse>().is_some() {
-        return EarlyEnd::Respond(response);
+        return response;
+    }
+
+    // The result of a function has waited for its memory.
+    if let LocalOrigin::Function(_) = response.origin {
+        let replies = record.facts.connection.worker.client_memory.line_of(LoadKind::Reply, Uuid::nil());
+        record.plugins.keep(replies.unsent(bytes));
+        return response;
     }
     if let Err(refusal) = admit(record, bytes) {
         return refusal;
     }
-
-    let unsent = if let LocalOrigin::Function(_) = response.origin {
-        Some(record.facts.connection.worker.client_memory.line_of(LoadKind::Reply, Uuid::nil()).unsent(bytes))
-    } else {
-        record.plugins.state().extensions.find().map(|WorkingMemory { reservation }| reservation.unsent(bytes))
-    };
+    let unsent = record.plugins.state().extensions.find().map(|it: &WorkingMemory| it.reservation.unsent(bytes));
     if let Some(unsent) = unsent {
         record.plugins.keep(unsent);
     }
-    EarlyEnd::Respond(response)
+    response
 }
 
-/// Returns the number of bytes that are not reserved, if they have room.
-fn admit(record: &ExchangeRecord, bytes: usize) -> Result<usize, EarlyEnd> {
+/// Returns the number of bytes that are not reserved, or the refusal if they have no room.
+pub(super) fn admit(record: &ExchangeRecord, bytes: usize) -> Result<usize, LocalResponse> {
     let reserved_bytes = record.plugins.state().extensions.find().map(|it: &WorkingMemory| it.reservation.bytes());
     let unreserved_bytes = bytes.saturating_sub(reserved_bytes.unwrap_or(0));
-    if !record.facts.connection.open.admits_made_body(unreserved_bytes) {
-        return Err(EarlyEnd::Shed(Shortage::Memory));
+    if record.facts.connection.open.admits_made_body(unreserved_bytes) {
+        return Ok(unreserved_bytes);
     }
-    Ok(unreserved_bytes)
+
+    let route = record.plugins.plan().map(|plan| plan.route_id).unwrap_or_default();
+    log_throttled!(warn, by: route, %route, bytes, "request refused: {NO_ROOM}");
+    record.facts.connection.worker.traffic.shed().memory.fetch_add(1, Relaxed);
+    record.cause.gateway_answers(NO_ROOM);
+    let refusal = LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "the gateway is short of memory");
+    Err(refusal.with(RETRY_AFTER, HeaderValue::from_static("1")))
 }

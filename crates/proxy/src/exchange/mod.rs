@@ -133,7 +133,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
 
 #[cold]
 fn end_early<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord, end: EarlyEnd) -> StartedResponse {
-    let end = if let EarlyEnd::Respond(local) = end { made_bodies::admit_response(record, local) } else { end };
+    let end = if let EarlyEnd::Respond(local) = end { made_bodies::admit_response(record, local).into() } else { end };
     // The response may take long, and needs neither the buffered body nor its memory.
     drop(buffering::unload(record));
     drop(record.plugins.take_body());

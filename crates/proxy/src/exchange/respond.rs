@@ -31,6 +31,7 @@ use crate::exchange::facts::ExchangeFacts;
 use crate::exchange::grpc_response::{CallEnding, LocalCall};
 use crate::exchange::handover;
 use crate::exchange::local_response::{LocalBody, LocalOrigin, LocalResponse};
+use crate::exchange::made_bodies;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::{ResponseBody, ResponseBodySource};
 use crate::exchange::response_headers::{self, ProxiedResponse};
@@ -41,7 +42,6 @@ use crate::gzip::{self, GzipOptions};
 use crate::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
 use crate::hint::rarely;
 use crate::representation;
-use crate::shedding::shortage::Shortage;
 use crate::upstream::download::Download;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
@@ -110,7 +110,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         None if is_upgrade && head.status != StatusCode::SWITCHING_PROTOCOLS => Some(Bytes::new()),
         None => None,
         Some(ResponseOverride::Abort) => return abort(record),
-        Some(ResponseOverride::Body(body)) if !record.facts.connection.open.admits_made_body(body.len()) => {
+        Some(ResponseOverride::Body(body)) if made_bodies::admit(record, body.len()).is_err() => {
             return abort_for_memory(record);
         }
         Some(ResponseOverride::Body(body)) if !head.status.is_success() => {
@@ -245,7 +245,7 @@ pub(super) fn start_local_response<C: ClientExchange>(
     match record.plugins.take() {
         None => {}
         Some(ResponseOverride::Abort) => return abort(record),
-        Some(ResponseOverride::Body(body)) if !record.facts.connection.open.admits_made_body(body.len()) => {
+        Some(ResponseOverride::Body(body)) if made_bodies::admit(record, body.len()).is_err() => {
             return abort_for_memory(record);
         }
         Some(ResponseOverride::Body(replacement)) => {
@@ -366,8 +366,7 @@ fn abort(record: &mut ExchangeRecord) -> StartedResponse {
 /// Ends an exchange that has no room for the response of `header_filter`. A refusal would pass that phase again.
 #[cold]
 fn abort_for_memory(record: &mut ExchangeRecord) -> StartedResponse {
-    let refusal = record.shed(Shortage::Memory);
-    record.set_status(refusal.status);
+    record.set_status(StatusCode::SERVICE_UNAVAILABLE);
     StartedResponse::Aborted
 }
 

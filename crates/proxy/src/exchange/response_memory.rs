@@ -26,6 +26,7 @@ use crate::upstream::failure::ResponseFault;
 /// The memory of one response.
 pub(super) struct ResponseMemory {
     pub connection: Rc<ClientConnection>,
+    route: Uuid,
     service: Uuid,
     client: IpAddr,
     state: MemoryState,
@@ -45,6 +46,7 @@ impl ResponseMemory {
     pub(super) fn new(record: &ExchangeRecord) -> Self {
         Self {
             connection: Rc::clone(&record.facts.connection),
+            route: record.plugins.plan().map(|plan| plan.route_id).unwrap_or_default(),
             service: service_of(record.plugins.plan()),
             client: record.facts.client_ip,
             state: MemoryState::Unreserved,
@@ -101,8 +103,8 @@ impl ResponseMemory {
     /// Counts and logs a response that ends for lack of memory after its head was sent.
     #[cold]
     pub(super) fn cut_off(&self, reason: String) -> ResponseFault {
-        let service = self.service;
-        log_throttled!(warn, by: service, %service, "cutting off a response that plugins change: {reason}");
+        let route = self.route;
+        log_throttled!(warn, by: route, %route, "cutting off a response that plugins change: {reason}");
         self.connection.worker.traffic.shed().memory.fetch_add(1, Relaxed);
         ResponseFault::Plugin(reason.into())
     }

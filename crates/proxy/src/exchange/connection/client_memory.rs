@@ -58,7 +58,7 @@ impl ClientMemory {
             connections: Arc::default(),
             claimed_bytes: AtomicUsize::new(0),
             grown_bytes: AtomicUsize::new(0),
-            loads: Default::default(),
+            loads: [LoadKind::Request, LoadKind::Response, LoadKind::Reply].map(BodyLoads::of),
             request_windows: WindowBudget::new(limit_bytes / 4),
             response_windows: WindowBudget::new(limit_bytes / 4),
             report_memory: LogInterval::default(),

@@ -402,12 +402,21 @@ impl OpenConnection {
         (self.all.memory.share_bytes() / 2).saturating_sub(self.all.held_bytes.get())
     }
 
-    /// Whether the worker has room for a body that a plugin has made. While memory is scarce, a long one must leave as much
-    /// free as it takes, so that shorter ones still find room.
+    /// Whether the worker takes a body that a plugin has made. While memory is scarce, a long one must fit into
+    /// `made_body_bytes`, unless a much heavier request can be given up for it.
     pub(crate) fn admits_made_body(&self, bytes: usize) -> bool {
-        let all = &self.all;
-        let free_bytes = || all.memory.room_bytes(all.claimed_bytes.get()).saturating_sub(all.held_bytes.get());
-        bytes <= LONG_BODY_BYTES || self.plentiful_bytes() > 0 || bytes <= free_bytes() / 2
+        if bytes <= LONG_BODY_BYTES || self.plentiful_bytes() > 0 || bytes <= self.made_body_bytes() {
+            return true;
+        }
+        let is_heavier = |(slot, other): (usize, &ConnectionSlot)| {
+            slot != self.slot && other.exchanges == 1 && other.held_bytes >= 2 * bytes
+        };
+        self.all.leaving_bytes() == 0 && self.all.slots.borrow().iter().enumerate().any(is_heavier)
+    }
+
+    /// Returns half of the worker's free room, so that a body of this size leaves room for shorter ones.
+    pub(crate) fn made_body_bytes(&self) -> usize {
+        self.all.memory.room_bytes(self.all.claimed_bytes.get()).saturating_sub(self.all.held_bytes.get()) / 2
     }
 
     /// Returns the number of bytes that the worker's connections can take before memory is scarce.
@@ -622,6 +631,23 @@ mod tests {
         let admit = |bytes| connection.admits_made_body(bytes).then(|| connection.change_held(0, bytes));
         assert_eq!([8 * mb, mb].map(|bytes| std::iter::from_fn(|| admit(bytes)).count()), [7, 7]);
         assert_eq!(fixture.traffic.closed_for_memory.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn a_made_body_displaces_one_much_heavier_request_at_a_time() {
+        let mb = 1 << 20;
+        let fixture = Fixture::new(9, 16 * mb, 1);
+        let opened = [(); 3].map(|()| fixture.open());
+        for (heavy, _) in &opened[..2] {
+            heavy.add_exchange();
+            heavy.change_held(0, 7 * mb);
+        }
+
+        let (light, _) = &opened[2];
+        assert_eq!([3 * mb, 4 * mb].map(|bytes| light.admits_made_body(bytes)), [true, false]);
+        light.change_held(0, 3 * mb);
+        assert_eq!(fixture.traffic.closed_for_memory.load(Relaxed), 1);
+        assert!(!light.admits_made_body(3 * mb), "the closed connection still holds its memory");
     }
 
     #[test]
