@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_base::memory::step::StepMemory;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::tools::outbound::{
     HttpCall, HttpProxy, HttpReply, Outbound, OutboundError, Security, spelling_names,
@@ -21,6 +23,9 @@ use crate::chat::event::Finish;
 use crate::client::error::{ClientFormat, Refusal};
 use crate::client::request::{ModelRequest, ReceivedBody, RouteType};
 use crate::model::target::{ModelTarget, TargetConfig};
+
+/// Number of copies of a text until the call that contains it is ready.
+const CALL_COPIES: usize = 6;
 
 #[derive(Deserialize)]
 struct Config {
@@ -83,6 +88,14 @@ impl Rewriter {
         exchange: &mut Exchange<'_>,
         then: impl FnOnce(&mut Exchange<'_>, Result<String, Refusal>) -> Step + 'static,
     ) -> Step {
+        // A text that was decompressed has no other reservation.
+        let _memory = match StepMemory::reserve(CALL_COPIES * text.len()) {
+            Ok(memory) => memory,
+            Err(shortage) => {
+                let message = format!("cannot send the body to the model: {shortage}");
+                return then(exchange, Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message)));
+            }
+        };
         let draft = match self.draft(text, exchange) {
             Ok(draft) => draft,
             Err(refusal) => return then(exchange, Err(refusal)),

@@ -5,7 +5,10 @@ use std::io::Read;
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use http::header::CONTENT_ENCODING;
 use http::{HeaderMap, HeaderValue};
+use tidegate_base::memory::step::StepMemory;
 
+/// Length in bytes of the output between two looks at the node's memory.
+const STEP_BYTES: usize = 1 << 20;
 /// Not a registered coding. A service sends it to keep the proxy of Fly.io from compressing the response.
 const NONE: &str = "none";
 
@@ -20,6 +23,7 @@ pub enum ContentCoding {
 /// Why a body cannot be decompressed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DecodingError {
+    /// For its limit, or for the free memory of the node.
     TooLong,
     Corrupt,
 }
@@ -65,19 +69,29 @@ impl ContentCoding {
 
     /// Returns the decompressed body, which may have at most `bytes_max` bytes; `None` if `body` is not compressed.
     pub fn decode(self, body: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>, DecodingError> {
-        let mut decoded = Vec::new();
-        let limit = bytes_max as u64 + 1;
-        let result = match self {
-            _ if body.is_empty() => return Ok(None),
-            Self::Identity => return Ok(None),
-            Self::Gzip => MultiGzDecoder::new(body).take(limit).read_to_end(&mut decoded),
-            Self::Deflate => ZlibDecoder::new(body).take(limit).read_to_end(&mut decoded),
-        };
-        match result {
-            Ok(length) if length > bytes_max => Err(DecodingError::TooLong),
-            Ok(_) => Ok(Some(decoded)),
-            Err(_) => Err(DecodingError::Corrupt),
+        match self {
+            _ if body.is_empty() => Ok(None),
+            Self::Identity => Ok(None),
+            Self::Gzip => read_all(&mut MultiGzDecoder::new(body), bytes_max).map(Some),
+            Self::Deflate => read_all(&mut ZlibDecoder::new(body), bytes_max).map(Some),
         }
+    }
+}
+
+fn read_all(decoder: &mut dyn Read, bytes_max: usize) -> Result<Vec<u8>, DecodingError> {
+    let mut decoded = Vec::new();
+    let mut memory = StepMemory::default();
+    loop {
+        let step_bytes = STEP_BYTES.min((bytes_max - decoded.len()).saturating_add(1));
+        let length = decoder.take(step_bytes as u64).read_to_end(&mut decoded).map_err(|_| DecodingError::Corrupt)?;
+        if decoded.len() > bytes_max {
+            return Err(DecodingError::TooLong);
+        }
+        if length < step_bytes {
+            return Ok(decoded);
+        }
+        // A buffer that grows is copied.
+        memory.raise_to(decoded.len() + STEP_BYTES).map_err(|_| DecodingError::TooLong)?;
     }
 }
 

@@ -4,6 +4,8 @@ use std::mem;
 
 use http::HeaderMap;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MethodDescriptor};
+use tidegate_base::memory::step::StepMemory;
+use tidegate_core::log_throttled;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::body_members::{DocumentEditor, EditorsApplied, MemberEdits};
 use tidegate_plugin_kit::decode::content_coding::ContentCoding;
@@ -11,6 +13,7 @@ use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 use crate::transform::transcoding::frames::{COMPRESSED, Frame, MESSAGE_BYTES_MAX, PLAIN};
 use crate::transform::transcoding::json_dialect::JsonDialect;
 use crate::transform::transcoding::json_writer::write_message;
+use crate::transform::transcoding::message_memory::translation_bytes;
 
 /// How the messages of a response are written.
 pub(crate) struct JsonOutput {
@@ -83,7 +86,15 @@ impl JsonMessages {
             _ => return Err("a frame of the gRPC service has unknown flags"),
         };
         let JsonOutput { method, field, dialect, .. } = &self.output;
-        let message = DynamicMessage::decode(method.output(), decompressed.as_deref().unwrap_or(frame.payload))
+        let encoded = decompressed.as_deref().unwrap_or(frame.payload);
+        let descriptor = method.output();
+        let _memory = StepMemory::reserve(translation_bytes(&descriptor, encoded)).map_err(|shortage| {
+            let method = method.full_name();
+            log_throttled!(warn, by: method, method, "cannot write a gRPC message as JSON: {shortage}");
+            "a message of the gRPC service has too many values for the free memory of the gateway"
+        })?;
+
+        let message = DynamicMessage::decode(descriptor, encoded)
             .map_err(|_| "a message of the gRPC service does not match config.proto")?;
         let json = write_message(&message, field.as_ref(), *dialect).map_err(|error| {
             let advice = "config.proto must import the type of each Any";

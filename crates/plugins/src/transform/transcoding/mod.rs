@@ -17,6 +17,7 @@ mod json_writer;
 #[allow(clippy::unwrap_used)]
 mod laws;
 mod lenient_syntax;
+mod message_memory;
 mod path_template;
 pub(crate) mod proto_file;
 pub(super) mod request;
