@@ -19,7 +19,7 @@ use crate::plugins::reference::examples::PluginExample;
 use crate::scenario::client::read_last_response;
 use crate::scenario::http2;
 
-pub(super) const MEMORY_MIB: usize = 96;
+const MEMORY_MIB: usize = 96;
 const IDLE_MB_MAX: f64 = 40.0;
 /// Size in bytes of the bodies of one burst. Two copies of them do not fit.
 const BURST_BYTES: usize = 48_000_000;
@@ -49,7 +49,7 @@ fn a_body_of_many_values_fits_into_the_memory_with_each_plugin() {
 #[test]
 fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
     let service = slow_service();
-    let node = start_with_route(free_address(), &service);
+    let node = start_with_route(free_address(), &service, MEMORY_MIB);
     let mut config = Value::Object(PluginExample::config_of("ai-proxy"));
     point_at(&service, &mut config);
     node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": config}));
@@ -64,7 +64,7 @@ fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
 #[test]
 fn json_within_a_string_is_refused_only_where_its_tree_would_be_built() {
     let service = slow_service();
-    let node = start_with_route(free_address(), &service);
+    let node = start_with_route(free_address(), &service, MEMORY_MIB);
     let model = json!({"provider": "gemini", "name": "m", "options": {"upstream_url": service.url()}});
     let auth = json!({"header_name": "x-goog-api-key", "header_value": "key"});
     let config = json!({"route_type": "llm/v1/chat", "model": model, "auth": auth});
@@ -88,7 +88,7 @@ fn json_within_a_string_is_refused_only_where_its_tree_would_be_built() {
 
 #[test]
 fn lua_code_fails_alone_when_the_node_has_less_memory_than_its_limit() {
-    let node = start(free_address());
+    let node = start(free_address(), MEMORY_MIB);
     let code = "local kept = {}
         for i = 1, tonumber(kong.request.get_query_arg('mb')) do kept[i] = ('x'):rep(2 ^ 20) .. i end
         kong.response.exit(200)";
@@ -102,7 +102,7 @@ fn lua_code_fails_alone_when_the_node_has_less_memory_than_its_limit() {
 
 #[test]
 fn long_results_and_responses_of_lua_code_fit_into_the_memory() {
-    let node = start(free_address());
+    let node = start(free_address(), MEMORY_MIB);
     let long = "string.rep('\\1', 15e6)";
     let cases = [
         (format!("ngx.encode_base64(ngx.escape_uri({long}))"), 1),
@@ -134,7 +134,7 @@ fn long_results_and_responses_of_lua_code_fit_into_the_memory() {
 /// Calls `check` for each plugin that reads bodies, with the length that it reads.
 fn check_each_reader(http2_address: SocketAddr, check: impl Fn(&mut Node, usize) -> Result<(), String>) {
     let service = slow_service();
-    let mut node = start_with_route(http2_address, &service);
+    let mut node = start_with_route(http2_address, &service, MEMORY_MIB);
 
     let mut readers = Vec::new();
     let mut faults = Vec::new();
@@ -156,8 +156,8 @@ fn check_each_reader(http2_address: SocketAddr, check: impl Fn(&mut Node, usize)
 }
 
 /// Starts a node whose route `tested` leads to the service, with the entities that the examples of plugins refer to.
-pub(super) fn start_with_route(http2_address: SocketAddr, service: &Backend) -> Node {
-    let node = start(http2_address);
+pub(super) fn start_with_route(http2_address: SocketAddr, service: &Backend, memory_mib: usize) -> Node {
+    let node = start(http2_address, memory_mib);
     node.admin_ok("POST", "/services", &json!({"name": "app", "url": service.url()}));
     let authority = json!({"id": AUTHORITY, "cert": include_str!("../../scenarios/pki/ca.pem")});
     node.admin_ok("POST", "/ca_certificates", &authority);
@@ -165,7 +165,7 @@ pub(super) fn start_with_route(http2_address: SocketAddr, service: &Backend) -> 
     node
 }
 
-fn start(http2_address: SocketAddr) -> Node {
+fn start(http2_address: SocketAddr, memory_mib: usize) -> Node {
     let http1_address = free_address();
     let mut node = Node::new([
         ("database", "embedded"),
@@ -177,7 +177,7 @@ fn start(http2_address: SocketAddr) -> Node {
         ("dns_resolver", &free_address().to_string()),
     ]);
     node.proxy = http1_address;
-    node.limits = Some(format!("ulimit -m {}", MEMORY_MIB << 10));
+    node.limits = Some(format!("ulimit -m {}", memory_mib << 10));
     node.into_ready()
 }
 

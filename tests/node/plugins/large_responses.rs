@@ -14,11 +14,13 @@ use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, free_address};
 use crate::harness::time_limits::WAIT_MAX;
 use crate::harness::{gauges, requests};
-use crate::plugins::large_bodies::{Case, MEMORY_MIB, examples, start_with_route};
+use crate::plugins::large_bodies::{Case, examples, start_with_route};
 use crate::scenario::client::{Response, read_last_response};
 use crate::scenario::http2;
 
-/// The responses of one burst do not fit into the memory together.
+/// Room for the program, and for both workers to translate one response each.
+const MEMORY_MIB: usize = 128;
+/// The responses of one burst do not fit into the memory for clients together.
 const CLIENTS: usize = 30;
 const LENGTH: usize = 3_000_000;
 const REQUEST: &str = r#"{"messages":[{"role":"user","content":"a"}]}"#;
@@ -30,7 +32,7 @@ type Outcome = Result<(u16, usize), String>;
 fn many_large_responses_fit_into_the_memory_with_each_plugin() {
     let service = long_answers();
     let http2_address = free_address();
-    let node = start_with_route(http2_address, &service);
+    let node = start_with_route(http2_address, &service, MEMORY_MIB);
 
     let mut faults = Vec::new();
     let probed = examples(&node, &service).into_iter().map(|case| (case, false));
@@ -56,7 +58,7 @@ fn many_large_responses_fit_into_the_memory_with_each_plugin() {
 fn bodies_that_lua_code_makes_fit_into_the_memory_in_each_phase() {
     let service = Backend::responding_ok();
     let http2_address = free_address();
-    let node = start_with_route(http2_address, &service);
+    let node = start_with_route(http2_address, &service, MEMORY_MIB);
     for (phase, code) in [
         ("access", "kong.response.exit(200, LONG)"),
         ("access", "ngx.print(LONG) ngx.sleep(0.1)"),
@@ -93,7 +95,7 @@ fn an_answer_whose_translation_would_not_fit_into_the_memory_fails_with_the_numb
     let input = format!(r#"{{"rows":[{}]}}"#, vec![r#"{"a":1}"#; 300_000].join(","));
     let answer = format!(r#"{{"content":[{{"type":"tool_use","id":"1","name":"f","input":{input}}}]}}"#);
     let provider = Backend::always(response("200 OK", "Content-Type: application/json\r\n", &answer));
-    let node = start_with_route(free_address(), &provider);
+    let node = start_with_route(free_address(), &provider, MEMORY_MIB);
     node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": translating(&provider)}));
 
     let text = post_by_http1(node.proxy, "/").unwrap().text();
