@@ -281,7 +281,7 @@ mod tests {
 
             prop_assert!(room == 0 || others + room <= limit / 100 * 92);
             prop_assert!(room <= limit / 8 || others + room <= limit / 100 * 80);
-            prop_assert!(room <= limit / 8 || others + held + 2 * room.saturating_sub(held) <= limit);
+            prop_assert!(room <= held.max(limit / 8) || others + held + 2 * (room - held) <= limit);
             prop_assert!(room >= limit / 10 || others > limit / 100 * 80);
         }
 

@@ -64,6 +64,11 @@ pub struct LoadReservation {
     bytes: usize,
 }
 
+/// In the data of plugins: the memory for their copies of a loaded request, until the end of `access`.
+pub(crate) struct WorkingMemory {
+    pub reservation: LoadReservation,
+}
+
 /// The owner of the bytes that plugins get.
 pub(crate) struct LoadedBody {
     data: Vec<u8>,

@@ -13,7 +13,7 @@ use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::body_demand::UndecoratedBody;
 use tidegate_snapshot::plan::RoutePlan;
 
-use crate::buffering::loads::LoadReservation;
+use crate::buffering::loads::WorkingMemory;
 use crate::buffering::request_body::{BufferedBody, SHORT_BODY_BYTES_MAX};
 use crate::buffering::room::{Appetite, BodyMemoryRoom};
 use crate::buffering::upload::{QueuedUpload, UploadProgress};
@@ -42,11 +42,6 @@ pub struct RunAhead {
     /// `None` until the client first takes no data.
     is_buffered: Option<bool>,
     has_lacked_room: bool,
-}
-
-/// In the data of plugins: the memory for their copies of a loaded body, until the end of `access`.
-pub(super) struct WorkingMemory {
-    pub reservation: LoadReservation,
 }
 
 /// Receives the body of a request. Returns `None`, or the start, for a body that will be streamed. A body of at most

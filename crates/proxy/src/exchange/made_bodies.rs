@@ -12,9 +12,8 @@ use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
 use uuid::Uuid;
 
-use crate::buffering::loads::LoadKind;
+use crate::buffering::loads::{LoadKind, WorkingMemory};
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
-use crate::exchange::buffering::WorkingMemory;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
@@ -28,6 +27,13 @@ pub(super) fn hold(record: &ExchangeRecord, bytes: usize) -> Result<HeldMemory, 
     // A body that is admitted beyond the room must not close its own connection on its way to the disk.
     let counted_bytes = admit(record, bytes)?.min(connection.open.made_body_bytes());
     Ok(HeldMemory::new(connection, counted_bytes))
+}
+
+/// Frees a long body for a request that is not forwarded. Later phases can still read a short one.
+pub(super) fn drop_long_edit(record: &mut ExchangeRecord) {
+    if record.plugins.request_edits().body.as_ref().is_some_and(|body| body.len() > SHORT_BODY_BYTES_MAX) {
+        drop(record.plugins.take_body());
+    }
 }
 
 /// Returns the response, or else its refusal. Until it is sent, it holds back the line in which its source has waited.

@@ -36,6 +36,7 @@ pub mod response_body;
 mod response_headers;
 mod response_memory;
 mod response_phase;
+mod response_source;
 pub(crate) mod routing;
 pub mod steps;
 mod turn;
@@ -136,7 +137,7 @@ fn end_early<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord, end
     let end = if let EarlyEnd::Respond(local) = end { made_bodies::admit_response(record, local).into() } else { end };
     // The response may take long, and needs neither the buffered body nor its memory.
     drop(buffering::unload(record));
-    drop(record.plugins.take_body());
+    made_bodies::drop_long_edit(record);
     match end {
         EarlyEnd::Respond(local) if !local.is_withheld() => {
             return respond::start_local_response(client, record, local);

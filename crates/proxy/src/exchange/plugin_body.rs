@@ -20,11 +20,11 @@ use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::body_demand::{BodyDemand, BodyOutcome, BodyPurpose, UnreadBody};
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 
-use crate::buffering::loads::{LoadKind, LoadReservation, LoadedBody, RESERVED_COPIES};
+use crate::buffering::loads::{LoadKind, LoadReservation, LoadedBody, RESERVED_COPIES, WorkingMemory};
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::room::{Appetite, BodyMemoryRoom};
 use crate::buffering::upload::{QueuedUpload, UploadProgress};
-use crate::exchange::buffering::{self, WorkingMemory};
+use crate::exchange::buffering;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;

@@ -5,22 +5,21 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::log_throttled;
-use tidegate_core::plugin::ResponseStream;
 use tidegate_core::plugin::chain::BodyFilters;
 
 use crate::buffering::download::QueuedDownload;
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::spool::Spool;
-use crate::cache::body::CachedBody;
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::exchange::filtering::{FilterEnding, run_filters};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_memory::ResponseMemory;
+use crate::exchange::response_source::ResponseBodySource;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use crate::io::deadline::Deadline;
@@ -54,17 +53,6 @@ pub struct ResponseBody {
     is_flushed: bool,
     /// The trailers that have passed the filters.
     trailers: Option<Box<HeaderMap>>,
-}
-
-/// The source of a response body.
-pub enum ResponseBodySource {
-    Bytes(Bytes),
-    Upstream(Download),
-    Cached(Box<CachedBody>),
-    /// A download that runs ahead of its client.
-    Queued(Box<QueuedDownload>),
-    /// A stream that a plugin generates, or `None` after its end, and the current piece.
-    Stream(Option<ResponseStream>, Bytes),
 }
 
 impl ResponseBody {
@@ -260,7 +248,6 @@ impl ResponseBody {
         let Some(memory) = &mut self.ending.memory else { return Poll::Ready(Ok(())) };
         if !memory.admits(made_bytes) {
             self.filtered = Vec::new();
-            self.filters.clear();
             return Poll::Ready(Err(memory.cut_off(NO_ROOM.to_owned())));
         }
         if self.is_flushed {
@@ -395,120 +382,6 @@ impl ResponseBody {
     /// Returns the upstream's part of the body, which gives access to the connection for a tunnel.
     pub fn into_download(mut self) -> Option<Download> {
         self.source.take_download()
-    }
-}
-
-impl ResponseBodySource {
-    #[inline]
-    fn download(&self) -> Option<&Download> {
-        match self {
-            Self::Upstream(download) => Some(download),
-            Self::Cached(body) => body.download(),
-            Self::Queued(body) => body.download(),
-            Self::Bytes(_) | Self::Stream(..) => None,
-        }
-    }
-
-    /// Removes the download if all unconsumed data of the body is in it. An empty source is left then.
-    #[cold]
-    fn take_download(&mut self) -> Option<Download> {
-        match std::mem::replace(self, Self::Bytes(Bytes::new())) {
-            Self::Upstream(download) => Some(download),
-            Self::Queued(body) if body.is_caught_up() => body.into_download(),
-            Self::Cached(mut body) if body.direct().is_some() => body.take_direct(),
-            source @ (Self::Bytes(_) | Self::Cached(_) | Self::Queued(_) | Self::Stream(..)) => {
-                *self = source;
-                None
-            }
-        }
-    }
-
-    /// Returns to plain streaming, after the client has caught up with a queued body.
-    #[cold]
-    #[inline(never)]
-    fn resume_streaming<B: BodySource>(
-        &mut self,
-        cx: &mut Context<'_>,
-        client: &mut B,
-        deadline: &mut Deadline,
-    ) -> Poll<Result<(), ResponseFault>> {
-        let Some(mut download) = self.take_download() else { return Poll::Ready(Ok(())) };
-        let polled = download.poll_data(cx, client, deadline);
-        *self = Self::Upstream(download);
-        polled
-    }
-
-    fn poll_data<B: BodySource>(
-        &mut self,
-        cx: &mut Context<'_>,
-        client: &mut B,
-        deadline: &mut Deadline,
-    ) -> Poll<Result<(), ResponseFault>> {
-        match self {
-            Self::Bytes(_) => Poll::Ready(Ok(())),
-            Self::Upstream(download) => download.poll_data(cx, client, deadline),
-            Self::Cached(body) => body.poll_data(cx, client),
-            Self::Queued(body) if body.is_caught_up() => self.resume_streaming(cx, client, deadline),
-            Self::Queued(body) => body.poll_data(cx),
-            Self::Stream(stream, piece) => {
-                while let Some(running) = stream.as_mut().filter(|_| piece.is_empty()) {
-                    match ready!(running.as_mut().poll_next(cx)) {
-                        Some(Ok(next)) => *piece = next,
-                        Some(Err(reason)) => return Poll::Ready(Err(ResponseFault::Plugin(reason))),
-                        None => *stream = None,
-                    }
-                }
-                Poll::Ready(Ok(()))
-            }
-        }
-    }
-
-    fn ready(&self) -> usize {
-        match self {
-            Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.len(),
-            Self::Upstream(download) => download.ready(),
-            Self::Cached(body) => body.ready(),
-            Self::Queued(body) => body.piece().len(),
-        }
-    }
-
-    #[inline(always)]
-    fn remaining(&self) -> Option<u64> {
-        match self {
-            Self::Bytes(bytes) => Some(bytes.len() as u64),
-            Self::Upstream(download) => download.remaining(),
-            Self::Cached(body) => body.remaining(),
-            Self::Queued(body) => body.remaining(),
-            Self::Stream(..) => None,
-        }
-    }
-
-    fn slices<'a>(&'a self, into: &mut Slices<'a>) {
-        match self {
-            Self::Bytes(bytes) | Self::Stream(_, bytes) => into.push(bytes),
-            Self::Upstream(download) => download.slices(into),
-            Self::Cached(body) => body.slices(into),
-            Self::Queued(body) => into.push(body.piece()),
-        }
-    }
-
-    fn consume(&mut self, length: usize) {
-        match self {
-            Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.advance(length.min(bytes.len())),
-            Self::Upstream(download) => download.consume(length),
-            Self::Cached(body) => body.consume(length),
-            Self::Queued(body) => body.consume(length),
-        }
-    }
-
-    fn is_ended(&self) -> bool {
-        match self {
-            Self::Bytes(bytes) => bytes.is_empty(),
-            Self::Upstream(download) => download.is_ended(),
-            Self::Cached(body) => body.is_ended(),
-            Self::Queued(body) => body.is_ended(),
-            Self::Stream(stream, piece) => stream.is_none() && piece.is_empty(),
-        }
     }
 }
 
