@@ -19,6 +19,7 @@ use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_facts::{PluginCategory, PluginFacts, SecretUse};
 use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 use tidegate_plugin_kit::decode::header_config::{final_status, header_value, spelled_changeable_header};
+use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 use tidegate_plugin_kit::fields::{flag, host, port};
 
 use crate::call::ask::Rewriter;
@@ -131,6 +132,7 @@ impl Plugin for ResponseRewriting {
 /// Returns the response that an answer describes. `status`: that of the service. `spelling` receives the names of its
 /// headers.
 fn follow(answer: &str, status: StatusCode, spelling: &mut GivenSpelling) -> Result<PluginResponse, String> {
+    let _memory = reserve_tree(answer.as_bytes()).map_err(|shortage| shortage.to_string())?;
     let instructions: Instructions =
         serde_json::from_str(&with_escaped_controls(answer)).map_err(|error| error.to_string())?;
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -11,6 +11,7 @@ use tidegate_base::memory::step::StepMemory;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::BodyFilter;
 use tidegate_plugin_kit::decode::content_coding::{ContentCoding, remove_coding};
+use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 
 use crate::call::record::{CallEnd, CallRecord};
 use crate::chat::event::{AnswerEvent, Finish, ModelError};
@@ -212,7 +213,7 @@ impl AnswerFilter {
         if self.plan.translation.is_none() {
             return out.extend_from_slice(&body);
         }
-        let error = serde_json::from_slice(&body).ok().and_then(|document| ModelError::read(&document));
+        let error = reserve_tree(&body).ok().and_then(|_memory| ModelError::read(&serde_json::from_slice(&body).ok()?));
         let error = error
             .unwrap_or_else(|| ModelError::new(format!("the provider responded with status {}", self.status.as_u16())));
         // Again, because the provider may have escaped characters of a secret.
@@ -312,6 +313,7 @@ fn summary(body: &[u8]) -> Option<AnswerSummary> {
 
 /// Returns the seconds for which an error of Gemini asks clients to wait. Their libraries read only a header.
 pub(super) fn retry_delay_s(error: &[u8]) -> Option<u64> {
+    let _memory = reserve_tree(error).ok()?;
     let error: Value = serde_json::from_slice(error).ok()?;
     let delay = error.get(0).unwrap_or(&error)["error"]["details"]
         .as_array()?

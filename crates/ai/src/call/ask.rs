@@ -15,6 +15,7 @@ use tidegate_core::plugin::tools::outbound::{
 use tidegate_core::plugin::{BodyFilter, BuildContext, Exchange, Resume, Step};
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use tidegate_entity::syntax::bounded_regex::pcre::{ConfiguredPattern, PcrePattern};
+use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 
 use crate::call::answer::{ANSWER_BYTES_MAX, AnswerFilter, AnswerPlan};
 use crate::call::prepare::{Draft, PreparedCall};
@@ -166,6 +167,7 @@ fn read_reply(reply: Result<HttpReply, OutboundError>, plan: AnswerPlan) -> Resu
     let mut filter = AnswerFilter::new(plan, status, &mut head);
     filter.filter(&body, true, &mut answer);
     filter.error.map_or(Ok(()), |reason| Err(failed(&reason)))?;
+    let _memory = reserve_tree(&answer).map_err(|shortage| failed(&format!("cannot parse the answer: {shortage}")))?;
     let choice =
         serde_json::from_slice::<Value>(&answer).unwrap_or_default().pointer_mut("/choices/0").map(Value::take);
     let choice = choice.ok_or("no 'choices' in upstream AI service response")?;

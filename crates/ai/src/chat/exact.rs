@@ -10,15 +10,10 @@ use std::sync::LazyLock;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value};
-use tidegate_base::memory::json_values::JsonValues;
-use tidegate_base::memory::step::{StepMemory, StepShortage};
+use tidegate_base::memory::step::StepShortage;
 use tidegate_plugin_kit::decode::json_object::JsonObject;
+use tidegate_plugin_kit::decode::tree_memory::reserve_translation;
 use uuid::Uuid;
-
-/// Maximum length in bytes of JSON that is parsed without a reservation.
-const SHORT_TEXT_BYTES_MAX: usize = 16 << 10;
-/// Number of copies of a string during a translation: in the parser, in the tree, and in its translation.
-const TEXT_COPIES: usize = 3;
 
 /// The name of a stand-in's member. It is random, so that no document has it by chance.
 static STAND_IN: LazyLock<String> = LazyLock::new(|| Uuid::new_v4().simple().to_string());
@@ -53,19 +48,8 @@ pub(crate) fn decode(text: &[u8]) -> serde_json::Result<Value> {
 
 /// As `decode`, for the content of a string in a request.
 pub(crate) fn decode_embedded(text: &str) -> Result<Option<Value>, StepShortage> {
-    let _memory = reserve_trees([text.as_bytes()].into_iter())?;
+    let _memory = reserve_translation(&[text.as_bytes()])?;
     Ok(decode(text.as_bytes()).ok())
-}
-
-/// Reserves the memory for decoding and translating JSON texts.
-pub(crate) fn reserve_trees<'a>(texts: impl Iterator<Item = &'a [u8]> + Clone) -> Result<StepMemory, StepShortage> {
-    let length: usize = texts.clone().map(<[u8]>::len).sum();
-    if length <= SHORT_TEXT_BYTES_MAX {
-        return Ok(StepMemory::default());
-    }
-    let mut values = JsonValues::default();
-    texts.for_each(|text| values.push(text));
-    StepMemory::reserve(TEXT_COPIES * length + values.translation_bytes())
 }
 
 /// Decodes all members of a request. The error names one that is nested too deeply or has invalid escapes.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use tidegate_core::traffic::models::TokenCounts;
+use tidegate_plugin_kit::decode::tree_memory::reserve_translation;
 
 use crate::chat::event::{AnswerEvent, Finish, ModelError};
-use crate::chat::exact::{self, Exact};
+use crate::chat::exact::Exact;
 use crate::chat::reasoning::CALL_SIGNATURE;
 use crate::client::request::Api;
 
@@ -230,7 +231,7 @@ impl Translation {
         }
         // Only this API has the arguments as an object.
         let parsed = calls.iter().filter(|_| self.api == Api::Messages).map(|call| call.arguments.as_bytes());
-        let _memory = exact::reserve_trees(parsed)
+        let _memory = reserve_translation(&Vec::from_iter(parsed))
             .map_err(|shortage| ModelError::new(format!("cannot parse the arguments of a call: {shortage}")))?;
 
         self.end_thought(None, tokens, out);

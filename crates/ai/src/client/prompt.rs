@@ -6,6 +6,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 use tidegate_core::traffic::models::quarter_tokens;
 use tidegate_plugin_kit::decode::json_object::{JsonObject, elements};
+use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 
 /// The members of a body that contain messages.
 const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
@@ -189,15 +190,17 @@ fn add_message(message: &Bytes, is_from_user: bool, texts: &mut Vec<PromptText>)
     Some(())
 }
 
-/// Adds all strings in a JSON text, at any depth and with the names of members. `None` if one has an invalid escape.
+/// Adds all strings in a JSON text, at any depth and with the names of members. `None` if one has an invalid escape,
+/// or more JSON than the free memory takes.
 fn add_strings(mut json: &[u8], strings: &mut Vec<String>) -> Option<()> {
     while let Some(start) = memchr::memchr(b'"', json) {
         let mut reader = serde_json::Deserializer::from_slice(&json[start..]).into_iter::<String>();
         let string = reader.next()?.ok()?;
         json = &json[start + reader.byte_offset()..];
         // The arguments of a tool call are JSON in a string, which servers decode.
-        let decoded =
-            string.starts_with('{').then(|| serde_json::from_str::<serde_json::Value>(&string).ok()).flatten();
+        let embedded = Some(string.as_bytes()).filter(|text| text.starts_with(b"{"));
+        let _memory = embedded.map(reserve_tree).transpose().ok()?;
+        let decoded = embedded.and_then(|text| serde_json::from_slice::<serde_json::Value>(text).ok());
         strings.extend(decoded.map(|value| value.to_string()).into_iter().chain([string]));
     }
     Some(())

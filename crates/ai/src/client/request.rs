@@ -1,8 +1,8 @@
 //! The request of a client: which API it is for, and the few members that the gateway reads and sets.
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use tidegate_entity::Doc;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_plugin_kit::decode::json_object::{JsonObject, elements};
 
@@ -232,7 +232,8 @@ impl ReceivedBody {
             (RouteType::Preserve, _) => return Ok(self.addressed),
             (_, Some(body)) => body,
             (_, None) => {
-                let is_object = self.text.as_ref().is_some_and(|text| serde_json::from_slice::<Doc>(text).is_ok());
+                let object = self.text.as_ref().filter(|text| text.trim_ascii_start().starts_with(b"{"));
+                let is_object = object.is_some_and(|text| serde_json::from_slice::<IgnoredAny>(text).is_ok());
                 return Err(if is_object { AMBIGUOUS_NAMES } else { NO_PROMPTS }.to_owned());
             }
         };

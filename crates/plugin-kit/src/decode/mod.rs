@@ -8,3 +8,4 @@ pub mod json_object;
 pub mod lenient_base64;
 pub mod request_headers;
 pub mod response_text;
+pub mod tree_memory;

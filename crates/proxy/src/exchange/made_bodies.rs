@@ -6,10 +6,13 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
+use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::log_throttled;
-use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
+use tidegate_core::plugin::chain::BodyFilters;
+use tidegate_core::plugin::exchange::response_control::{ReplayedResponse, ResponseOverride};
 use uuid::Uuid;
 
 use crate::buffering::loads::{LoadKind, WorkingMemory};
@@ -61,8 +64,38 @@ pub(super) fn admit_response(record: &ExchangeRecord, response: LocalResponse) -
     response
 }
 
+/// Takes what `header_filter` has put in place of the response. If that has no room, the refusal replaces the head and
+/// the body, and passes no plugin.
+#[inline(always)]
+pub(super) fn take_override(
+    record: &ExchangeRecord,
+    head: &mut ResponseHead,
+    filters: &mut BodyFilters,
+) -> Option<ResponseOverride> {
+    record.plugins.take().map(|made| admit_override(record, made, head, filters))
+}
+
+#[cold]
+fn admit_override(
+    record: &ExchangeRecord,
+    made: ResponseOverride,
+    head: &mut ResponseHead,
+    filters: &mut BodyFilters,
+) -> ResponseOverride {
+    let ResponseOverride::Body(body) = &made else { return made };
+    let Err(refusal) = admit(record, body.len()) else { return made };
+
+    filters.clear();
+    head.status = refusal.status;
+    head.header_map().clear();
+    let worker = &record.facts.connection.worker;
+    let default_type = &worker.options.error_default_type;
+    let body = refusal.render(&record.head, default_type, &worker.error_templates, &record.facts.id, head.header_map());
+    ResponseOverride::Body(Bytes::copy_from_slice(body.bytes()))
+}
+
 /// Returns the number of bytes that are not reserved, or the refusal if they have no room.
-pub(super) fn admit(record: &ExchangeRecord, bytes: usize) -> Result<usize, LocalResponse> {
+fn admit(record: &ExchangeRecord, bytes: usize) -> Result<usize, LocalResponse> {
     let reserved_bytes = record.plugins.state().extensions.find().map(|it: &WorkingMemory| it.reservation.bytes());
     let unreserved_bytes = bytes.saturating_sub(reserved_bytes.unwrap_or(0));
     if record.facts.connection.open.admits_made_body(unreserved_bytes) {

@@ -31,7 +31,7 @@ use crate::exchange::facts::ExchangeFacts;
 use crate::exchange::grpc_response::{CallEnding, LocalCall};
 use crate::exchange::handover;
 use crate::exchange::local_response::{LocalBody, LocalOrigin, LocalResponse};
-use crate::exchange::made_bodies;
+use crate::exchange::made_bodies::take_override;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::exchange::response_headers::{self, ProxiedResponse};
@@ -105,15 +105,12 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let mut filters = plugins.filter_head(request, ResponseSource::Service, &mut head, &mut added);
     // The status with which a plugin has replaced the response. A gRPC client gets another one.
     let mut refusal = None;
-    let replacement = match record.plugins.take() {
+    let replacement = match take_override(record, &mut head, &mut filters) {
         // A plugin has changed the method or the status, so that the client expects a body which the upstream lacks.
         None if framing == Framing::None && expects_body(head.status, &record.facts) => Some(Bytes::new()),
         None if is_upgrade && head.status != StatusCode::SWITCHING_PROTOCOLS => Some(Bytes::new()),
         None => None,
         Some(ResponseOverride::Abort) => return abort(record),
-        Some(ResponseOverride::Body(body)) if made_bodies::admit(record, body.len()).is_err() => {
-            return abort_for_memory(record);
-        }
         Some(ResponseOverride::Body(body)) if !head.status.is_success() => {
             cold_path();
             refusal = Some(head.status);
@@ -243,12 +240,9 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let mut filters = plugins.filter_head(request, source, &mut head, &mut added);
     let mut is_replaced = false;
     let mut trailers = replayed.and_then(|_| record.plugins.take::<BufferedTrailers>());
-    match record.plugins.take() {
+    match take_override(record, &mut head, &mut filters) {
         None => {}
         Some(ResponseOverride::Abort) => return abort(record),
-        Some(ResponseOverride::Body(body)) if made_bodies::admit(record, body.len()).is_err() => {
-            return abort_for_memory(record);
-        }
         Some(ResponseOverride::Body(replacement)) => {
             head.header_map().insert(CONTENT_LENGTH, replacement.len().into());
             body = LocalBody::Bytes(replacement);
@@ -361,13 +355,6 @@ fn source_of(download: Download, record: &ExchangeRecord) -> ResponseBodySource 
 fn abort(record: &mut ExchangeRecord) -> StartedResponse {
     record.cause.plugin_answers(None, &Step::Fail("a plugin has failed in header_filter: see the error log".into()));
     record.set_status(StatusCode::INTERNAL_SERVER_ERROR);
-    StartedResponse::Aborted
-}
-
-/// Ends an exchange that has no room for the response of `header_filter`. A refusal would pass that phase again.
-#[cold]
-fn abort_for_memory(record: &mut ExchangeRecord) -> StartedResponse {
-    record.set_status(StatusCode::SERVICE_UNAVAILABLE);
     StartedResponse::Aborted
 }
 

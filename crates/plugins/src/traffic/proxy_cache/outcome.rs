@@ -3,6 +3,7 @@
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use memchr::memmem;
 use serde_json::Value;
+use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 
 const GRPC_STATUS: &str = "grpc-status";
 
@@ -34,7 +35,8 @@ fn has_error_event(body: &[u8]) -> bool {
         |event: Value| !event["error"].is_null() || event["type"] == "error" || event["type"] == "response.failed";
     let mut suspects =
         data.filter(|data| ["error\"", "failed\""].iter().any(|word| memmem::find(data, word.as_bytes()).is_some()));
-    suspects.any(|data| serde_json::from_slice(data).is_ok_and(is_error))
+    // An event that cannot be checked is not stored.
+    suspects.any(|data| reserve_tree(data).map_or(true, |_memory| serde_json::from_slice(data).is_ok_and(is_error)))
 }
 
 fn has_failed(fields: &HeaderMap) -> bool {

@@ -14,7 +14,7 @@ use tidegate_core::plugin::exchange::body_members::{MemberEdits, MembersRead, Re
 
 use crate::transform::transcoding::field_path::FieldPath;
 use crate::transform::transcoding::json_dialect::{JsonDialect, STANDARD_TYPE};
-use crate::transform::transcoding::json_reader::{field_named, parse_json, read_message};
+use crate::transform::transcoding::json_reader::{field_named, parse_json, read_message, reserve_message};
 use crate::transform::transcoding::status::CallRefusal;
 
 /// How the input of one call is read.
@@ -61,6 +61,7 @@ impl<'a> InputRules<'a> {
             let text = "a plugin reads the requests of this route: send the body as application/json";
             return Err(CallRefusal::unsupported_type(text));
         }
+        let _memory = reserve_message(&self.input, text)?;
         let mut json = parse_json(text)?;
         // Plugins have not edited a body of another type.
         let members = json.as_object_mut().filter(|_| is_plain_json || self.media_type == STANDARD_TYPE);

@@ -9,9 +9,11 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 use serde_json::Value as Json;
+use tidegate_base::memory::step::StepMemory;
 use tidegate_plugin_kit::decode::lenient_base64;
 
 use crate::transform::transcoding::json_dialect::JsonDialect;
+use crate::transform::transcoding::message_memory::reading_bytes;
 use crate::transform::transcoding::status::CallRefusal;
 
 /// Maximum number of values in a JSON document. Each takes over 100 bytes of memory during the conversion, however
@@ -32,6 +34,14 @@ pub(crate) fn parse_json(text: &[u8]) -> Result<Json, CallRefusal> {
     }
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     serde_json::from_slice(text).map_err(|error| CallRefusal::invalid(format!("decode json err: {error}")))
+}
+
+/// Reserves the memory for converting the JSON of a request to a message.
+pub(super) fn reserve_message(descriptor: &MessageDescriptor, text: &[u8]) -> Result<StepMemory, CallRefusal> {
+    // `parse_json` refuses a longer one with its own reason.
+    let values = Some(count_values(text)).filter(|values| *values <= VALUES_MAX).unwrap_or(0);
+    StepMemory::reserve(reading_bytes(descriptor, values))
+        .map_err(|shortage| CallRefusal::too_large(format!("the JSON has too many values: {shortage}")))
 }
 
 /// Converts a JSON document to a message.

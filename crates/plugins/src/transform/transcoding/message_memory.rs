@@ -1,5 +1,5 @@
-//! Estimates from its encoding how much memory a message takes when it is decoded and written as JSON. That can be two
-//! hundred times its length.
+//! Estimates how much memory a message takes while it is converted to or from JSON. That can be two hundred times its
+//! length.
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Value};
@@ -17,10 +17,33 @@ const ELEMENT_BYTES: usize = size_of::<Value>() + 8;
 const ENTRY_BYTES: usize = 256;
 /// Length in bytes of a member in JSON. Fields that are not set are written too.
 const MEMBER_BYTES: usize = 16;
+/// Memory in bytes of a JSON value that becomes a `google.protobuf.Value`, which is a message, or two.
+const DYNAMIC_VALUE_BYTES: usize = 1_500;
+/// Maximum number of JSON values whose memory is too little to count.
+const FEW_VALUES_MAX: usize = 500;
 /// The depth from which prost refuses a message.
 const DEPTH_MAX: usize = 100;
 
-/// Returns the memory in bytes. Of an invalid message, the valid start counts.
+/// Returns the memory in bytes that a message of this many JSON values can take beyond what is reserved for any request.
+pub(super) fn reading_bytes(descriptor: &MessageDescriptor, values: usize) -> usize {
+    if values > FEW_VALUES_MAX && can_hold_any_json(descriptor) { values * DYNAMIC_VALUE_BYTES } else { 0 }
+}
+
+fn can_hold_any_json(descriptor: &MessageDescriptor) -> bool {
+    let mut reached = vec![descriptor.clone()];
+    let mut position = 0;
+    while let Some(message) = reached.get(position).cloned() {
+        for inner in message.fields().filter_map(|field| field.kind().as_message().cloned()) {
+            if !reached.contains(&inner) {
+                reached.push(inner);
+            }
+        }
+        position += 1;
+    }
+    reached.iter().any(|message| matches!(message.full_name(), "google.protobuf.Value" | "google.protobuf.Any"))
+}
+
+/// Returns the memory in bytes for writing a message as JSON. Of an invalid message, the valid start counts.
 pub(super) fn translation_bytes(descriptor: &MessageDescriptor, encoded: &[u8]) -> usize {
     let mut bytes = TEXT_COPIES * encoded.len();
     if encoded.len() > SHORT_MESSAGE_BYTES_MAX {
@@ -110,6 +133,14 @@ mod tests {
         message Page { repeated Row rows = 1; repeated int32 numbers = 2; string text = 3; google.protobuf.Any any = 4; }
         service Pages { rpc Get(Row) returns (Page); }"#;
     const COUNT: usize = 10_000;
+
+    #[test]
+    fn values_of_a_request_count_only_if_they_can_become_messages() {
+        let file = load(&[("pages.proto", PROTO)]).unwrap();
+        let method = file.method(b"/Pages/Get").unwrap();
+        let bytes = [method.input(), method.output()].map(|message| reading_bytes(&message, COUNT));
+        assert_eq!(bytes, [0, COUNT * DYNAMIC_VALUE_BYTES]);
+    }
 
     #[test]
     fn messages_and_numbers_count_wherever_they_are_and_text_only_by_its_length() {
