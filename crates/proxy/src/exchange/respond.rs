@@ -35,6 +35,7 @@ use crate::exchange::made_bodies::take_override;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::exchange::response_headers::{self, ProxiedResponse};
+use crate::exchange::response_memory::ResponseMemory;
 use crate::exchange::response_phase::ReceivedPart;
 use crate::exchange::response_source::ResponseBodySource;
 use crate::exchange::whole_response::is_sent_as_head;
@@ -181,7 +182,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         }
         ResponseBody::new(source_of(download, record), filters, compressor)
     };
-    body.report_to(record);
+    body.report_to(|| ResponseMemory::new(facts, record.plugins.plan()));
     let is_uploading = !body.is_upload_finished();
     record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: false, is_uploading };
@@ -324,7 +325,7 @@ pub(super) fn start_local_response<C: ClientExchange>(
         Framing::None => ResponseBody::empty(),
         _ => ResponseBody::new(body, filters, compressor),
     };
-    body.report_to(record);
+    body.report_to(|| ResponseMemory::new(facts, record.plugins.plan()));
     record.capture.capture_head(needs, LogSource::Kong, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);

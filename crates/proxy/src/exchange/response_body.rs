@@ -17,7 +17,6 @@ use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::spool::Spool;
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::exchange::filtering::{FilterEnding, run_filters};
-use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_memory::ResponseMemory;
 use crate::exchange::response_source::ResponseBodySource;
 use crate::grpc::GrpcStatus;
@@ -78,9 +77,9 @@ impl ResponseBody {
 
     /// Lets the worker of an exchange watch the CPU time and the memory that the filters take.
     #[inline(always)]
-    pub(super) fn report_to(&mut self, record: &ExchangeRecord) {
+    pub(super) fn report_to(&mut self, memory: impl FnOnce() -> ResponseMemory) {
         if rarely(!self.filters.is_empty()) {
-            self.ending.memory = Some(Box::new(ResponseMemory::new(record)));
+            self.ending.memory = Some(Box::new(memory()));
         }
     }
 

@@ -14,11 +14,12 @@ use futures_util::future::LocalBoxFuture;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::response_control::BUFFERED_RESPONSE_BYTES_MAX;
+use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
 use crate::buffering::loads::{LoadKind, LoadReservation, RESERVED_COPIES, UnsentResponse};
 use crate::exchange::connection::ClientConnection;
-use crate::exchange::record::ExchangeRecord;
+use crate::exchange::facts::ExchangeFacts;
 use crate::shedding::cpu::turns::id_of_client;
 use crate::shedding::shortage::{Shortage, service_of};
 use crate::upstream::failure::ResponseFault;
@@ -43,12 +44,12 @@ enum MemoryState {
 }
 
 impl ResponseMemory {
-    pub(super) fn new(record: &ExchangeRecord) -> Self {
+    pub(super) fn new(facts: &ExchangeFacts, plan: Option<&RoutePlan>) -> Self {
         Self {
-            connection: Rc::clone(&record.facts.connection),
-            route: record.plugins.plan().map(|plan| plan.route_id).unwrap_or_default(),
-            service: service_of(record.plugins.plan()),
-            client: record.facts.client_ip,
+            connection: Rc::clone(&facts.connection),
+            route: plan.map(|plan| plan.route_id).unwrap_or_default(),
+            service: service_of(plan),
+            client: facts.client_ip,
             state: MemoryState::Unreserved,
         }
     }

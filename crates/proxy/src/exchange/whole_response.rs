@@ -46,7 +46,7 @@ pub(super) async fn receive<C: ClientExchange>(
     let mut body = Vec::with_capacity(announced as usize);
     let mut deadline = Deadline::default();
     let mut _memory = None;
-    let mut reserved = ResponseMemory::new(record);
+    let mut reserved = ResponseMemory::new(&record.facts, record.plugins.plan());
     let awaited = if head.version == Version::HTTP_2 { Awaited::SharedSocket } else { Awaited::Socket };
     let listed = record.begin_wait(record.plugins.plan(), awaited, client.park_body());
     while !download.is_ended() {
