@@ -104,7 +104,7 @@ pub struct ProxyExtras {
     pub memory_loan: Option<&'static MemoryLoan>,
     pub error_templates: Arc<ErrorTemplates>,
     pub header_screen: HeaderScreen,
-    /// Is connected to the memory of this proxy's clients.
+    /// Once the proxy has started, all clones of this value reserve in the memory of its clients.
     pub reply_memory: ReplyMemory,
 }
 

@@ -38,6 +38,10 @@ impl ReplyMemory {
         *self.0.locked() = Arc::downgrade(clients);
     }
 
+    fn clients(&self) -> Option<Arc<ClientMemory>> {
+        self.0.locked().upgrade()
+    }
+
     /// Begins a body of at most `bytes_max` bytes.
     pub fn begin(&self, announced_bytes: Option<u64>, bytes_max: usize) -> ReplyBody {
         let announced_bytes = announced_bytes.map(|bytes| bytes.min(bytes_max as u64) as usize);
@@ -51,7 +55,7 @@ impl ReplyBody {
         let certain_bytes = self.announced_bytes.unwrap_or(self.data.len() + piece.len());
         let unreserved_max = if self.announced_bytes.is_some() { LONG_BODY_BYTES } else { UNANNOUNCED_BYTES_MAX };
         let needs_reservation = certain_bytes > unreserved_max && self.reservation.is_none();
-        if let Some(clients) = needs_reservation.then(|| self.memory.0.locked().upgrade()).flatten() {
+        if needs_reservation && let Some(clients) = self.memory.clients() {
             let peak_bytes =
                 RESERVED_COPIES * self.announced_bytes.unwrap_or(self.bytes_max).min(BUFFERED_RESPONSE_BYTES_MAX);
             let reservation = clients.reserve(LoadKind::Reply, Uuid::nil(), Uuid::nil(), peak_bytes).await;

@@ -24,7 +24,8 @@ use crate::provider::Dialect;
 
 /// Maximum length in bytes of a whole answer that is translated.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// Number of copies of its text that writing a translated answer takes: in the levels of its tree, and in the output.
+/// Memory for writing a translated answer, in multiples of its length. Each nested `json!` copies the text, and so does
+/// the output.
 const WRITTEN_COPIES: usize = 4;
 /// Maximum number of bytes that are kept of an error, and of the end of an answer that passes unchanged.
 const KEPT_BYTES_MAX: usize = 1 << 20;

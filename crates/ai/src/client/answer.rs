@@ -229,9 +229,12 @@ impl Translation {
                 return Err(ModelError::new(format!("the arguments of the model's call of '{}' {fault}", call.name)));
             }
         }
-        // Only this API has the arguments as an object.
-        let parsed = calls.iter().filter(|_| self.api == Api::Messages).map(|call| call.arguments.as_bytes());
-        let _memory = reserve_translation(&Vec::from_iter(parsed))
+        // Only the Messages API returns the arguments as an object, for which they are parsed.
+        let mut parsed = Vec::new();
+        if self.api == Api::Messages {
+            parsed.extend(calls.iter().map(|call| call.arguments.as_bytes()));
+        }
+        let _memory = reserve_translation(&parsed)
             .map_err(|shortage| ModelError::new(format!("cannot parse the arguments of a call: {shortage}")))?;
 
         self.end_thought(None, tokens, out);

@@ -1,7 +1,7 @@
 //! Reserves the memory of a step that takes megabytes and cannot wait in between, such as parsing a long document.
 //!
-//! The step gets its memory if the node does not become full with it and with the steps of other threads. Otherwise its
-//! thread waits for those steps, and for the allocator to return what they took. If that cannot help, the step is refused.
+//! A step runs if the node has room for it beside the steps of other threads. Otherwise its thread blocks until those have
+//! ended and the allocator has returned their memory. A step that would not fit even then is refused at once.
 
 use std::cell::Cell;
 use std::fmt;

@@ -23,7 +23,7 @@ pub enum ContentCoding {
 /// Why a body cannot be decompressed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DecodingError {
-    /// For its limit, or for the free memory of the node.
+    /// The decompressed body exceeds `bytes_max`, or the free memory of the node.
     TooLong,
     Corrupt,
 }

@@ -24,7 +24,8 @@ use crate::exchange::record::ExchangeRecord;
 const NO_ROOM: &str =
     "a plugin has made a long body, and client_memory_max is reached: raise that setting, or add memory";
 
-/// Counts a body for the request, as far as the memory that is reserved for plugins does not cover it.
+/// Counts a request body that a plugin has set as memory of the connection, or refuses the request. The part that the
+/// request has reserved already is not counted again.
 pub(super) fn hold(record: &ExchangeRecord, bytes: usize) -> Result<HeldMemory, LocalResponse> {
     let connection = &record.facts.connection;
     // A body that is admitted beyond the room must not close its own connection on its way to the disk.
@@ -32,15 +33,16 @@ pub(super) fn hold(record: &ExchangeRecord, bytes: usize) -> Result<HeldMemory, 
     Ok(HeldMemory::new(connection, counted_bytes))
 }
 
-/// Frees a long body for a request that is not forwarded. Later phases can still read a short one.
+/// Frees a long request body that a plugin has set, when the request ends without being forwarded. A short one stays,
+/// because later phases may read it.
 pub(super) fn drop_long_edit(record: &mut ExchangeRecord) {
     if record.plugins.request_edits().body.as_ref().is_some_and(|body| body.len() > SHORT_BODY_BYTES_MAX) {
         drop(record.plugins.take_body());
     }
 }
 
-/// Returns the response, or else its refusal. Until it is sent, it holds back the line in which its source has waited.
-/// Otherwise further bodies would be loaded faster than their responses leave.
+/// Returns the response, or a refusal if it has no room. A response to a loaded request, or a function's result, counts
+/// in the line of such bodies until it is sent. Otherwise they would be loaded faster than their responses leave.
 pub(super) fn admit_response(record: &ExchangeRecord, response: LocalResponse) -> LocalResponse {
     let bytes = response.given_bytes();
     // The cache counts the bodies that it has stored.

@@ -231,7 +231,9 @@ impl ResponseBody {
         let editing = self.filters.iter().filter(|filter| !filter.keeps_length());
         let collected_bytes = editing.map(|filter| filter.buffered_bytes()).sum();
         let piece_bytes = self.source.ready().min(bytes_max);
-        if let Some(memory) = self.ending.memory.as_mut().filter(|_| !self.source.is_ended()) {
+        if !self.source.is_ended()
+            && let Some(memory) = &mut self.ending.memory
+        {
             if collected_bytes > SHORT_BODY_BYTES_MAX || piece_bytes > 2 * PIECE_BYTES_MAX {
                 let room = ready!(memory.poll_room(cx, collected_bytes, self.source.remaining()));
                 room.map_err(|_| memory.cut_off(NO_ROOM.to_owned()))?;

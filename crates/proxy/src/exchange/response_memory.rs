@@ -83,7 +83,7 @@ impl ResponseMemory {
         Poll::Ready(Ok(()))
     }
 
-    /// Whether the worker has room for this many bytes that plugins have added.
+    /// Whether the worker has room for the `made_bytes` by which body filters have enlarged the response.
     pub(super) fn admits(&self, made_bytes: usize) -> bool {
         let reserved_bytes = if let MemoryState::Reserved(reservation) = &self.state { reservation.bytes() } else { 0 };
         self.connection.open.admits_made_body(made_bytes.saturating_sub(reserved_bytes))

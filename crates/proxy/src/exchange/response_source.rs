@@ -35,7 +35,8 @@ impl ResponseBodySource {
         }
     }
 
-    /// Removes the download if all unconsumed data of the body is in it. An empty source is left then.
+    /// Takes the download out and leaves an empty source. `None` if there is no download, or if a queue or the cache holds
+    /// data that the client has yet to get.
     #[cold]
     pub(super) fn take_download(&mut self) -> Option<Download> {
         match std::mem::replace(self, Self::Bytes(Bytes::new())) {
@@ -49,7 +50,7 @@ impl ResponseBodySource {
         }
     }
 
-    /// Returns to plain streaming, after the client has caught up with a queued body.
+    /// Reads directly from the upstream again, once the client has consumed everything that was buffered for it.
     #[cold]
     #[inline(never)]
     fn resume_streaming<B: BodySource>(
@@ -77,7 +78,9 @@ impl ResponseBodySource {
             Self::Queued(body) if body.is_caught_up() => self.resume_streaming(cx, client, deadline),
             Self::Queued(body) => body.poll_data(cx),
             Self::Stream(stream, piece) => {
-                while let Some(running) = stream.as_mut().filter(|_| piece.is_empty()) {
+                while piece.is_empty()
+                    && let Some(running) = stream
+                {
                     match ready!(running.as_mut().poll_next(cx)) {
                         Some(Ok(next)) => *piece = next,
                         Some(Err(reason)) => return Poll::Ready(Err(ResponseFault::Plugin(reason))),

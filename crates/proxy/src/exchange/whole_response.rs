@@ -75,7 +75,8 @@ pub(super) async fn receive<C: ClientExchange>(
         _memory = Some(HeldMemory::new(&record.facts.connection, body.capacity().min(2 * body.len())));
     }
 
-    // The client gets a copy. The rest of a longer body may need a reservation, and must not wait for this one.
+    // A complete body counts twice, because the client is sent a copy. An incomplete one gives up its reservation: body
+    // filters may reserve for its rest, and would wait for this one.
     if download.is_ended() && body.len() > LONG_BODY_BYTES {
         reserved.pass_on(2 * body.len());
         record.plugins.keep(reserved);

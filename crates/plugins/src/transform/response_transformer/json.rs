@@ -20,8 +20,9 @@ use crate::transform::response_transformer::config::{Config, ResponseParts};
 /// Maximum length in bytes of a body that is changed, also after it was decompressed. Parsing and writing it
 /// delays other requests of the worker by at most about 20 ms.
 pub(super) const JSON_BYTES_MAX: usize = 4 << 20;
-/// The memory for editing a body: this many copies, and this many bytes for each member or element that may be listed.
+/// Number of copies of a body that exist while it is edited.
 const BODY_COPIES: usize = 3;
+/// Memory in bytes of one parsed member of an object, or element of a list.
 const MEMBER_BYTES: usize = 80;
 
 /// The reasons why a body is withheld, for the log.

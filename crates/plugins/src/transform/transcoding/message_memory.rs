@@ -4,7 +4,7 @@
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Value};
 
-/// Maximum length in bytes of a message whose memory is too little to count.
+/// A message of at most this many bytes is estimated by its length alone.
 const SHORT_MESSAGE_BYTES_MAX: usize = 4 << 10;
 /// Number of copies of the texts in a message: decoded, as JSON, and in the response.
 const TEXT_COPIES: usize = 3;
@@ -19,7 +19,7 @@ const ENTRY_BYTES: usize = 256;
 const MEMBER_BYTES: usize = 16;
 /// Memory in bytes of a JSON value that becomes a `google.protobuf.Value`, which is a message, or two.
 const DYNAMIC_VALUE_BYTES: usize = 1_500;
-/// Maximum number of JSON values whose memory is too little to count.
+/// A request with at most this many JSON values needs no reservation.
 const FEW_VALUES_MAX: usize = 500;
 /// The depth from which prost refuses a message.
 const DEPTH_MAX: usize = 100;
