@@ -103,6 +103,23 @@ fn an_answer_whose_translation_would_not_fit_into_the_memory_fails_with_the_numb
     assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
 }
 
+#[test]
+fn long_tool_arguments_get_a_tree_only_where_it_fits() {
+    let arguments = format!(r#"{{"rows":[{}]}}"#, vec![r#"{"a":1}"#; 400_000].join(","));
+    let call = json!({"id": "1", "type": "function", "function": {"name": "f", "arguments": arguments}});
+    let answer = json!({"choices": [{"message": {"tool_calls": [call]}, "finish_reason": "tool_calls"}]});
+    let provider = Backend::always(response("200 OK", "Content-Type: application/json\r\n", &answer.to_string()));
+    let node = start_with_route(free_address(), &provider, MEMORY_MIB);
+    let mut config = translating(&provider);
+    config["llm_format"] = "anthropic".into();
+    config["model"] = json!({"provider": "openai", "name": "m", "options": {"upstream_url": provider.url()}});
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": config}));
+
+    let text = post_by_http1(node.proxy, "/").unwrap().text();
+    assert!(text.contains("cannot parse the arguments of a call: it needs"), "{text:.300}");
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
+}
+
 /// Returns the configs that collect a response, although the examples of their plugins do not.
 fn collectors(service: &Backend) -> impl Iterator<Item = Case> {
     let filter = "local body = kong.response.get_raw_body() if body then kong.response.set_raw_body(body .. ' ') end";

@@ -1,7 +1,9 @@
 //! Puts the events of a provider in order for the writer of a client's format.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 use tidegate_core::traffic::models::TokenCounts;
 use tidegate_plugin_kit::decode::tree_memory::reserve_translation;
@@ -234,8 +236,13 @@ impl Translation {
         if self.api == Api::Messages {
             parsed.extend(calls.iter().map(|call| call.arguments.as_bytes()));
         }
-        let _memory = reserve_translation(&parsed)
-            .map_err(|shortage| ModelError::new(format!("cannot parse the arguments of a call: {shortage}")))?;
+        let unparsed =
+            |reason: &dyn Display| ModelError::new(format!("cannot parse the arguments of a call: {reason}"));
+        let _memory = reserve_translation(&parsed).map_err(|shortage| unparsed(&shortage))?;
+        // A tree has a maximum depth, and no numbers beyond the range of a float.
+        for arguments in parsed.into_iter().filter(|arguments| !arguments.is_empty()) {
+            serde_json::from_slice::<Value>(arguments).map_err(|error| unparsed(&error))?;
+        }
 
         self.end_thought(None, tokens, out);
         without_arguments.into_iter().for_each(|position| self.write(Piece::NoArguments { position }, tokens, out));
@@ -362,8 +369,9 @@ impl Thought {
 }
 
 impl ReceivedCall {
+    /// Whether the arguments are a JSON object. Builds no tree, so it needs no memory.
     fn is_complete(&self) -> bool {
-        serde_json::from_str::<Map<String, Value>>(&self.arguments).is_ok()
+        self.arguments.trim_start().starts_with('{') && serde_json::from_str::<IgnoredAny>(&self.arguments).is_ok()
     }
 }
 

@@ -120,18 +120,21 @@ pub(crate) fn writer(is_stream: bool) -> Box<dyn AnswerWriter> {
 fn whole(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, tokens: TokenCounts) -> Value {
     let text = (!answer.text.is_empty()).then(|| json!({"type": "text", "text": answer.text}));
     let calls = answer.calls.iter().map(|(call, arguments)| {
-        // `Translation` has checked that this is an object.
-        let input = exact::decode(arguments.as_bytes()).ok();
-        json!({"type": "tool_use", "id": call.id, "name": call.name, "input": input})
+        let mut block = json!({"type": "tool_use", "id": call.id, "name": call.name});
+        // `Translation` has checked that this is an object. Within `json!`, its tree would be copied.
+        block["input"] = exact::decode(arguments.as_bytes()).unwrap_or_default();
+        block
     });
     document(head, answer.thoughts.iter().map(Thought::block).chain(text).chain(calls).collect(), finish, tokens)
 }
 
 fn document(head: &AnswerHead, content: Vec<Value>, finish: Option<Finish>, tokens: TokenCounts) -> Value {
-    json!({
-        "id": head.id, "type": "message", "role": "assistant", "model": head.model, "content": content,
+    let mut document = json!({
+        "id": head.id, "type": "message", "role": "assistant", "model": head.model, "content": null,
         "stop_reason": finish.map(reason), "stop_sequence": head.stop_sequence, "usage": usage(tokens),
-    })
+    });
+    document["content"] = Value::Array(content);
+    document
 }
 
 fn usage(tokens: TokenCounts) -> Value {
