@@ -12,6 +12,7 @@ use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 use tidegate_plugin_kit::fields::{flag, host, port};
 
 use crate::call::ask::Rewriter;
+use crate::call::body_text::BodyText;
 use crate::client::body::BodyLimit;
 use crate::client::error::{ClientFormat, Refusal};
 use crate::llm;
@@ -87,10 +88,10 @@ impl Plugin for RequestRewriting {
             Err(refusal) => return refusal.respond(format),
         };
         let coding = ContentCoding::of(exchange.header_values(&CONTENT_ENCODING));
-        let Some(decoded) = coding.and_then(|coding| coding.decode(&body, self.limit.0).ok()) else {
+        let Some(text) = coding.and_then(|coding| BodyText::measure(body, coding, self.limit.0)) else {
             return Refusal::bad_request("the request body cannot be decompressed").respond(format);
         };
-        self.rewriter.rewrite(decoded.as_deref().unwrap_or(&body), exchange, move |exchange, answer| match answer {
+        self.rewriter.rewrite(text, exchange, move |exchange, answer| match answer {
             Ok(answer) => {
                 exchange.request_edits.headers.remove(&CONTENT_ENCODING);
                 exchange.request_edits.body = Some(answer.into());

@@ -23,6 +23,7 @@ use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 use tidegate_plugin_kit::fields::{flag, host, port};
 
 use crate::call::ask::Rewriter;
+use crate::call::body_text::BodyText;
 use crate::call::proxy::ReadAnswer;
 use crate::client::error::{ClientFormat, Refusal};
 use crate::llm;
@@ -112,11 +113,11 @@ impl Plugin for ResponseRewriting {
         for name in [CONTENT_ENCODING, CONTENT_LENGTH, ETAG] {
             head.headers.remove(name);
         }
-        let Some(decoded) = coding.and_then(|coding| coding.decode(&body, BUFFERED_RESPONSE_BYTES_MAX).ok()) else {
+        let Some(text) = coding.and_then(|coding| BodyText::measure(body, coding, BUFFERED_RESPONSE_BYTES_MAX)) else {
             return Refusal::new(StatusCode::BAD_GATEWAY, "the response of the service cannot be decompressed")
                 .respond(format);
         };
-        self.rewriter.rewrite(decoded.as_deref().unwrap_or(&body), exchange, move |exchange, answer| {
+        self.rewriter.rewrite(text, exchange, move |exchange, answer| {
             let response = answer.and_then(|answer| match has_instructions {
                 false => Ok(PluginResponse::Exit { status, headers: Vec::new(), body: answer.into() }),
                 true => follow(&answer, status, &mut exchange.extensions.spelling).map_err(|reason| {

@@ -11,7 +11,7 @@
 mod bills;
 mod chain;
 pub mod choices;
-mod codings;
+pub mod codings;
 mod conditions;
 mod crowd;
 mod functions;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::chains::codings::gzip;
 use crate::chains::plugins::{ABSENT, AUTHORITY};
 use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, free_address};
@@ -38,7 +39,13 @@ pub(super) struct Case {
 #[test]
 fn many_large_bodies_fit_into_the_memory_with_each_plugin() {
     let http2_address = free_address();
-    check_each_reader(http2_address, |node, length| burst(node, http2_address, length));
+    check_each_reader(http2_address, |node, length| {
+        let messages = json!([{"role": "user", "content": "a few words ".repeat(length / 12 - 20)}]);
+        let body = json!({"email": "ann@example.com", "user": {"role": "admin"}, "messages": messages}).to_string();
+        let count = BURST_BYTES / length;
+        burst(node, http2_address, body.as_bytes(), count)?;
+        burst(node, http2_address, &gzip(body.as_bytes()), count).map_err(|fault| format!("with gzip, {fault}"))
+    });
 }
 
 #[test]
@@ -252,15 +259,11 @@ fn asks_for_body(proxy: SocketAddr, length: usize) -> bool {
 }
 
 /// Sends many bodies at once by both versions of HTTP. Each must get the status that it gets alone.
-fn burst(node: &mut Node, http2_address: SocketAddr, length: usize) -> Result<(), String> {
-    let messages = json!([{"role": "user", "content": "a few words ".repeat(length / 12 - 20)}]);
-    let body = json!({"email": "ann@example.com", "user": {"role": "admin"}, "messages": messages}).to_string();
-    let body = body.as_bytes();
+fn burst(node: &mut Node, http2_address: SocketAddr, body: &[u8], count: usize) -> Result<(), String> {
     let proxy = node.proxy;
     let alone = post_by_http1(proxy, body, &Barrier::new(1));
     gauges::reset_peak(node.pid());
 
-    let count = BURST_BYTES / length;
     let almost_sent = Barrier::new(count);
     let post = |number: usize| match number % 3 {
         0 => post_by_http2(http2_address, body, &almost_sent),
@@ -297,7 +300,8 @@ fn many_values(node: &mut Node, length: usize) -> Result<(), String> {
 
 fn post_by_http1(proxy: SocketAddr, body: &[u8], almost_sent: &Barrier) -> Result<u16, String> {
     let (start, end) = body.split_at(body.len() - 1);
-    let mut socket = requests::begin(proxy, head(body.len(), "Connection: close\r\n"));
+    let coding = coding_of(body).map(|coding| format!("Content-Encoding: {coding}\r\n")).unwrap_or_default();
+    let mut socket = requests::begin(proxy, head(body.len(), &format!("{coding}Connection: close\r\n")));
     let sent = socket.write_all(start);
     almost_sent.wait();
 
@@ -310,9 +314,14 @@ fn post_by_http2(proxy: SocketAddr, body: &[u8], others_almost_sent: &Barrier) -
     let connection = http2::Connection::open(proxy, WAIT_MAX).unwrap();
     others_almost_sent.wait();
 
-    let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
+    let mut headers = vec![("Content-Type".to_owned(), "application/json".to_owned())];
+    headers.extend(coding_of(body).map(|coding| ("Content-Encoding".to_owned(), coding.to_owned())));
     let response = connection.request("POST", "/", &headers, body, WAIT_MAX);
     response.map(|response| response.status).map_err(|error| error.to_string())
+}
+
+fn coding_of(body: &[u8]) -> Option<&'static str> {
+    body.starts_with(b"\x1f\x8b").then_some("gzip")
 }
 
 fn head(length: usize, fields: &str) -> String {

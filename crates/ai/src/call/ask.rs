@@ -1,5 +1,6 @@
 //! What both transformers do: send a text to a model with an instruction, and take the text of its answer.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_base::memory::step::StepMemory;
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
+use tidegate_core::plugin::exchange::payload_demand::{PayloadDemand, PayloadMemory};
 use tidegate_core::plugin::tools::outbound::{
     HttpCall, HttpProxy, HttpReply, Outbound, OutboundError, Security, spelling_names,
 };
@@ -16,17 +19,20 @@ use tidegate_core::plugin::{BodyFilter, BuildContext, Exchange, Resume, Step};
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use tidegate_entity::syntax::bounded_regex::pcre::{ConfiguredPattern, PcrePattern};
 use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
+use tidegate_plugin_kit::steps::wait_then;
 
 use crate::call::answer::{ANSWER_BYTES_MAX, AnswerFilter, AnswerPlan};
+use crate::call::body_text::BodyText;
 use crate::call::prepare::{Draft, PreparedCall};
-use crate::call::record::{CallEnd, Caller};
+use crate::call::record::{CallEnd, Caller, PAYLOAD_BYTES_MAX};
 use crate::chat::event::Finish;
 use crate::client::error::{ClientFormat, Refusal};
 use crate::client::request::{ModelRequest, ReceivedBody, RouteType};
 use crate::model::target::{ModelTarget, TargetConfig};
 
-/// Number of copies of a text until the call that contains it is ready.
-const CALL_COPIES: usize = 6;
+/// Number of copies of a text until the call that contains it is ready: as it is, and as a JSON string.
+const PLAIN_COPIES: usize = 2;
+const ESCAPED_COPIES: usize = 4;
 
 #[derive(Deserialize)]
 struct Config {
@@ -85,17 +91,33 @@ impl Rewriter {
     /// Sends `text` to the model, and continues with the answer.
     pub(crate) fn rewrite(
         self: &Arc<Self>,
-        text: &[u8],
+        text: BodyText,
         exchange: &mut Exchange<'_>,
         then: impl FnOnce(&mut Exchange<'_>, Result<String, Refusal>) -> Step + 'static,
     ) -> Step {
-        // A text that was decompressed has no other reservation.
-        let _memory = match StepMemory::reserve(CALL_COPIES * text.len()) {
+        let payload_bytes = self.prompt.len() + text.escaped_bytes;
+        if payload_bytes <= LONG_BODY_BYTES {
+            return self.ask(text, PayloadMemory::default(), exchange, then);
+        }
+
+        let is_logged = self.target.logging.log_payloads && exchange.is_logged;
+        let logged_bytes = if is_logged { payload_bytes.min(PAYLOAD_BYTES_MAX) } else { 0 };
+        // The payload stays in memory while the model works, and can be a thousand times as long as a compressed body.
+        let reserved = PayloadDemand::make(exchange.extensions, payload_bytes, logged_bytes);
+        let rewriter = Arc::clone(self);
+        wait_then(reserved, move |exchange, memory| rewriter.ask(text, memory, exchange, then))
+    }
+
+    fn ask(
+        self: &Arc<Self>,
+        text: BodyText,
+        payload_memory: PayloadMemory,
+        exchange: &mut Exchange<'_>,
+        then: impl FnOnce(&mut Exchange<'_>, Result<String, Refusal>) -> Step + 'static,
+    ) -> Step {
+        let _memory = match StepMemory::reserve(PLAIN_COPIES * text.plain_bytes + ESCAPED_COPIES * text.escaped_bytes) {
             Ok(memory) => memory,
-            Err(shortage) => {
-                let message = format!("cannot send the body to the model: {shortage}");
-                return then(exchange, Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message)));
-            }
+            Err(shortage) => return then(exchange, Err(no_memory(shortage))),
         };
         let draft = match self.draft(text, exchange) {
             Ok(draft) => draft,
@@ -105,6 +127,7 @@ impl Rewriter {
         let send = move |exchange: &mut Exchange<'_>, prepared| match prepared {
             Ok(PreparedCall { call, plan }) => Step::Wait(Box::pin(async move {
                 let reply = rewriter.outbound.http(rewriter.routed(call)).await;
+                drop(payload_memory);
                 let answer = read_reply(reply, plan).and_then(|answer| rewriter.extract(answer));
                 let resume: Resume = Box::new(move |exchange| then(exchange, answer.map_err(Refusal::from)));
                 resume
@@ -114,8 +137,9 @@ impl Rewriter {
         draft.prepare(exchange, Box::new(send))
     }
 
-    fn draft(&self, text: &[u8], exchange: &Exchange<'_>) -> Result<Draft, Refusal> {
-        let text = str::from_utf8(text).map_err(|_| Refusal::bad_request("the body is no text in UTF-8"))?;
+    fn draft(&self, text: BodyText, exchange: &Exchange<'_>) -> Result<Draft, Refusal> {
+        let text = text.decompress().ok_or_else(|| no_memory("the node is short of memory"))?;
+        let text = str::from_utf8(&text).map_err(|_| Refusal::bad_request("the body is no text in UTF-8"))?;
         let chat = json!({"messages": [{"role": "system", "content": self.prompt}, {"role": "user", "content": text}]});
         let received = ReceivedBody::new(Some(Bytes::from(chat.to_string())), "", false);
         let request = ModelRequest::new(received, RouteType::Chat, ClientFormat::OpenAi)?;
@@ -143,6 +167,10 @@ impl Rewriter {
         let found = found.and_then(|range| answer.get(range));
         found.map(str::to_owned).ok_or_else(|| "AI response did not match specified regular expression".to_owned())
     }
+}
+
+fn no_memory(reason: impl Display) -> Refusal {
+    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, format!("cannot send the body to the model: {reason}"))
 }
 
 /// Returns the text of an answer. The errors are Kong's.

@@ -6,6 +6,7 @@
 mod answer;
 pub(super) mod ask;
 pub(super) mod balancer;
+pub(super) mod body_text;
 mod compose;
 mod prepare;
 pub(super) mod proxy;

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use tidegate_core::plugin::exchange::model_calls::ModelCalls;
@@ -16,7 +17,7 @@ use crate::budget::policy::CallNames;
 use crate::budget::refusal::spell_headers;
 use crate::call::answer::AnswerPlan;
 use crate::call::compose::{Composition, apply_options};
-use crate::call::record::{CallFacts, CallRecord, Caller};
+use crate::call::record::{CallFacts, CallRecord, Caller, PAYLOAD_BYTES_MAX};
 use crate::chat::dropped::DroppedMembers;
 use crate::client::answer::{AnswerHead, Translation};
 use crate::client::error::{ClientFormat, Refusal};
@@ -223,6 +224,11 @@ impl Draft {
             Api::Unknown => billing::has_only_input(&request.path),
             api => !api.has_output(),
         };
+        let mut payload = request.text.filter(|_| logging.log_payloads && exchange.is_logged);
+        // A client's body counts while it has a reference. Of the gateway's own, only the logged part does.
+        if !is_proxied && let Some(text) = &mut payload {
+            *text = Bytes::copy_from_slice(&text[..text.len().min(PAYLOAD_BYTES_MAX)]);
+        }
         let facts = CallFacts {
             caller,
             logging,
@@ -234,7 +240,7 @@ impl Draft {
             prices,
             has_unseen_work,
             output_max: if has_only_input { 0 } else { output_max },
-            payload: request.text.filter(|_| logging.log_payloads && exchange.is_logged),
+            payload,
         };
         let record = Rc::new(CallRecord::new(facts, hold));
         match exchange.extensions.find_mut::<ModelCalls>() {

@@ -24,7 +24,7 @@ use crate::model::target::{Logging, ModelTarget};
 use crate::model::visibility::Visibility;
 
 /// Maximum length in bytes of a request and of an answer in a log.
-const PAYLOAD_BYTES_MAX: usize = 1 << 20;
+pub(super) const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Tokens that are assumed to be under way when a stream breaks off.
 const UNDER_WAY: u64 = 4;
 /// Tokens per second that a model is assumed to generate while nothing of its answer arrives.

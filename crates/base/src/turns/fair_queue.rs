@@ -7,6 +7,10 @@
 //! *New* clients, which have used no CPU time yet, are equal. They are served in the order of their arrival until one has
 //! waited for `STANDING_WAIT`. Then the queue *stands*, and the newest goes first: the oldest is the closest to its own
 //! timeout, so under lasting overload every turn would go to a request that is abandoned before its response.
+//!
+//! A *long* step, such as parsing megabytes, cannot be interrupted, and a request needs several rounds. So after a long
+//! step, the clients that have such steps *rest* for some rounds. Other requests then wait for one long step each time
+//! that they wait for the network, instead of one in each round.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -20,6 +24,12 @@ use foldhash::HashMap;
 const ROUND_CPU: Duration = Duration::from_micros(400);
 /// The assumed CPU time of a step of a new client.
 const FIRST_STEP_CPU: Duration = Duration::from_micros(100);
+/// The CPU time from which a step is long.
+const LONG_STEP_CPU: Duration = Duration::from_millis(10);
+/// Number of rounds of a rest. They take no time if nobody else has work.
+const REST_ROUNDS: u32 = 16;
+/// Number of turns after a long step in which its client is expected to have another.
+const LONG_TURNS: usize = 64;
 /// The most that one round adds to the age of requests, so that a pause of the process makes none overdue.
 const AGING_MAX: Duration = Duration::from_millis(100);
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
@@ -50,6 +60,8 @@ pub struct FairQueue<T> {
     stands: bool,
     /// Sum of the rounds, each up to `AGING_MAX`.
     clock: Duration,
+    /// Number of rounds until the rest ends.
+    resting_rounds: u32,
 }
 
 /// Each step is listed with the time of its arrival, the oldest first.
@@ -63,6 +75,8 @@ struct ClientQueue<T> {
     /// Moving average of the CPU time of a step.
     step_cpu: Duration,
     turns: u64,
+    /// Number of further turns that may be long.
+    long_turns: usize,
     /// Whether no CPU time has been charged since the client was added.
     is_new: bool,
     /// Orders clients that have used the same time. It is that of the latest request while the client is new.
@@ -78,6 +92,7 @@ impl<T> Default for FairQueue<T> {
             added: 0,
             stands: false,
             clock: Duration::ZERO,
+            resting_rounds: 0,
         }
     }
 }
@@ -110,11 +125,11 @@ impl<T> FairQueue<T> {
         None
     }
 
-    /// Whether a request in progress has to wait for its next step: its client has used more CPU time than the others, or
-    /// has such steps waiting already.
+    /// Whether a request in progress has to wait for its next step: its client has used more CPU time than the others, has
+    /// long steps, or has steps waiting already.
     pub fn is_ahead(&self, address: IpAddr) -> bool {
         let client = self.clients.get(&client_of(address));
-        client.is_some_and(|client| client.used > self.level + ROUND_CPU || !client.continuing.is_empty())
+        client.is_some_and(|it| it.used > self.level + ROUND_CPU || it.long_turns > 0 || !it.continuing.is_empty())
     }
 
     /// Adds a later step of a request, which is never refused.
@@ -124,8 +139,19 @@ impl<T> FairQueue<T> {
         self.waiting += 1;
     }
 
+    /// As `push_continuing`, for a step that is likely to be long.
+    pub fn push_long(&mut self, address: IpAddr, step: T) {
+        self.push_continuing(address, step);
+        self.client(address).expect_long_steps();
+    }
+
     /// Records the CPU time that a step has taken.
     pub fn charge(&mut self, address: IpAddr, cpu: Duration) {
+        if cpu >= LONG_STEP_CPU {
+            self.client(address).expect_long_steps();
+            self.resting_rounds = REST_ROUNDS;
+        }
+
         let level = self.level;
         let stands = self.stands;
         let client = self.client(address);
@@ -163,7 +189,8 @@ impl<T> FairQueue<T> {
 
         // Requests keep some CPU time during a flood of connections. With a larger part, rounds would grow without end,
         // because each turn causes other work, such as reading the next request.
-        self.serve(ROUND_CPU.max(other_cpu / 8), |step| give(step, TurnVerdict::Serve));
+        self.serve(ROUND_CPU.max(other_cpu / 8), self.resting_rounds > 0, |step| give(step, TurnVerdict::Serve));
+        self.resting_rounds = self.resting_rounds.saturating_sub(1);
         longest_wait
     }
 
@@ -172,7 +199,7 @@ impl<T> FairQueue<T> {
         self.begin_round(last_round);
 
         let mut is_taken = false;
-        self.serve(Duration::ZERO, |step| {
+        self.serve(Duration::ZERO, false, |step| {
             is_taken = give(step);
             is_taken
         });
@@ -196,10 +223,11 @@ impl<T> FairQueue<T> {
         self.stands = new_clients.filter_map(ClientQueue::oldest).any(|since| self.clock - since > STANDING_WAIT);
     }
 
-    /// Gives turns until their expected CPU time reaches `cpu`, and at least one if a step waits.
-    fn serve(&mut self, mut cpu: Duration, mut give: impl FnMut(T) -> bool) {
+    /// Gives turns until their expected CPU time reaches `cpu`, and at least one if a step waits whose client does not rest.
+    fn serve(&mut self, mut cpu: Duration, is_rest: bool, mut give: impl FnMut(T) -> bool) {
+        let wants_turn = |client: &ClientQueue<T>| client.oldest().is_some() && !(is_rest && client.long_turns > 0);
         let mut order = Vec::new();
-        for (key, client) in self.clients.iter_mut().filter(|(_, client)| client.oldest().is_some()) {
+        for (key, client) in self.clients.iter_mut().filter(|(_, client)| wants_turn(client)) {
             if self.stands && client.is_new {
                 // Without the assumed step, so that known clients with shorter steps cannot stay before all new ones.
                 client.used = self.level;
@@ -216,7 +244,7 @@ impl<T> FairQueue<T> {
             self.waiting -= 1;
             if give(step) {
                 self.level = self.level.max(end);
-                if client.step_cpu >= cpu {
+                if client.step_cpu >= cpu || client.long_turns > 0 {
                     return;
                 }
                 cpu -= client.step_cpu;
@@ -235,6 +263,7 @@ impl<T> FairQueue<T> {
                 used: self.level,
                 step_cpu: FIRST_STEP_CPU,
                 turns: 0,
+                long_turns: 0,
                 is_new: true,
                 number: self.added,
             }
@@ -248,8 +277,13 @@ impl<T> ClientQueue<T> {
         self.beginning.front().into_iter().chain(self.continuing.front()).map(|(since, _)| *since).min()
     }
 
+    fn expect_long_steps(&mut self) {
+        self.long_turns = self.continuing.len() + LONG_TURNS;
+    }
+
     fn next_step(&mut self) -> Option<T> {
         self.turns += 1;
+        self.long_turns = self.long_turns.saturating_sub(1);
         let (first, second) = match self.turns.is_multiple_of(BEGINNING_PERIOD) {
             true => (&mut self.beginning, &mut self.continuing),
             false => (&mut self.continuing, &mut self.beginning),

@@ -228,6 +228,42 @@ proptest! {
     }
 
     #[test]
+    fn a_request_of_several_rounds_waits_for_one_long_step(clients in 1..30_u32, arrival in 0..300_usize) {
+        const ROUNDS: usize = 8;
+        let light = IpAddr::from(Ipv4Addr::BROADCAST);
+        let mut queue = FairQueue::default();
+        for number in 0..30 {
+            let address = Ipv4Addr::from_bits(number % clients).into();
+            queue.push_long(address, address);
+        }
+
+        let mut long_steps = Vec::new();
+        let mut first_turn = None;
+        for round in 0..1_000 {
+            if round == arrival {
+                queue.push_beginning(light, light);
+            }
+            let mut turns = Vec::new();
+            queue.give_turns(Duration::from_millis(1), Duration::ZERO, |address, _| {
+                turns.push(address);
+                true
+            });
+            for address in turns {
+                if address == light {
+                    first_turn = Some(round);
+                } else {
+                    queue.charge(address, Duration::from_millis(100));
+                    long_steps.push(round);
+                }
+            }
+        }
+
+        let duration = arrival..first_turn.unwrap_or(1_000) + ROUNDS;
+        prop_assert_eq!(long_steps.len(), 30);
+        prop_assert!(long_steps.iter().filter(|round| duration.contains(round)).count() <= 1, "{:?}", long_steps);
+    }
+
+    #[test]
     fn clients_get_equal_cpu_time(seed: u64, pairs in 1..4_usize) {
         let mut world = World::new(seed);
         for steps in [CHEAP, COMPRESSED].repeat(pairs) {

@@ -9,6 +9,7 @@ use tidegate_base::memory::step::StepMemory;
 
 /// Length in bytes of the output between two looks at the node's memory.
 const STEP_BYTES: usize = 1 << 20;
+const PIECE_BYTES: usize = 16 << 10;
 /// Not a registered coding. A service sends it to keep the proxy of Fly.io from compressing the response.
 const NONE: &str = "none";
 
@@ -69,11 +70,34 @@ impl ContentCoding {
 
     /// Returns the decompressed body, which may have at most `bytes_max` bytes; `None` if `body` is not compressed.
     pub fn decode(self, body: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>, DecodingError> {
+        self.decoder(body).map(|mut decoder| read_all(&mut decoder, bytes_max)).transpose()
+    }
+
+    /// As `decode`, but passes the body to `take` in pieces, and keeps none of them.
+    pub fn scan(self, body: &[u8], bytes_max: usize, mut take: impl FnMut(&[u8])) -> Result<(), DecodingError> {
+        let Some(mut decoder) = self.decoder(body) else {
+            take(body);
+            return Ok(());
+        };
+        let mut piece = [0; PIECE_BYTES];
+        let mut left = bytes_max;
+        loop {
+            let length = decoder.read(&mut piece).map_err(|_| DecodingError::Corrupt)?;
+            if length == 0 {
+                return Ok(());
+            }
+            left = left.checked_sub(length).ok_or(DecodingError::TooLong)?;
+            take(&piece[..length]);
+        }
+    }
+
+    /// Returns `None` if `body` is not compressed.
+    fn decoder(self, body: &[u8]) -> Option<Box<dyn Read + '_>> {
         match self {
-            _ if body.is_empty() => Ok(None),
-            Self::Identity => Ok(None),
-            Self::Gzip => read_all(&mut MultiGzDecoder::new(body), bytes_max).map(Some),
-            Self::Deflate => read_all(&mut ZlibDecoder::new(body), bytes_max).map(Some),
+            _ if body.is_empty() => None,
+            Self::Identity => None,
+            Self::Gzip => Some(Box::new(MultiGzDecoder::new(body))),
+            Self::Deflate => Some(Box::new(ZlibDecoder::new(body))),
         }
     }
 }

@@ -27,6 +27,8 @@ const SMALL_PARTS: usize = 16;
 pub(crate) enum LoadKind {
     Request,
     Response,
+    /// What a plugin sends in a call.
+    Payload,
     /// The reply to a call that a plugin makes.
     Reply,
 }

@@ -1,13 +1,16 @@
 //! Passes the pieces and the end of a response body through the body filters of plugins.
 
 use std::borrow::Cow;
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use futures_util::FutureExt;
 use tidegate_base::memory::step::StepMemory;
 use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 
 use crate::exchange::response_memory::ResponseMemory;
+use crate::shedding::cpu::turns::AwaitedTurn;
 use crate::upstream::failure::ResponseFault;
 
 /// Number of copies that filters make of the data that they pass on in one step.
@@ -21,6 +24,7 @@ const STEP_COPIES: usize = 2;
 pub(super) struct FilterEnding {
     /// Number of filters that earlier steps have ended.
     ended: usize,
+    turn: Option<AwaitedTurn>,
     /// `None` if the body has no filters.
     pub(super) memory: Option<Box<ResponseMemory>>,
 }
@@ -28,6 +32,25 @@ pub(super) struct FilterEnding {
 impl FilterEnding {
     pub(super) fn has_begun(&self) -> bool {
         self.ended > 0
+    }
+
+    /// Whether the next step ends a filter that holds a long body.
+    pub(super) fn is_long(&self, filters: &[Box<dyn BodyFilter>]) -> bool {
+        first_long(&filters[self.ended..]).is_some()
+    }
+
+    /// Ready when a long step may run.
+    pub(super) fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.turn.is_none()
+            && let Some(memory) = &self.memory
+        {
+            self.turn = memory.connection.worker.turns.join_long(memory.client);
+        }
+        if let Some(turn) = &mut self.turn {
+            ready!(turn.poll_unpin(cx));
+            self.turn = None;
+        }
+        Poll::Ready(())
     }
 
     /// Reserves the memory of a step in which the filters pass this many bytes on.
@@ -43,7 +66,7 @@ impl FilterEnding {
         out: &mut Vec<u8>,
     ) -> Result<bool, ResponseFault> {
         let running = &mut filters[self.ended..];
-        let long = running.iter().position(|filter| filter.buffered_bytes() >= LONG_BODY_BYTES);
+        let long = first_long(running);
         // So the worker detects an overload.
         if long.is_some()
             && let Some(memory) = &self.memory
@@ -63,6 +86,10 @@ impl FilterEnding {
         run_filters(later, &passed, false, out)?;
         Ok(false)
     }
+}
+
+fn first_long(filters: &[Box<dyn BodyFilter>]) -> Option<usize> {
+    filters.iter().position(|filter| filter.buffered_bytes() >= LONG_BODY_BYTES)
 }
 
 /// Passes one piece of the body through all filters in order. If one withholds the rest of the body, later ones get

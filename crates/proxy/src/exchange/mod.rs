@@ -22,6 +22,7 @@ pub(crate) mod held_memory;
 mod local_response;
 pub mod log_capture;
 mod made_bodies;
+mod payload_memory;
 mod phase_scope;
 pub mod phase_state;
 mod plugin_body;

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -268,8 +268,10 @@ async fn load(
     upload.read(|piece| data.extend_from_slice(piece)).await.map_err(|error| unreadable(record, &error))?;
 
     // Parsing it is long work, and many such bodies can be complete in one round.
-    if length >= LONG_BODY_BYTES {
-        record.facts.connection.worker.turns.watch(Instant::now());
+    if length >= LONG_BODY_BYTES
+        && let Some(turn) = record.facts.connection.worker.turns.join_long(record.facts.client_ip)
+    {
+        turn.await;
     }
     record.plugins.set_body(LoadedBody::shared(data, &mut reservation));
     record.plugins.keep(WorkingMemory { reservation });

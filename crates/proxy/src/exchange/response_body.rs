@@ -228,6 +228,10 @@ impl ResponseBody {
     /// have made has no room.
     #[inline(never)]
     fn poll_filter(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Result<(), ResponseFault>> {
+        if self.source.is_ended() && self.ending.is_long(&self.filters) {
+            ready!(self.ending.poll_turn(cx));
+        }
+
         let editing = self.filters.iter().filter(|filter| !filter.keeps_length());
         let collected_bytes = editing.map(|filter| filter.buffered_bytes()).sum();
         let piece_bytes = self.source.ready().min(bytes_max);
@@ -272,6 +276,10 @@ impl ResponseBody {
         drop(slices);
         self.source.consume(length);
         if !self.source.is_ended() {
+            return Ok(());
+        }
+        // A long end is a step of its own, which waits for its turn. Not after output, which may complete the response.
+        if length > 0 && self.filtered.is_empty() && self.ending.is_long(&self.filters) {
             return Ok(());
         }
         if !self.ending.has_begun() {

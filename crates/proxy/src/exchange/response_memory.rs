@@ -29,7 +29,7 @@ pub(super) struct ResponseMemory {
     pub connection: Rc<ClientConnection>,
     route: Uuid,
     service: Uuid,
-    client: IpAddr,
+    pub client: IpAddr,
     state: MemoryState,
 }
 

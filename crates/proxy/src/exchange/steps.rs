@@ -27,7 +27,7 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::{InvalidRequest, RequestHost, admit};
 use crate::exchange::request::forwarded;
 use crate::exchange::routing::route_query;
-use crate::exchange::{fill, made_bodies, plugin_body, replay, turn, waiting};
+use crate::exchange::{fill, made_bodies, payload_memory, plugin_body, replay, turn, waiting};
 use crate::grpc;
 use crate::hint::rarely;
 use crate::upstream::tries::UpstreamResponse;
@@ -297,7 +297,7 @@ async fn access<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) 
 }
 
 /// Waits for the future of a plugin that returned `Step::Wait`, until the client closes the connection, or until the
-/// time for a shutdown is over. Reads the request's body first if the plugin waits for it.
+/// time for a shutdown is over. First serves the plugin's demand for the request's body, or for memory.
 pub(super) async fn wait_for_plugin<C: ClientExchange>(
     client: &mut C,
     record: &ExchangeRecord,
@@ -309,6 +309,10 @@ pub(super) async fn wait_for_plugin<C: ClientExchange>(
     if let Some(demand) = record.plugins.take::<BodyDemand>() {
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         Box::pin(plugin_body::serve(client, record, demand)).await?;
+    }
+    if let Some(demand) = record.plugins.take() {
+        // Boxed for the same reason.
+        Box::pin(payload_memory::serve(client, record, demand)).await?;
     }
     waiting::wait(client, record, wait, true).await
 }

@@ -8,6 +8,7 @@ pub mod extensions;
 pub mod external_consumers;
 pub mod external_user;
 pub mod model_calls;
+pub mod payload_demand;
 pub mod request_edits;
 pub mod response_control;
 pub mod settlement;

@@ -87,6 +87,15 @@ impl RequestTurns {
         Some(AwaitedTurn(receiver))
     }
 
+    /// Returns the turn for which a step that is likely to be long has to wait, if the worker lags.
+    pub(crate) fn join_long(self: &Rc<Self>, client: IpAddr) -> Option<AwaitedTurn> {
+        self.watch(Instant::now());
+        let mut lag = self.lag_to_join()?;
+        let (sender, receiver) = oneshot::channel();
+        lag.queue.push_long(client, sender);
+        Some(AwaitedTurn(receiver))
+    }
+
     /// Tells the `StepMeter` of the running exchange its client. Call it when the request needs no first turn any more.
     #[inline(always)]
     pub fn begin(&self, client: IpAddr) {
