@@ -69,13 +69,32 @@ fn a_body_whose_translation_would_not_fit_into_the_memory_is_refused() {
 }
 
 #[test]
+fn numbers_with_many_digits_are_translated_only_if_they_fit_into_the_memory() {
+    let service = slow_service();
+    let node = start_with_route(free_address(), &service, MEMORY_MIB);
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": translating_to_gemini(&service)}));
+
+    let statuses = |count| {
+        let numbers = format!(r#"{{"enum":[{}]}}"#, vec!["123456789012345678901"; count].join(","));
+        let tool = format!(r#"{{"type":"function","function":{{"name":"f","parameters":{numbers}}}}}"#);
+        let call = json!({"id": "1", "type": "function", "function": {"name": "f", "arguments": numbers}});
+        let question = r#"{"role":"user","content":"a"}"#;
+        let bodies = [
+            format!(r#"{{"messages":[{question}],"tools":[{tool}]}}"#),
+            format!(r#"{{"messages":[{question},{{"role":"assistant","tool_calls":[{call}]}}]}}"#),
+        ];
+        bodies.map(|body| post_by_http1(node.proxy, body.as_bytes(), &Barrier::new(1)).unwrap())
+    };
+    assert!(!statuses(1_000).contains(&400));
+    assert_eq!(statuses(70_000), [400, 400]);
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
+}
+
+#[test]
 fn json_within_a_string_is_refused_only_where_its_tree_would_be_built() {
     let service = slow_service();
     let node = start_with_route(free_address(), &service, MEMORY_MIB);
-    let model = json!({"provider": "gemini", "name": "m", "options": {"upstream_url": service.url()}});
-    let auth = json!({"header_name": "x-goog-api-key", "header_value": "key"});
-    let config = json!({"route_type": "llm/v1/chat", "model": model, "auth": auth});
-    node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": config}));
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": translating_to_gemini(&service)}));
 
     let status = |prompt: &str, arguments: &str, result: &str| {
         let call = json!({"id": "1", "type": "function", "function": {"name": "f", "arguments": arguments}});
@@ -235,6 +254,12 @@ fn point_at(service: &Backend, config: &mut Value) {
         Value::String(text) if text.ends_with(".proto") => *text = PROTO.to_owned(),
         _ => {}
     }
+}
+
+fn translating_to_gemini(provider: &Backend) -> Value {
+    let model = json!({"provider": "gemini", "name": "m", "options": {"upstream_url": provider.url()}});
+    let auth = json!({"header_name": "x-goog-api-key", "header_value": "key"});
+    json!({"route_type": "llm/v1/chat", "model": model, "auth": auth})
 }
 
 /// Returns a service that is a language model too.

@@ -55,6 +55,25 @@ fn many_large_responses_fit_into_the_memory_with_each_plugin() {
 }
 
 #[test]
+fn responses_that_one_plugin_replaces_and_another_edits_do_not_wait_for_their_own_memory() {
+    let service = long_answers();
+    let message = json!({"role": "assistant", "content": json!({"text": "x".repeat(LENGTH)}).to_string()});
+    let answer = json!({"choices": [{"message": message, "finish_reason": "stop"}]}).to_string();
+    let provider = Backend::always(response("200 OK", "Content-Type: application/json\r\n", &answer));
+    let http2_address = free_address();
+    let node = start_with_route(http2_address, &service, MEMORY_MIB);
+    let mut llm = translating(&provider);
+    llm["model"] = json!({"provider": "openai", "name": "m", "options": {"upstream_url": provider.url()}});
+    let replacing = json!({"prompt": "Shorten this.", "llm": llm});
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-response-transformer", "config": replacing}));
+    node.admin_ok("POST", "/plugins", &json!({"name": "response-transformer", "config": {"add": {"json": ["a:b"]}}}));
+
+    let length = LENGTH + r#"{"text":"","a":"b"}"#.len();
+    assert_eq!(burst(&node, http2_address), vec![Ok((200, length)); CLIENTS]);
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
+}
+
+#[test]
 fn bodies_that_lua_code_makes_fit_into_the_memory_in_each_phase() {
     let service = Backend::responding_ok();
     let http2_address = free_address();

@@ -217,7 +217,7 @@ impl Composition<'_> {
             if request.answers > 1 {
                 return Err("only one answer can be requested".to_owned());
             }
-            let mut source = exact::decode_body(&self.ruled_body()?)?;
+            let (mut source, _memory) = exact::decode_body(&self.ruled_body()?)?;
             let is_of_anthropic = request.api == Api::Messages;
             Sieve { recipient, is_of_anthropic, keeps_unknown: false, dropped }.apply(&mut source)?;
             source.get_mut("messages").into_iter().for_each(|messages| call_ids::fit(recipient, messages));

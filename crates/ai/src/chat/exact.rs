@@ -10,16 +10,31 @@ use std::sync::LazyLock;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value};
-use tidegate_base::memory::step::StepShortage;
+use tidegate_base::memory::step::{StepMemory, StepShortage};
 use tidegate_plugin_kit::decode::json_object::JsonObject;
-use tidegate_plugin_kit::decode::tree_memory::reserve_translation;
+use tidegate_plugin_kit::decode::tree_memory::{translation_bytes, tree_bytes};
 use uuid::Uuid;
+
+/// Memory in bytes of one stand-in, with the copies that a translation makes.
+const STAND_IN_BYTES: usize = 2_000;
+/// Maximum length in bytes of JSON whose stand-ins need no reservation.
+const SHORT_TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// The name of a stand-in's member. It is random, so that no document has it by chance.
 static STAND_IN: LazyLock<String> = LazyLock::new(|| Uuid::new_v4().simple().to_string());
 
 /// Writes a value with the numbers for which `decode` has put stand-ins.
 pub(crate) struct Exact<'a>(pub &'a Value);
+
+/// Reserves the memory to `decode` each of these texts.
+pub(crate) fn reserve_trees(texts: &[&[u8]]) -> Result<StepMemory, StepShortage> {
+    StepMemory::reserve(tree_bytes(texts) + stand_in_bytes(texts) / 2)
+}
+
+/// Reserves the memory to `decode` a text, and to translate it.
+pub(crate) fn reserve_translation(text: &[u8]) -> Result<StepMemory, StepShortage> {
+    StepMemory::reserve(translation_bytes(text) + stand_in_bytes(&[text]))
+}
 
 /// Parses JSON. A text that is only a number gets no stand-in, so that a parameter such as `temperature` can be compared.
 pub(crate) fn decode(text: &[u8]) -> serde_json::Result<Value> {
@@ -48,18 +63,30 @@ pub(crate) fn decode(text: &[u8]) -> serde_json::Result<Value> {
 
 /// As `decode`, for the content of a string in a request.
 pub(crate) fn decode_embedded(text: &str) -> Result<Option<Value>, StepShortage> {
-    let _memory = reserve_translation(&[text.as_bytes()])?;
+    let _memory = reserve_translation(text.as_bytes())?;
     Ok(decode(text.as_bytes()).ok())
 }
 
 /// Decodes all members of a request. The error names one that is nested too deeply or has invalid escapes.
-pub(crate) fn decode_body(body: &JsonObject) -> Result<Value, String> {
+///
+/// The proxy has reserved the memory for the values of the request, but not for stand-ins. Keep the returned reservation
+/// until the request is translated.
+pub(crate) fn decode_body(body: &JsonObject) -> Result<(Value, StepMemory), String> {
+    let too_many = |shortage| format!("cannot keep all digits of the numbers in the request: {shortage}");
+    let own_bytes = stand_in_bytes(&Vec::from_iter(body.members().map(|(_, text)| &text[..])));
+    let mut memory = StepMemory::reserve(own_bytes).map_err(too_many)?;
+
     let members = body.members().map(|(name, text)| {
         let name = String::from_utf8_lossy(name).into_owned();
         let value = decode(text).map_err(|error| format!("'{name}': {error}"))?;
         Ok((name, value))
     });
-    members.collect::<Result<_, _>>().map(Value::Object)
+    let request = Value::Object(members.collect::<Result<_, String>>()?);
+
+    let mut embedded = Vec::new();
+    find_embedded(&request, &mut embedded);
+    memory.raise_to(own_bytes + stand_in_bytes(&embedded)).map_err(too_many)?;
+    Ok((request, memory))
 }
 
 /// Returns the members of a request that are not null.
@@ -97,6 +124,24 @@ fn number_of_stand_in(value: &Value) -> Option<&RawValue> {
     serde_json::from_str(digits).ok()
 }
 
+fn stand_in_bytes(texts: &[&[u8]]) -> usize {
+    if texts.iter().map(|text| text.len()).sum::<usize>() <= SHORT_TEXT_BYTES_MAX {
+        return 0;
+    }
+    let count = |text: &&[u8]| numbers(text).filter(|number| is_rounded(&text[number.clone()])).count();
+    STAND_IN_BYTES * texts.iter().map(count).sum::<usize>()
+}
+
+/// Adds the strings that look like JSON, such as the arguments of a tool.
+fn find_embedded<'v>(value: &'v Value, found: &mut Vec<&'v [u8]>) {
+    match value {
+        Value::Array(elements) => elements.iter().for_each(|element| find_embedded(element, found)),
+        Value::Object(members) => members.values().for_each(|member| find_embedded(member, found)),
+        Value::String(text) if text.trim_start().starts_with(['{', '[']) => found.push(text.as_bytes()),
+        _ => {}
+    }
+}
+
 fn has_float(value: &Value) -> bool {
     match value {
         Value::Array(elements) => elements.iter().any(has_float),
@@ -105,7 +150,7 @@ fn has_float(value: &Value) -> bool {
     }
 }
 
-/// Returns the places of the numbers in valid JSON.
+/// Returns the places of the numbers in JSON.
 fn numbers(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut at = 0;
     let mut is_in_string = false;

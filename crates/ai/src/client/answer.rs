@@ -6,10 +6,9 @@ use std::fmt::Display;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 use tidegate_core::traffic::models::TokenCounts;
-use tidegate_plugin_kit::decode::tree_memory::reserve_translation;
 
 use crate::chat::event::{AnswerEvent, Finish, ModelError};
-use crate::chat::exact::Exact;
+use crate::chat::exact::{self, Exact};
 use crate::chat::reasoning::CALL_SIGNATURE;
 use crate::client::request::Api;
 
@@ -238,7 +237,7 @@ impl Translation {
         }
         let unparsed =
             |reason: &dyn Display| ModelError::new(format!("cannot parse the arguments of a call: {reason}"));
-        let _memory = reserve_translation(&parsed).map_err(|shortage| unparsed(&shortage))?;
+        let _memory = exact::reserve_trees(&parsed).map_err(|shortage| unparsed(&shortage))?;
         // A tree has a maximum depth, and no numbers beyond the range of a float.
         for arguments in parsed.into_iter().filter(|arguments| !arguments.is_empty()) {
             serde_json::from_slice::<Value>(arguments).map_err(|error| unparsed(&error))?;

@@ -19,7 +19,6 @@ pub(super) mod tool_names;
 use bytes::Bytes;
 use serde_json::Value;
 use tidegate_plugin_kit::decode::json_object::JsonObject;
-use tidegate_plugin_kit::decode::tree_memory::reserve_translation;
 
 use crate::chat::event::{AnswerEvent, Emit, ModelError, emit_usage};
 use crate::chat::exact::{self, Exact};
@@ -94,7 +93,7 @@ impl Dialect {
         if *frame.data == *b"[DONE]" {
             emit(AnswerEvent::End);
         }
-        let _memory = match reserve_translation(&[&frame.data]) {
+        let _memory = match exact::reserve_translation(&frame.data) {
             Ok(memory) => memory,
             Err(shortage) => {
                 read_undecodable(&frame.data, &format!("cannot parse the answer: {shortage}"), emit);

@@ -32,7 +32,9 @@ pub(crate) fn fit(
 ) -> Result<JsonObject, String> {
     stop::fit_member(&mut body, recipient, rules, dropped);
     let sieve = Sieve { recipient, is_of_anthropic: false, keeps_unknown: true, dropped };
-    let Some(mut request) = may_need_changes(&body, &sieve).then(|| exact::decode_body(&body).ok()).flatten() else {
+    let Some((mut request, _memory)) =
+        may_need_changes(&body, &sieve).then(|| exact::decode_body(&body).ok()).flatten()
+    else {
         return Ok(body);
     };
     match recipient {

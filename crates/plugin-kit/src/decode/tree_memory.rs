@@ -10,20 +10,25 @@ const TEXT_COPIES: usize = 3;
 
 /// Reserves the memory for one `serde_json::Value`.
 pub fn reserve_tree(text: &[u8]) -> Result<StepMemory, StepShortage> {
-    reserve(&[text], |values| values.translation_bytes() / 2)
+    StepMemory::reserve(tree_bytes(&[text]))
 }
 
-/// Reserves the memory for the trees of these texts, and for their translations.
-pub fn reserve_translation(texts: &[&[u8]]) -> Result<StepMemory, StepShortage> {
-    reserve(texts, JsonValues::translation_bytes)
+/// Returns the memory to reserve for one tree of each text.
+pub fn tree_bytes(texts: &[&[u8]]) -> usize {
+    estimate(texts, |values| values.translation_bytes() / 2)
 }
 
-fn reserve(texts: &[&[u8]], tree_bytes: fn(&JsonValues) -> usize) -> Result<StepMemory, StepShortage> {
+/// Returns the memory to reserve for the tree of a text, and for its translation.
+pub fn translation_bytes(text: &[u8]) -> usize {
+    estimate(&[text], JsonValues::translation_bytes)
+}
+
+fn estimate(texts: &[&[u8]], tree_bytes: fn(&JsonValues) -> usize) -> usize {
     let length: usize = texts.iter().map(|text| text.len()).sum();
     if length <= SHORT_TEXT_BYTES_MAX {
-        return Ok(StepMemory::default());
+        return 0;
     }
     let mut values = JsonValues::default();
     texts.iter().for_each(|text| values.push(text));
-    StepMemory::reserve(TEXT_COPIES * length + tree_bytes(&values))
+    TEXT_COPIES * length + tree_bytes(&values)
 }

@@ -177,6 +177,12 @@ impl LoadReservation {
     }
 }
 
+impl UnsentResponse {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
 impl LoadedBody {
     /// Returns bytes that take their part out of `reservation`, and keep it until their last reference is dropped.
     pub(crate) fn shared(data: Vec<u8>, reservation: &mut LoadReservation) -> Bytes {

@@ -34,12 +34,7 @@ impl FilterEnding {
         self.ended > 0
     }
 
-    /// Whether the next step ends a filter that holds a long body.
-    pub(super) fn is_long(&self, filters: &[Box<dyn BodyFilter>]) -> bool {
-        first_long(&filters[self.ended..]).is_some()
-    }
-
-    /// Ready when a long step may run.
+    /// Ready when a step that is likely to be long may run.
     pub(super) fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.turn.is_none()
             && let Some(memory) = &self.memory
@@ -66,7 +61,7 @@ impl FilterEnding {
         out: &mut Vec<u8>,
     ) -> Result<bool, ResponseFault> {
         let running = &mut filters[self.ended..];
-        let long = first_long(running);
+        let long = running.iter().position(|filter| filter.buffered_bytes() >= LONG_BODY_BYTES);
         // So the worker detects an overload.
         if long.is_some()
             && let Some(memory) = &self.memory
@@ -86,10 +81,6 @@ impl FilterEnding {
         run_filters(later, &passed, false, out)?;
         Ok(false)
     }
-}
-
-fn first_long(filters: &[Box<dyn BodyFilter>]) -> Option<usize> {
-    filters.iter().position(|filter| filter.buffered_bytes() >= LONG_BODY_BYTES)
 }
 
 /// Passes one piece of the body through all filters in order. If one withholds the rest of the body, later ones get

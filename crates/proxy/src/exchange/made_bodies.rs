@@ -20,6 +20,7 @@ use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
+use crate::exchange::response_memory::ResponseMemory;
 
 const NO_ROOM: &str =
     "a plugin has made a long body, and client_memory_max is reached: raise that setting, or add memory";
@@ -98,8 +99,9 @@ fn admit_override(
 
 /// Returns the number of bytes that are not reserved, or the refusal if they have no room.
 fn admit(record: &ExchangeRecord, bytes: usize) -> Result<usize, LocalResponse> {
-    let reserved_bytes = record.plugins.state().extensions.find().map(|it: &WorkingMemory| it.reservation.bytes());
-    let unreserved_bytes = bytes.saturating_sub(reserved_bytes.unwrap_or(0));
+    let of_request = record.plugins.state().extensions.find().map_or(0, |it: &WorkingMemory| it.reservation.bytes());
+    let of_response = record.plugins.state().extensions.find().map_or(0, ResponseMemory::reserved_bytes);
+    let unreserved_bytes = bytes.saturating_sub(of_request + of_response);
     if record.facts.connection.open.admits_made_body(unreserved_bytes) {
         return Ok(unreserved_bytes);
     }

@@ -7,7 +7,7 @@ use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::record::ExchangeRecord;
-use crate::exchange::waiting;
+use crate::exchange::{turn, waiting};
 use crate::shedding::cpu::turns::id_of_client;
 use crate::shedding::shortage::{Shortage, service_of};
 
@@ -33,9 +33,7 @@ pub(super) async fn serve<C: ClientExchange>(
         record.plugins.keep(logged);
     }
 
-    if let Some(turn) = worker.turns.join_long(record.facts.client_ip) {
-        turn.await;
-    }
+    turn::wait_for_long_step(record).await;
     demand.grant(reservation);
     Ok(())
 }

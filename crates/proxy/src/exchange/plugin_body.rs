@@ -30,7 +30,7 @@ use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::LocalResponse;
 use crate::exchange::record::ExchangeRecord;
-use crate::exchange::waiting;
+use crate::exchange::{turn, waiting};
 use crate::shedding::cpu::turns::id_of_client;
 use crate::shedding::shortage::{Shortage, service_of};
 
@@ -268,10 +268,8 @@ async fn load(
     upload.read(|piece| data.extend_from_slice(piece)).await.map_err(|error| unreadable(record, &error))?;
 
     // Parsing it is long work, and many such bodies can be complete in one round.
-    if length >= LONG_BODY_BYTES
-        && let Some(turn) = record.facts.connection.worker.turns.join_long(record.facts.client_ip)
-    {
-        turn.await;
+    if length >= LONG_BODY_BYTES {
+        turn::wait_for_long_step(record).await;
     }
     record.plugins.set_body(LoadedBody::shared(data, &mut reservation));
     record.plugins.keep(WorkingMemory { reservation });

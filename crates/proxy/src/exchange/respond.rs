@@ -182,7 +182,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         }
         ResponseBody::new(source_of(download, record), filters, compressor)
     };
-    body.report_to(|| ResponseMemory::new(facts, record.plugins.plan()));
+    body.report_to(|| ResponseMemory::for_filters(facts, &record.plugins));
     let is_uploading = !body.is_upload_finished();
     record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: false, is_uploading };
@@ -325,7 +325,7 @@ pub(super) fn start_local_response<C: ClientExchange>(
         Framing::None => ResponseBody::empty(),
         _ => ResponseBody::new(body, filters, compressor),
     };
-    body.report_to(|| ResponseMemory::new(facts, record.plugins.plan()));
+    body.report_to(|| ResponseMemory::for_filters(facts, &record.plugins));
     record.capture.capture_head(needs, LogSource::Kong, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);

@@ -10,7 +10,7 @@ use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::log_throttled;
-use tidegate_core::plugin::chain::BodyFilters;
+use tidegate_core::plugin::chain::{BodyFilters, LONG_BODY_BYTES};
 
 use crate::buffering::download::QueuedDownload;
 use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
@@ -228,22 +228,24 @@ impl ResponseBody {
     /// have made has no room.
     #[inline(never)]
     fn poll_filter(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Result<(), ResponseFault>> {
-        if self.source.is_ended() && self.ending.is_long(&self.filters) {
-            ready!(self.ending.poll_turn(cx));
-        }
-
         let editing = self.filters.iter().filter(|filter| !filter.keeps_length());
         let collected_bytes = editing.map(|filter| filter.buffered_bytes()).sum();
         let piece_bytes = self.source.ready().min(bytes_max);
+        let is_given_whole = piece_bytes > 2 * PIECE_BYTES_MAX;
         if !self.source.is_ended()
             && let Some(memory) = &mut self.ending.memory
         {
-            if collected_bytes > SHORT_BODY_BYTES_MAX || piece_bytes > 2 * PIECE_BYTES_MAX {
+            if collected_bytes > SHORT_BODY_BYTES_MAX || is_given_whole {
                 let room = ready!(memory.poll_room(cx, collected_bytes, self.source.remaining()));
                 room.map_err(|_| memory.cut_off(NO_ROOM.to_owned()))?;
             } else {
                 memory.release();
             }
+        }
+
+        // Any piece may complete what the filters have collected, which they then parse.
+        if collected_bytes >= LONG_BODY_BYTES || is_given_whole {
+            ready!(self.ending.poll_turn(cx));
         }
 
         let expected_bytes = self.buffer_bytes() + piece_bytes.min(PIECE_BYTES_MAX);
@@ -276,10 +278,6 @@ impl ResponseBody {
         drop(slices);
         self.source.consume(length);
         if !self.source.is_ended() {
-            return Ok(());
-        }
-        // A long end is a step of its own, which waits for its turn. Not after output, which may complete the response.
-        if length > 0 && self.filtered.is_empty() && self.ending.is_long(&self.filters) {
             return Ok(());
         }
         if !self.ending.has_begun() {

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use crate::buffering::loads::{LoadKind, LoadReservation, RESERVED_COPIES, UnsentResponse};
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::facts::ExchangeFacts;
+use crate::exchange::plugin_run::PluginRun;
 use crate::shedding::cpu::turns::id_of_client;
 use crate::shedding::shortage::{Shortage, service_of};
 use crate::upstream::failure::ResponseFault;
@@ -37,10 +38,8 @@ enum MemoryState {
     Unreserved,
     Waiting(LocalBoxFuture<'static, Option<LoadReservation>>),
     Reserved(LoadReservation),
-    /// Plugins have passed the body on, and the client is receiving it.
-    Unsent {
-        _counted: UnsentResponse,
-    },
+    /// The body is complete, and counts until the client has received it or what plugins make of it.
+    Unsent(UnsentResponse),
 }
 
 impl ResponseMemory {
@@ -51,6 +50,21 @@ impl ResponseMemory {
             service: service_of(plan),
             client: facts.client_ip,
             state: MemoryState::Unreserved,
+        }
+    }
+
+    /// Returns the memory for the body filters of an exchange. They take over that of a buffered response, for which they
+    /// would otherwise wait.
+    pub(super) fn for_filters(facts: &ExchangeFacts, plugins: &PluginRun) -> Self {
+        plugins.take().unwrap_or_else(|| Self::new(facts, plugins.plan()))
+    }
+
+    /// Returns the number of bytes that count against the service.
+    pub(super) fn reserved_bytes(&self) -> usize {
+        match &self.state {
+            MemoryState::Unreserved | MemoryState::Waiting(_) => 0,
+            MemoryState::Reserved(reservation) => reservation.bytes(),
+            MemoryState::Unsent(unsent) => unsent.bytes(),
         }
     }
 
@@ -85,19 +99,20 @@ impl ResponseMemory {
 
     /// Whether the worker has room for the `made_bytes` by which body filters have enlarged the response.
     pub(super) fn admits(&self, made_bytes: usize) -> bool {
-        let reserved_bytes = if let MemoryState::Reserved(reservation) = &self.state { reservation.bytes() } else { 0 };
-        self.connection.open.admits_made_body(made_bytes.saturating_sub(reserved_bytes))
+        self.connection.open.admits_made_body(made_bytes.saturating_sub(self.reserved_bytes()))
     }
 
     /// Ends the reservation while the body goes on.
     pub(super) fn release(&mut self) {
-        self.state = MemoryState::Unreserved;
+        if !matches!(self.state, MemoryState::Unsent(_)) {
+            self.state = MemoryState::Unreserved;
+        }
     }
 
     /// Ends the reservation of a complete body. Further ones of the service then come no faster than responses leave.
     pub(super) fn pass_on(&mut self, unsent_bytes: usize) {
         if let MemoryState::Reserved(reservation) = &self.state {
-            self.state = MemoryState::Unsent { _counted: reservation.unsent(unsent_bytes) };
+            self.state = MemoryState::Unsent(reservation.unsent(unsent_bytes));
         }
     }
 

@@ -6,6 +6,7 @@ use http::StatusCode;
 use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::head_fields::HeadFieldsMut;
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::response_control::{
     BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseInPhase,
 };
@@ -18,7 +19,7 @@ use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::steps::{phase_result, responsible, wait_for_plugin};
 use crate::exchange::whole_response::{is_sent_as_head, receive};
-use crate::exchange::{handover, response_headers};
+use crate::exchange::{handover, response_headers, turn};
 use crate::representation;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
@@ -83,6 +84,10 @@ pub(super) async fn buffer<C: ClientExchange>(
     response.head.header_map();
     let bytes = Bytes::from(receive(client, record, response, framing, BUFFERED_RESPONSE_BYTES_MAX).await?);
     let memory = HeldMemory::new(&record.facts.connection, bytes.len());
+    // Plugins parse it next, and many such bodies can be complete in one round.
+    if bytes.len() >= LONG_BODY_BYTES {
+        turn::wait_for_long_step(record).await;
+    }
     let is_whole = response.download.is_ended();
     let trailers = if is_whole { response.download.take_trailers() } else { None };
     if let Some(trailers) = &trailers {

@@ -44,3 +44,10 @@ async fn refusal<C: ClientExchange>(
         is_served = turn => Ok((!is_served).then_some(Shortage::Cpu)),
     }
 }
+
+/// Waits until the exchange may take a step that is likely to be long. That needs a turn only while the worker lags.
+pub(super) async fn wait_for_long_step(record: &ExchangeRecord) {
+    if let Some(turn) = record.facts.connection.worker.turns.join_long(record.facts.client_ip) {
+        turn.await;
+    }
+}
