@@ -27,6 +27,8 @@ pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// Memory for writing a translated answer, in multiples of its length. Each nested `json!` copies the text, and so does
 /// the output.
 const WRITTEN_COPIES: usize = 4;
+/// The same for parsing an event of a stream, and writing its translation at once.
+const STREAMED_COPIES: usize = 7;
 /// Maximum number of bytes that are kept of an error, and of the end of an answer that passes unchanged.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// Number of bytes that are also kept of the start of that answer, where some servers put the usage.
@@ -123,6 +125,12 @@ impl AnswerFilter {
 
     /// Handles a frame. `passes`: whether its bytes go to the client unless the answer is translated.
     fn read_frame(&mut self, frame: &StreamFrame<'_>, passes: bool, out: &mut Vec<u8>) {
+        let is_written = self.plan.translation.is_some() && self.plan.record.facts.is_stream;
+        let _memory = self.reserve_writing(if is_written { STREAMED_COPIES * frame.data.len() } else { 0 }, out);
+        if is_written && self.has_ended {
+            return;
+        }
+
         let (AnswerPlan { record, dialect, translation, hides_usage, secrets, .. }, start) =
             (&mut self.plan, out.len());
         let mut end = None;
@@ -200,12 +208,20 @@ impl AnswerFilter {
         }
 
         let written_bytes = if self.plan.translation.is_some() { WRITTEN_COPIES * body.len() } else { 0 };
-        match StepMemory::reserve(written_bytes) {
-            Err(shortage) if !self.has_ended => {
-                self.end(Err(ModelError::new(format!("cannot write the answer: {shortage}"))), out)
-            }
-            _reserved => self.end_of_body(out),
+        let _memory = self.reserve_writing(written_bytes, out);
+        self.end_of_body(out);
+    }
+
+    /// Reserves the memory for writing a translation. Without it, ends the answer with an error.
+    fn reserve_writing(&mut self, bytes: usize, out: &mut Vec<u8>) -> Option<StepMemory> {
+        if self.has_ended {
+            return None;
         }
+        let reserved = StepMemory::reserve(bytes);
+        if let Err(shortage) = &reserved {
+            self.end(Err(ModelError::new(format!("cannot write the answer: {shortage}"))), out);
+        }
+        reserved.ok()
     }
 
     /// Writes an error of the provider, in the client's format if that is another.

@@ -30,8 +30,7 @@ use crate::client::error::{ClientFormat, Refusal};
 use crate::client::request::{ModelRequest, ReceivedBody, RouteType};
 use crate::model::target::{ModelTarget, TargetConfig};
 
-/// Number of copies of a text until the call that contains it is ready: as it is, and as a JSON string.
-const PLAIN_COPIES: usize = 2;
+/// Number of copies of a text as a JSON string, until the call that contains it is ready.
 const ESCAPED_COPIES: usize = 4;
 
 #[derive(Deserialize)]
@@ -115,12 +114,8 @@ impl Rewriter {
         exchange: &mut Exchange<'_>,
         then: impl FnOnce(&mut Exchange<'_>, Result<String, Refusal>) -> Step + 'static,
     ) -> Step {
-        let _memory = match StepMemory::reserve(PLAIN_COPIES * text.plain_bytes + ESCAPED_COPIES * text.escaped_bytes) {
-            Ok(memory) => memory,
-            Err(shortage) => return then(exchange, Err(no_memory(shortage))),
-        };
-        let draft = match self.draft(text, exchange) {
-            Ok(draft) => draft,
+        let (draft, _memory) = match self.draft(text, exchange) {
+            Ok(drafted) => drafted,
             Err(refusal) => return then(exchange, Err(refusal)),
         };
         let rewriter = Arc::clone(self);
@@ -137,13 +132,17 @@ impl Rewriter {
         draft.prepare(exchange, Box::new(send))
     }
 
-    fn draft(&self, text: BodyText, exchange: &Exchange<'_>) -> Result<Draft, Refusal> {
-        let text = text.decompress().ok_or_else(|| no_memory("the node is short of memory"))?;
+    /// Returns the draft of the call, and the memory for preparing it.
+    fn draft(&self, text: BodyText, exchange: &Exchange<'_>) -> Result<(Draft, StepMemory), Refusal> {
+        let escaped_bytes = text.escaped_bytes;
+        let text = text.decompress().ok_or_else(|| no_memory("the node has no memory to decompress it"))?;
+        let memory = StepMemory::reserve(text.len() + ESCAPED_COPIES * escaped_bytes).map_err(no_memory)?;
+
         let text = str::from_utf8(&text).map_err(|_| Refusal::bad_request("the body is no text in UTF-8"))?;
         let chat = json!({"messages": [{"role": "system", "content": self.prompt}, {"role": "user", "content": text}]});
         let received = ReceivedBody::new(Some(Bytes::from(chat.to_string())), "", false);
         let request = ModelRequest::new(received, RouteType::Chat, ClientFormat::OpenAi)?;
-        Draft::new(self.caller, Arc::clone(&self.target), request, None, exchange)
+        Ok((Draft::new(self.caller, Arc::clone(&self.target), request, None, exchange)?, memory))
     }
 
     /// Applies the options for the connection.

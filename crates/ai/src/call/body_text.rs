@@ -8,7 +8,7 @@ pub(crate) struct BodyText {
     body: Bytes,
     coding: ContentCoding,
     /// Length after decompression.
-    pub(super) plain_bytes: usize,
+    plain_bytes: usize,
     /// Length of the decompressed text as a JSON string.
     pub(super) escaped_bytes: usize,
 }

@@ -62,10 +62,8 @@ impl FilterEnding {
     ) -> Result<bool, ResponseFault> {
         let running = &mut filters[self.ended..];
         let long = running.iter().position(|filter| filter.buffered_bytes() >= LONG_BODY_BYTES);
-        // So the worker detects an overload.
-        if long.is_some()
-            && let Some(memory) = &self.memory
-        {
+        // So the worker detects an overload. A short body can take long too, if a filter decompresses it.
+        if let Some(memory) = &self.memory {
             memory.connection.worker.turns.watch(Instant::now());
         }
         let _copies = self.reserve_copies(long.map_or(0, |position| running[position].buffered_bytes()))?;

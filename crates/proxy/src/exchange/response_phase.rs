@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use http::header::{CONTENT_LENGTH, HeaderMap, SET_COOKIE};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, SET_COOKIE};
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::head_fields::HeadFieldsMut;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
@@ -84,8 +84,8 @@ pub(super) async fn buffer<C: ClientExchange>(
     response.head.header_map();
     let bytes = Bytes::from(receive(client, record, response, framing, BUFFERED_RESPONSE_BYTES_MAX).await?);
     let memory = HeldMemory::new(&record.facts.connection, bytes.len());
-    // Plugins parse it next, and many such bodies can be complete in one round.
-    if bytes.len() >= LONG_BODY_BYTES {
+    // Plugins decompress and parse it next, and many such bodies can be complete in one round.
+    if bytes.len() >= LONG_BODY_BYTES || response.head.headers.contains_key(CONTENT_ENCODING) {
         turn::wait_for_long_step(record).await;
     }
     let is_whole = response.download.is_ended();
