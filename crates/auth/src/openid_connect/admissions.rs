@@ -14,6 +14,7 @@ use tidegate_entity::Doc;
 use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
 
 use crate::openid_connect::config::AuthMethod;
+use crate::openid_connect::document_size::document_bytes;
 use crate::openid_connect::headers::HeaderValues;
 use crate::openid_connect::policy::ClaimedIdentity;
 use crate::openid_connect::tokens::TokenSet;
@@ -65,11 +66,13 @@ struct Entry {
 
 impl HeapSize for Entry {
     fn heap_bytes(&self) -> usize {
-        let Admission { tokens, upstream_headers, downstream_headers, .. } = &*self.admission;
+        let Admission { tokens, introspection, identity, upstream_headers, downstream_headers, .. } = &*self.admission;
         let headers = upstream_headers.iter().chain(downstream_headers).flatten();
-        // The names in the identity come from the tokens, which count twice for them.
-        let tokens_len: usize = tokens.texts().iter().map(|text| 2 * text.len()).sum();
-        ENTRY_BYTES + self.text.len() + tokens_len + headers.map(|value| value.len()).sum::<usize>()
+        let tokens_len: usize = tokens.texts().iter().map(|text| text.len()).sum();
+        let texts_len = self.text.len() + tokens_len + headers.map(|value| value.len()).sum::<usize>();
+        // An entry keeps the provider's answer after the cache of answers has evicted it.
+        let documents = [introspection.as_deref(), tokens.userinfo.as_deref()].into_iter().flatten();
+        ENTRY_BYTES + texts_len + identity.heap_bytes() + documents.map(document_bytes).sum::<usize>()
     }
 }
 

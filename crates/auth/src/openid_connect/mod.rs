@@ -11,6 +11,7 @@ mod clock;
 pub mod community;
 mod config;
 mod credentials;
+mod document_size;
 mod ending;
 mod engine;
 pub mod facts;

@@ -8,12 +8,14 @@ use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroups, GroupList};
 use tidegate_core::plugin::directory::{Directory, Principal};
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
+use tidegate_plugin_kit::bounded_map::HeapSize;
 use tidegate_plugin_kit::identity_names::AUTHENTICATED_GROUPS;
 
 use crate::authentication::set_external_user;
 use crate::digest::user_id;
 use crate::openid_connect::claims::{VerifiedClaims, claim_header};
 use crate::openid_connect::config::{AuthMethod, EngineConfig};
+use crate::openid_connect::document_size::text_bytes;
 use crate::openid_connect::failure::{AuthFailure, AuthResult, ensure};
 use crate::openid_connect::tokens::UnverifiedToken;
 use crate::openid_connect::verifier::Evidence;
@@ -64,6 +66,16 @@ pub(crate) struct ClaimedIdentity {
     consumer_names: Vec<String>,
     consumer_groups: Vec<String>,
     groups: Option<GroupList>,
+}
+
+impl HeapSize for ClaimedIdentity {
+    fn heap_bytes(&self) -> usize {
+        let listed = self.consumer_names.iter().chain(&self.consumer_groups).map(String::as_str);
+        // The header of the groups repeats their names.
+        let groups = self.groups.iter().flat_map(GroupList::names).flat_map(|name| [name; 2]);
+        let names = listed.chain(groups).chain([self.user.subject()]);
+        names.map(|name| size_of::<String>() + text_bytes(name)).sum()
+    }
 }
 
 impl ClaimPolicy {

@@ -16,11 +16,13 @@ use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, OutboundError};
 use tidegate_core::plugin::tools::tasks::Tasks;
 use tidegate_entity::Doc;
 use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
+use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 use crate::digest::digest;
 use crate::openid_connect::clock::RequestClock;
+use crate::openid_connect::document_size::document_bytes;
 use crate::openid_connect::failure::{AuthFailure, AuthResult, error_code};
 
 /// Maximum number of calls that are sent and not yet answered.
@@ -33,8 +35,6 @@ const ACCEPTED_BYTES_MAX: usize = 32 << 20;
 const REFUSED_BYTES_MAX: usize = 2 << 20;
 /// Memory in bytes of a cached answer without its body.
 const ENTRY_BYTES: usize = 256;
-/// Estimated ratio of the memory of a parsed JSON object to the length of its text.
-const PARSED_FACTOR: usize = 6;
 
 /// SHA-256 of a call and its `Retention`.
 type CallDigest = [u8; 32];
@@ -54,13 +54,13 @@ struct LookupState {
 
 struct CachedAnswer {
     answer: Arc<ProviderAnswer>,
-    /// Length in bytes of the body before it was parsed; 0 for a refusal, whose body is not kept.
-    body_len: usize,
+    /// Memory in bytes of the parsed body; 0 for a refusal, whose body is not kept.
+    body_bytes: usize,
 }
 
 impl HeapSize for CachedAnswer {
     fn heap_bytes(&self) -> usize {
-        ENTRY_BYTES + PARSED_FACTOR * self.body_len
+        ENTRY_BYTES + self.body_bytes
     }
 }
 
@@ -151,25 +151,25 @@ impl ProviderLookups {
         };
         let mut state = self.state.locked();
         state.pending.remove(&key);
-        if let Ok((answer, body_len)) = &result
+        if let Ok(answer) = &result
             && answer.valid_until_s > answer.received_s
         {
-            let cached = |body_len| CachedAnswer { answer: Arc::clone(answer), body_len };
-            match answer.body {
-                Ok(_) => state.accepted.put(&key, cached(*body_len)),
+            let cached = |body_bytes| CachedAnswer { answer: Arc::clone(answer), body_bytes };
+            match &answer.body {
+                Ok(body) => state.accepted.put(&key, cached(document_bytes(body))),
                 Err(_) => state.refused.put(&key, cached(0)),
             }
         }
-        sender.send_replace(Some(result.map(|(answer, _)| answer)));
+        sender.send_replace(Some(result));
     }
 
-    /// Returns the answer and the length of its body. Errors contain nothing of the body, which may repeat the request.
+    /// Errors contain nothing of the body, which may repeat the request.
     async fn send(
         outbound: &dyn Outbound,
         call: HttpCall,
         retention: &AnswerRetention,
         clock: RequestClock,
-    ) -> AuthResult<(Arc<ProviderAnswer>, usize)> {
+    ) -> Outcome {
         let remote = call.remote.to_string();
         let reply = outbound.http(call).await.map_err(|error| match error {
             OutboundError::Busy => AuthFailure::Busy,
@@ -177,6 +177,8 @@ impl ProviderLookups {
         })?;
         let status = reply.status;
         let received_s = clock.now_s();
+        let _memory = reserve_tree(&reply.body)
+            .map_err(|shortage| AuthFailure::Provider(format!("cannot parse the response of {remote}: {shortage}")))?;
         let body = match (status.as_u16(), serde_json::from_slice::<Doc>(&reply.body).ok()) {
             (200, Some(doc)) if doc.get("active") == Some(&Value::Bool(false)) => Err("not active".to_owned()),
             (200, Some(doc)) => Ok(Arc::new(doc)),
@@ -192,7 +194,7 @@ impl ProviderLookups {
             Ok(doc) => (received_s + retention.accepted_s).min((retention.end_of)(doc, received_s).unwrap_or(f64::MAX)),
             Err(_) => received_s + retention.refused_s,
         };
-        Ok((Arc::new(ProviderAnswer { status, body, received_s, valid_until_s }), reply.body.len()))
+        Ok(Arc::new(ProviderAnswer { status, body, received_s, valid_until_s }))
     }
 }
 

@@ -56,6 +56,19 @@ async fn parallel_requests_share_one_call_and_its_result_until_it_ends() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_cache_keeps_more_long_answers_than_fit_into_its_bound() {
+    const TOKENS: usize = 40;
+    let provider = MockProvider::new();
+    let gateway = TestGateway::new(&provider, json!({"auth_methods": ["introspection"]}));
+    let claims = json!({"groups": vec!["g"; 20_000]});
+    for number in (0..TOKENS).chain([TOKENS - 1, 0]) {
+        issue(&provider, &number.to_string(), &claims);
+        gateway.bearer(&number.to_string()).await.assert_forwarded();
+    }
+    assert_eq!(provider.count("introspect"), TOKENS + 1, "only the oldest answer is asked for again");
+}
+
+#[tokio::test(start_paused = true)]
 async fn without_a_cache_a_revoked_signed_token_ends_at_once() {
     let provider = MockProvider::new();
     let gateway = TestGateway::new(&provider, json!({"introspect_jwt_tokens": true, "cache_introspection": false}));
