@@ -33,7 +33,7 @@ pub(crate) fn reserve_trees(texts: &[&[u8]]) -> Result<StepMemory, StepShortage>
 
 /// Reserves the memory to `decode` a text, and to translate it.
 pub(crate) fn reserve_translation(text: &[u8]) -> Result<StepMemory, StepShortage> {
-    StepMemory::reserve(translation_bytes(text) + stand_in_bytes(&[text]))
+    StepMemory::reserve(translation_bytes(&[text]) + stand_in_bytes(&[text]))
 }
 
 /// Parses JSON. A text that is only a number gets no stand-in, so that a parameter such as `temperature` can be compared.
@@ -69,11 +69,12 @@ pub(crate) fn decode_embedded(text: &str) -> Result<Option<Value>, StepShortage>
 
 /// Decodes all members of a request. The error names one that is nested too deeply or has invalid escapes.
 ///
-/// The proxy has reserved the memory for the values of the request, but not for stand-ins. Keep the returned reservation
-/// until the request is translated.
+/// Keep the returned reservation until the request is translated. That of the proxy does not cover stand-ins, and has ended
+/// before a failover.
 pub(crate) fn decode_body(body: &JsonObject) -> Result<(Value, StepMemory), String> {
-    let too_many = |shortage| format!("cannot keep all digits of the numbers in the request: {shortage}");
-    let own_bytes = stand_in_bytes(&Vec::from_iter(body.members().map(|(_, text)| &text[..])));
+    let too_many = |shortage| format!("cannot parse the request: {shortage}");
+    let texts = Vec::from_iter(body.members().map(|(_, text)| &text[..]));
+    let own_bytes = translation_bytes(&texts) + stand_in_bytes(&texts);
     let mut memory = StepMemory::reserve(own_bytes).map_err(too_many)?;
 
     let members = body.members().map(|(name, text)| {

@@ -18,9 +18,9 @@ pub fn tree_bytes(texts: &[&[u8]]) -> usize {
     estimate(texts, |values| values.translation_bytes() / 2)
 }
 
-/// Returns the memory to reserve for the tree of a text, and for its translation.
-pub fn translation_bytes(text: &[u8]) -> usize {
-    estimate(&[text], JsonValues::translation_bytes)
+/// Returns the memory to reserve for the trees of these texts, and for their translations.
+pub fn translation_bytes(texts: &[&[u8]]) -> usize {
+    estimate(texts, JsonValues::translation_bytes)
 }
 
 fn estimate(texts: &[&[u8]], tree_bytes: fn(&JsonValues) -> usize) -> usize {
