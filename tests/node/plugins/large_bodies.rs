@@ -39,13 +39,21 @@ pub(super) struct Case {
 #[test]
 fn many_large_bodies_fit_into_the_memory_with_each_plugin() {
     let http2_address = free_address();
-    check_each_reader(http2_address, |node, length| {
-        let messages = json!([{"role": "user", "content": "a few words ".repeat(length / 12 - 20)}]);
-        let body = json!({"email": "ann@example.com", "user": {"role": "admin"}, "messages": messages}).to_string();
-        let count = BURST_BYTES / length;
-        burst(node, http2_address, body.as_bytes(), count)?;
-        burst(node, http2_address, &gzip(body.as_bytes()), count).map_err(|fault| format!("with gzip, {fault}"))
-    });
+    check_each_reader(http2_address, |node, length| burst(node, http2_address, &chat(length), BURST_BYTES / length));
+}
+
+#[test]
+fn compressed_bodies_wait_for_the_memory_that_their_text_takes_while_a_model_works() {
+    let service = slow_service();
+    let http2_address = free_address();
+    let mut node = start_with_route(http2_address, &service, MEMORY_MIB);
+    let mut config = Value::Object(PluginExample::config_of("ai-request-transformer"));
+    point_at(&service, &mut config);
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-request-transformer", "config": config}));
+
+    let body = gzip(&chat(LENGTHS[0]));
+    assert_eq!(post_by_http1(node.proxy, &body, &Barrier::new(1)), Ok(200));
+    assert_eq!(burst(&mut node, http2_address, &body, 2 * BURST_BYTES / LENGTHS[0]), Ok(()));
 }
 
 #[test]
@@ -283,6 +291,11 @@ fn asks_for_body(proxy: SocketAddr, length: usize) -> bool {
     status.ends_with(b"100")
 }
 
+fn chat(length: usize) -> Vec<u8> {
+    let messages = json!([{"role": "user", "content": "a few words ".repeat(length / 12 - 20)}]);
+    json!({"email": "ann@example.com", "user": {"role": "admin"}, "messages": messages}).to_string().into_bytes()
+}
+
 /// Sends many bodies at once by both versions of HTTP. Each must get the status that it gets alone.
 fn burst(node: &mut Node, http2_address: SocketAddr, body: &[u8], count: usize) -> Result<(), String> {
     let proxy = node.proxy;
@@ -353,4 +366,17 @@ fn head(length: usize, fields: &str) -> String {
     format!(
         "POST / HTTP/1.1\r\nHost: app\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n{fields}\r\n"
     )
+}
+
+mod capacity {
+    use super::*;
+
+    #[test]
+    #[ignore = "suite capacity: takes minutes with a debug build"]
+    fn many_compressed_bodies_fit_into_the_memory_with_each_plugin() {
+        let http2_address = free_address();
+        check_each_reader(http2_address, |node, length| {
+            burst(node, http2_address, &gzip(&chat(length)), BURST_BYTES / length)
+        });
+    }
 }
