@@ -20,15 +20,13 @@ use crate::client::answer::Translation;
 use crate::client::error::{ClientFormat, JSON};
 use crate::frames::{FrameReader, StreamFrame, write_event};
 use crate::model::auth::Secrets;
-use crate::provider::Dialect;
+use crate::provider::{Dialect, read_undecodable};
 
 /// Maximum length in bytes of a whole answer that is translated.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// Memory for writing a translated answer, in multiples of its length. Each nested `json!` copies the text, and so does
-/// the output.
-const WRITTEN_COPIES: usize = 4;
-/// The same for parsing an event of a stream, and writing its translation at once.
-const STREAMED_COPIES: usize = 7;
+/// Memory for translating a whole answer or one event, in multiples of its length. The parser, the tree, the kept arguments
+/// of a call, each nested `json!` and the output copy the text.
+const TRANSLATION_COPIES: usize = 7;
 /// Maximum number of bytes that are kept of an error, and of the end of an answer that passes unchanged.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// Number of bytes that are also kept of the start of that answer, where some servers put the usage.
@@ -125,9 +123,9 @@ impl AnswerFilter {
 
     /// Handles a frame. `passes`: whether its bytes go to the client unless the answer is translated.
     fn read_frame(&mut self, frame: &StreamFrame<'_>, passes: bool, out: &mut Vec<u8>) {
-        let is_written = self.plan.translation.is_some() && self.plan.record.facts.is_stream;
-        let _memory = self.reserve_writing(if is_written { STREAMED_COPIES * frame.data.len() } else { 0 }, out);
-        if is_written && self.has_ended {
+        // A whole answer has its reservation already.
+        let _memory = if passes { self.reserve_translation(&frame.data, out) } else { None };
+        if self.has_ended && self.plan.translation.is_some() {
             return;
         }
 
@@ -196,6 +194,11 @@ impl AnswerFilter {
     }
 
     fn read_whole(&mut self, body: &[u8], out: &mut Vec<u8>) {
+        let _memory = self.reserve_translation(body.trim_ascii(), out);
+        if self.has_ended {
+            return;
+        }
+
         if self.plan.translation.is_none()
             && let Some(AnswerSummary { usage, model }) = summary(body)
         {
@@ -206,20 +209,20 @@ impl AnswerFilter {
         } else {
             let _ = FrameReader::for_documents().read(body, true, |frame| self.read_frame(&frame, false, out));
         }
-
-        let written_bytes = if self.plan.translation.is_some() { WRITTEN_COPIES * body.len() } else { 0 };
-        let _memory = self.reserve_writing(written_bytes, out);
         self.end_of_body(out);
     }
 
-    /// Reserves the memory for writing a translation. Without it, ends the answer with an error.
-    fn reserve_writing(&mut self, bytes: usize, out: &mut Vec<u8>) -> Option<StepMemory> {
-        if self.has_ended {
+    /// Reserves the memory for a document, if it is translated. A shortage ends the answer with an error.
+    fn reserve_translation(&mut self, document: &[u8], out: &mut Vec<u8>) -> Option<StepMemory> {
+        if self.has_ended || self.plan.translation.is_none() {
             return None;
         }
-        let reserved = StepMemory::reserve(bytes);
+        let reserved = StepMemory::reserve(TRANSLATION_COPIES * document.len());
         if let Err(shortage) = &reserved {
-            self.end(Err(ModelError::new(format!("cannot write the answer: {shortage}"))), out);
+            let reason = format!("cannot translate the answer: {shortage}");
+            // The provider bills the answer anyway, so its usage counts.
+            read_undecodable(document, &reason, &mut |event| _ = self.plan.record.observe(&event));
+            self.end(Err(ModelError::new(reason)), out);
         }
         reserved.ok()
     }

@@ -126,7 +126,7 @@ impl Dialect {
 
 /// Emits the failure for an object that cannot be decoded, and its usage if that can. An event may repeat parts of the
 /// request, so a client can have it nested too deeply.
-fn read_undecodable(data: &[u8], reason: &str, emit: Emit<'_>) {
+pub(crate) fn read_undecodable(data: &[u8], reason: &str, emit: Emit<'_>) {
     if !data.starts_with(b"{") {
         return;
     }
