@@ -76,6 +76,13 @@ impl StepMemory {
             self.outer_bytes = own_bytes;
         }
 
+        // A part of a running step goes on while it fits. In the line, it would let a second step begin beside the first.
+        let others_bytes = steps.reserved_bytes.load(Relaxed) - own_bytes;
+        if bytes <= own_bytes && bytes + others_bytes <= spare_bytes() {
+            self.bytes = own_bytes.min(bytes + bytes / 8);
+            return Ok(());
+        }
+
         // A waiting thread allocates nothing. If its reservation counted, two threads could wait for each other.
         steps.set_own(0);
         let _turn = steps.turn.locked();
@@ -169,6 +176,18 @@ mod tests {
         assert_eq!(STEPS.reserved_bytes.load(Relaxed), outer.bytes);
         drop(outer);
         assert_eq!(STEPS.reserved_bytes.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn a_part_of_a_step_needs_no_room_for_what_the_step_has_allocated_already() {
+        static STEPS: RunningSteps = RunningSteps::new();
+        let outer = reserve(&STEPS, 90 * MIB).unwrap();
+        let part = |bytes| {
+            let mut memory = StepMemory { steps: &STEPS, outer_bytes: 0, bytes: 0, _on_one_thread: PhantomData };
+            memory.raise_within(bytes, || 50 * MIB).is_ok()
+        };
+        assert_eq!([40 * MIB, 60 * MIB].map(part), [true, false]);
+        assert_eq!(STEPS.reserved_bytes.load(Relaxed), outer.bytes);
     }
 
     #[test]
