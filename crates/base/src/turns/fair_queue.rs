@@ -62,6 +62,8 @@ pub struct FairQueue<T> {
     clock: Duration,
     /// Number of rounds until the rest ends.
     resting_rounds: u32,
+    /// Whether the latest first step of a new client was long, so that the next one may be long too.
+    begins_long: bool,
 }
 
 /// Each step is listed with the time of its arrival, the oldest first.
@@ -93,6 +95,7 @@ impl<T> Default for FairQueue<T> {
             stands: false,
             clock: Duration::ZERO,
             resting_rounds: 0,
+            begins_long: false,
         }
     }
 }
@@ -148,8 +151,11 @@ impl<T> FairQueue<T> {
     /// Records the CPU time that a step has taken.
     pub fn charge(&mut self, address: IpAddr, cpu: Duration) {
         if cpu >= LONG_STEP_CPU {
-            self.client(address).expect_long_steps();
-            self.resting_rounds = REST_ROUNDS;
+            let client = self.client(address);
+            let was_expected = client.long_turns > 0;
+            client.expect_long_steps();
+            // An unexpected one ends the rest. Otherwise new clients could prolong it, and no request would complete.
+            self.resting_rounds = if was_expected { REST_ROUNDS } else { 0 };
         }
 
         let level = self.level;
@@ -163,6 +169,9 @@ impl<T> FairQueue<T> {
         // of their requests would wait behind the first steps of all others.
         if stands && was_new {
             self.level = level.max(client.used);
+        }
+        if was_new {
+            self.begins_long = cpu >= LONG_STEP_CPU;
         }
     }
 
@@ -244,7 +253,7 @@ impl<T> FairQueue<T> {
             self.waiting -= 1;
             if give(step) {
                 self.level = self.level.max(end);
-                if client.step_cpu >= cpu || client.long_turns > 0 {
+                if client.step_cpu >= cpu || client.long_turns > 0 || (client.is_new && self.begins_long) {
                     return;
                 }
                 cpu -= client.step_cpu;

@@ -18,6 +18,7 @@ const REFUSING: u64 = 35;
 const CHEAP: &[u64] = &[135, 100];
 const COMPRESSED: &[u64] = &[135, 2_000, 2_000, 2_000, 2_000, 850];
 const SCRIPTED: &[u64] = &[2_000, 60, 100];
+const LONG_SCRIPTED: &[u64] = &[12_000, 60, 100];
 const SERVICE_TIME: u64 = 20_000;
 const RUN: Range<u64> = 0..40 * SECOND;
 
@@ -295,7 +296,7 @@ proptest! {
     #[test]
     fn a_crowd_that_abandons_its_requests_is_served_at_the_capacity(
         seed: u64,
-        steps in prop::sample::select(&[CHEAP, SCRIPTED][..]),
+        steps in prop::sample::select(&[CHEAP, SCRIPTED, LONG_SCRIPTED][..]),
         load in 1.5..3.0,
     ) {
         let mut world = World::new(seed);
