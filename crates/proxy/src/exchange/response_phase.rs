@@ -85,7 +85,7 @@ pub(super) async fn buffer<C: ClientExchange>(
     let bytes = Bytes::from(receive(client, record, response, framing, BUFFERED_RESPONSE_BYTES_MAX).await?);
     let memory = HeldMemory::new(&record.facts.connection, bytes.len());
     // Plugins decompress and parse it next, and many such bodies can be complete in one round.
-    if bytes.len() >= LONG_BODY_BYTES || response.head.headers.contains_key(CONTENT_ENCODING) {
+    if bytes.len() >= LONG_BODY_BYTES || response.head.header_map().contains_key(CONTENT_ENCODING) {
         turn::wait_for_long_step(record).await;
     }
     let is_whole = response.download.is_ended();
