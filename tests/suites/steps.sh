@@ -112,8 +112,6 @@ run_node() {
 
 run_interop() { check node_tests "${tests_of[interop]}"; }
 
-run_browser() { check node_tests "${tests_of[browser]}"; }
-
 run_recipes() {
     check "$tmp/python-manual/bin/python" -B tests/manual/examples.py "$debug"
     check "$tmp/python-manual/bin/python" -B tests/manual/pairs.py "$debug"
@@ -150,6 +148,8 @@ run_availability() {
     check_beside on_machines across_regions chain link status
     check python3 -B tests/fly/ordinary_day.py "$release" --logs "$logs/days" --seed "$first_seed" --days 5 --jobs 5
 }
+
+run_browser() { check node_tests "${tests_of[browser]}"; }
 
 run_capacity() {
     # While the linker's pages are cached, the kernel maps 8 MB more of the program than after a start from the disk.
