@@ -4,6 +4,8 @@
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Barrier, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
@@ -44,16 +46,36 @@ fn many_large_bodies_fit_into_the_memory_with_each_plugin() {
 
 #[test]
 fn compressed_bodies_wait_for_the_memory_that_their_text_takes_while_a_model_works() {
-    let service = slow_service();
-    let http2_address = free_address();
-    let mut node = start_with_route(http2_address, &service, MEMORY_MIB);
+    const CLIENTS: usize = 12;
+    let running = AtomicUsize::new(0);
+    let most = Arc::new(AtomicUsize::new(0));
+    let noted = Arc::clone(&most);
+    let model = Backend::answering(move |request| {
+        // It is the service too, which gets the short result.
+        if request.body.len() > LENGTHS[1] / 2 {
+            noted.fetch_max(running.fetch_add(1, Relaxed) + 1, Relaxed);
+            thread::sleep(Duration::from_secs(1));
+            running.fetch_sub(1, Relaxed);
+        }
+        short_answer()
+    });
+    let node = Node::new([("database", "embedded"), ("client_memory_max", "8m")]).into_ready();
+    node.admin_ok("POST", "/services", &json!({"name": "app", "url": model.url()}));
+    node.admin_ok("POST", "/services/app/routes", &json!({"paths": ["/"]}));
     let mut config = Value::Object(PluginExample::config_of("ai-request-transformer"));
-    point_at(&service, &mut config);
+    point_at(&model, &mut config);
     node.admin_ok("POST", "/plugins", &json!({"name": "ai-request-transformer", "config": config}));
 
-    let body = gzip(&chat(LENGTHS[0]));
-    assert_eq!(post_by_http1(node.proxy, &body, &Barrier::new(1)), Ok(200));
-    assert_eq!(burst(&mut node, http2_address, &body, 2 * BURST_BYTES / LENGTHS[0]), Ok(()));
+    let body = gzip(&chat(LENGTHS[1]));
+    let proxy = node.proxy;
+    let almost_sent = Barrier::new(CLIENTS);
+    thread::scope(|scope| {
+        for _ in 0..CLIENTS {
+            scope.spawn(|| assert_eq!(post_by_http1(proxy, &body, &almost_sent), Ok(200)));
+        }
+    });
+    let most = most.load(Relaxed);
+    assert!((1..=8).contains(&most), "{most} texts of 1 MB were at the model at once");
 }
 
 #[test]
@@ -273,15 +295,19 @@ fn translating_to_gemini(provider: &Backend) -> Value {
 /// Returns a service that is a language model too.
 fn slow_service() -> Backend {
     let arrivals = Arc::new((Mutex::new(()), Condvar::new()));
-    let message = json!({"role": "assistant", "content": "{}"});
-    let answer = json!({"choices": [{"index": 0, "message": message, "finish_reason": "stop"}]}).to_string();
     Backend::answering(move |request| {
         drop(request);
         let (lock, arrived) = &*arrivals;
         arrived.notify_all();
         while !arrived.wait_timeout(lock.lock().unwrap(), QUIET_TIME).unwrap().1.timed_out() {}
-        response("200 OK", "Content-Type: application/json\r\n", &answer)
+        short_answer()
     })
+}
+
+fn short_answer() -> String {
+    let message = json!({"role": "assistant", "content": "{}"});
+    let answer = json!({"choices": [{"index": 0, "message": message, "finish_reason": "stop"}]});
+    response("200 OK", "Content-Type: application/json\r\n", &answer.to_string())
 }
 
 /// Whether a plugin reads a body of this length. The route must neither buffer requests nor have a service.

@@ -12,7 +12,7 @@ use http::{HeaderValue, StatusCode};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::chain::BodyFilters;
-use tidegate_core::plugin::exchange::response_control::{ReplayedResponse, ResponseOverride};
+use tidegate_core::plugin::exchange::response_control::{BufferedResponse, ReplayedResponse, ResponseOverride};
 use uuid::Uuid;
 
 use crate::buffering::loads::{LoadKind, WorkingMemory};
@@ -101,7 +101,9 @@ fn admit_override(
 fn admit(record: &ExchangeRecord, bytes: usize) -> Result<usize, LocalResponse> {
     let of_request = record.plugins.state().extensions.find().map_or(0, |it: &WorkingMemory| it.reservation.bytes());
     let of_response = record.plugins.state().extensions.find().map_or(0, ResponseMemory::reserved_bytes);
-    let unreserved_bytes = bytes.saturating_sub(of_request + of_response);
+    // The client would otherwise get a copy of a buffered response.
+    let replaced = record.plugins.state().extensions.find().map_or(0, |it: &BufferedResponse| it.body.len());
+    let unreserved_bytes = bytes.saturating_sub(of_request + of_response.max(replaced));
     if record.facts.connection.open.admits_made_body(unreserved_bytes) {
         return Ok(unreserved_bytes);
     }
