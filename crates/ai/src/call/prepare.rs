@@ -224,8 +224,8 @@ impl Draft {
             Api::Unknown => billing::has_only_input(&request.path),
             api => !api.has_output(),
         };
-        let mut payload = request.text.filter(|_| logging.log_payloads && exchange.is_logged);
-        // A client's body counts while it has a reference. Of the gateway's own, only the logged part does.
+        let mut payload = if logging.log_payloads && exchange.is_logged { request.text } else { None };
+        // A transformer has reserved memory only for the logged part of its request, so the rest must not stay.
         if !is_proxied && let Some(text) = &mut payload {
             *text = Bytes::copy_from_slice(&text[..text.len().min(PAYLOAD_BYTES_MAX)]);
         }

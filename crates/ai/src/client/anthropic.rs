@@ -121,7 +121,7 @@ fn whole(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, tokens
     let text = (!answer.text.is_empty()).then(|| json!({"type": "text", "text": answer.text}));
     let calls = answer.calls.iter().map(|(call, arguments)| {
         let mut block = json!({"type": "tool_use", "id": call.id, "name": call.name});
-        // `Translation` has checked that this is an object. Within `json!`, its tree would be copied.
+        // Assigned afterwards, because `json!` would copy the tree. `Translation::end` has checked that it parses.
         block["input"] = exact::decode(arguments.as_bytes()).unwrap_or_default();
         block
     });

@@ -9,8 +9,8 @@
 //! timeout, so under lasting overload every turn would go to a request that is abandoned before its response.
 //!
 //! A *long* step, such as parsing megabytes, cannot be interrupted, and a request needs several rounds. So after a long
-//! step, the clients that have such steps *rest* for some rounds. Other requests then wait for one long step each time
-//! that they wait for the network, instead of one in each round.
+//! step, the clients that have such steps *rest*: they get no turn for some rounds. Meanwhile, the other requests advance
+//! until they have to wait for the network.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -26,7 +26,7 @@ const ROUND_CPU: Duration = Duration::from_micros(400);
 const FIRST_STEP_CPU: Duration = Duration::from_micros(100);
 /// The CPU time from which a step is long.
 const LONG_STEP_CPU: Duration = Duration::from_millis(10);
-/// Number of rounds of a rest. They take no time if nobody else has work.
+/// Number of rounds in which clients with long steps get no turn. On an otherwise idle worker, they pass in microseconds.
 const REST_ROUNDS: u32 = 16;
 /// Number of turns after a long step in which its client is expected to have another.
 const LONG_TURNS: usize = 64;
@@ -60,7 +60,7 @@ pub struct FairQueue<T> {
     stands: bool,
     /// Sum of the rounds, each up to `AGING_MAX`.
     clock: Duration,
-    /// Number of rounds until the rest ends.
+    /// Number of further rounds in which clients with long steps get no turn.
     resting_rounds: u32,
     /// Whether the latest first step of a new client was long, so that the next one may be long too.
     begins_long: bool,

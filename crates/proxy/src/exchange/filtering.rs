@@ -34,7 +34,7 @@ impl FilterEnding {
         self.ended > 0
     }
 
-    /// Ready when a step that is likely to be long may run.
+    /// Waits for a turn to run the filters on a long body. Ready at once unless the worker lags.
     pub(super) fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.turn.is_none()
             && let Some(memory) = &self.memory

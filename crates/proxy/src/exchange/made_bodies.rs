@@ -101,7 +101,7 @@ fn admit_override(
 fn admit(record: &ExchangeRecord, bytes: usize) -> Result<usize, LocalResponse> {
     let of_request = record.plugins.state().extensions.find().map_or(0, |it: &WorkingMemory| it.reservation.bytes());
     let of_response = record.plugins.state().extensions.find().map_or(0, ResponseMemory::reserved_bytes);
-    // The client would otherwise get a copy of a buffered response.
+    // Sending a buffered response takes a copy of it, so a replacement of the same length needs no more memory.
     let replaced = record.plugins.state().extensions.find().map_or(0, |it: &BufferedResponse| it.body.len());
     let unreserved_bytes = bytes.saturating_sub(of_request + of_response.max(replaced));
     if record.facts.connection.open.admits_made_body(unreserved_bytes) {

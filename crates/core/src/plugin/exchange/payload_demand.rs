@@ -22,7 +22,7 @@ pub struct PayloadMemory {
 }
 
 impl PayloadDemand {
-    /// Adds a demand to an exchange. The future completes when the proxy has served it.
+    /// Asks for `bytes` of memory. The future completes when the proxy has reserved them.
     pub fn make(
         extensions: &mut Extensions,
         bytes: usize,
@@ -33,7 +33,7 @@ impl PayloadDemand {
         async move { granted.await.unwrap_or_default() }
     }
 
-    /// Gives the plugin a value that holds the memory.
+    /// Wakes the plugin and hands it the reservation, which ends when the plugin drops it.
     pub fn grant(self, reservation: impl Any) {
         // The plugin may have stopped waiting.
         let _ = self.waiting.send(PayloadMemory { _reservation: Some(Box::new(reservation)) });
