@@ -88,8 +88,9 @@ impl Plugin for RequestRewriting {
             Err(refusal) => return refusal.respond(format),
         };
         let coding = ContentCoding::of(exchange.header_values(&CONTENT_ENCODING));
-        let Some(text) = coding.and_then(|coding| BodyText::measure(body, coding, self.limit.0)) else {
-            return Refusal::bad_request("the request body cannot be decompressed").respond(format);
+        let text = match BodyText::measure(body, coding, self.limit.0) {
+            Ok(text) => text,
+            Err(fault) => return Refusal::bad_request(format!("the request body {fault}")).respond(format),
         };
         self.rewriter.rewrite(text, exchange, move |exchange, answer| match answer {
             Ok(answer) => {

@@ -113,9 +113,12 @@ impl Plugin for ResponseRewriting {
         for name in [CONTENT_ENCODING, CONTENT_LENGTH, ETAG] {
             head.headers.remove(name);
         }
-        let Some(text) = coding.and_then(|coding| BodyText::measure(body, coding, BUFFERED_RESPONSE_BYTES_MAX)) else {
-            return Refusal::new(StatusCode::BAD_GATEWAY, "the response of the service cannot be decompressed")
-                .respond(format);
+        let text = match BodyText::measure(body, coding, BUFFERED_RESPONSE_BYTES_MAX) {
+            Ok(text) => text,
+            Err(fault) => {
+                let message = format!("the response of the service {fault}");
+                return Refusal::new(StatusCode::BAD_GATEWAY, message).respond(format);
+            }
         };
         self.rewriter.rewrite(text, exchange, move |exchange, answer| {
             let response = answer.and_then(|answer| match has_instructions {

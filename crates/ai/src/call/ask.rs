@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
+use http::header::CONTENT_ENCODING;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidegate_base::memory::step::StepMemory;
@@ -18,6 +19,7 @@ use tidegate_core::plugin::tools::outbound::{
 use tidegate_core::plugin::{BodyFilter, BuildContext, Exchange, Resume, Step};
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use tidegate_entity::syntax::bounded_regex::pcre::{ConfiguredPattern, PcrePattern};
+use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 use tidegate_plugin_kit::steps::wait_then;
 
@@ -194,6 +196,9 @@ fn read_reply(reply: Result<HttpReply, OutboundError>, plan: AnswerPlan) -> Resu
     let mut filter = AnswerFilter::new(plan, status, &mut head);
     filter.filter(&body, true, &mut answer);
     filter.error.map_or(Ok(()), |reason| Err(failed(&reason)))?;
+    if ContentCoding::of(head.headers.get_all(CONTENT_ENCODING).iter()) != Some(ContentCoding::Identity) {
+        return Err(failed("the provider compresses its answer unasked: turn its compression off"));
+    }
     let _memory = reserve_tree(&answer).map_err(|shortage| failed(&format!("cannot parse the answer: {shortage}")))?;
     let choice =
         serde_json::from_slice::<Value>(&answer).unwrap_or_default().pointer_mut("/choices/0").map(Value::take);

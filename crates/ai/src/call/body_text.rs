@@ -1,7 +1,9 @@
 //! The body that a transformer sends to its model. It stays compressed until the call has its memory.
 
 use bytes::Bytes;
-use tidegate_plugin_kit::decode::content_coding::ContentCoding;
+use tidegate_plugin_kit::decode::content_coding::{ContentCoding, DecodingError};
+
+const UNREADABLE: &str = "cannot be decompressed";
 
 /// A body that is known to decompress.
 pub(crate) struct BodyText {
@@ -14,16 +16,20 @@ pub(crate) struct BodyText {
 }
 
 impl BodyText {
-    /// Returns `None` if the body is corrupt, or if it decompresses to more than `bytes_max`.
-    pub(crate) fn measure(body: Bytes, coding: ContentCoding, bytes_max: usize) -> Option<Self> {
+    /// `coding`: `None` if it is unknown. The error ends a sentence about the body.
+    pub(crate) fn measure(body: Bytes, coding: Option<ContentCoding>, bytes_max: usize) -> Result<Self, String> {
+        let coding = coding.ok_or(UNREADABLE)?;
         let mut plain_bytes = 0;
         let mut escaped_bytes = 0;
         let count = |piece: &[u8]| {
             plain_bytes += piece.len();
             escaped_bytes += piece.iter().copied().map(escaped_length).sum::<usize>();
         };
-        coding.scan(&body, bytes_max, count).ok()?;
-        Some(Self { body, coding, plain_bytes, escaped_bytes })
+        coding.scan(&body, bytes_max, count).map_err(|error| match error {
+            DecodingError::TooLong => format!("is longer than {bytes_max} bytes when it is decompressed"),
+            DecodingError::Corrupt => UNREADABLE.to_owned(),
+        })?;
+        Ok(Self { body, coding, plain_bytes, escaped_bytes })
     }
 
     /// Returns the text; `None` if the node has no memory for it.
@@ -52,11 +58,12 @@ mod tests {
     fn a_text_is_measured_as_it_will_be_sent() {
         let text = String::from_iter('\0'..='ÿ').repeat(200);
         let packed = Bytes::from(gzip(text.as_bytes()));
-        assert!(BodyText::measure(packed.clone(), ContentCoding::Gzip, text.len() - 1).is_none());
-        assert!(BodyText::measure(packed.slice(..packed.len() - 1), ContentCoding::Gzip, text.len()).is_none());
+        let error = |body, bytes_max| BodyText::measure(body, Some(ContentCoding::Gzip), bytes_max).err().unwrap();
+        assert_eq!(error(packed.clone(), 999), "is longer than 999 bytes when it is decompressed");
+        assert_eq!(error(packed.slice(..packed.len() - 1), text.len()), UNREADABLE);
 
         for (body, coding) in [(packed, ContentCoding::Gzip), (text.clone().into(), ContentCoding::Identity)] {
-            let measured = BodyText::measure(body, coding, text.len()).unwrap();
+            let measured = BodyText::measure(body, Some(coding), text.len()).unwrap();
             assert_eq!(measured.escaped_bytes + r#""""#.len(), serde_json::to_string(&text).unwrap().len());
             assert_eq!(measured.decompress().unwrap(), text.as_bytes());
         }
