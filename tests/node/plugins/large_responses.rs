@@ -10,6 +10,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
+use crate::chains::codings::gzip;
 use crate::harness::backend::{Backend, response};
 use crate::harness::process::{Node, free_address};
 use crate::harness::time_limits::WAIT_MAX;
@@ -23,6 +24,7 @@ const MEMORY_MIB: usize = 128;
 /// The responses of one burst do not fit into the memory for clients together.
 const CLIENTS: usize = 30;
 const LENGTH: usize = 3_000_000;
+const FIELDS: &str = "Content-Type: application/json\r\n";
 const REQUEST: &str = r#"{"messages":[{"role":"user","content":"a"}]}"#;
 
 /// What a client gets: the status, and the length of a complete body.
@@ -71,6 +73,38 @@ fn responses_that_one_plugin_replaces_and_another_edits_do_not_wait_for_their_ow
     let length = LENGTH + r#"{"text":"","a":"b"}"#.len();
     assert_eq!(burst(&node, http2_address), vec![Ok((200, length)); CLIENTS]);
     assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
+}
+
+#[test]
+fn compressed_responses_wait_for_the_memory_of_their_decompressed_length() {
+    let packed = gzip(answer_of_length(LENGTH).as_bytes());
+    let head = format!("HTTP/1.1 200 OK\r\n{FIELDS}Content-Encoding: gzip\r\nContent-Length: {}\r\n\r\n", packed.len());
+    let service = Backend::always([head.as_bytes(), &packed].concat());
+    let http2_address = free_address();
+    let node = start_with_route(http2_address, &service, MEMORY_MIB);
+
+    // The first has a body filter, and the second buffers the response.
+    let editing = json!({"remove": {"json": ["stop_reason"]}});
+    for (plugin, config) in [("response-transformer", editing), ("ai-proxy", translating(&service))] {
+        let instance = node.admin_ok("POST", "/plugins", &json!({"name": plugin, "config": config}));
+        assert_burst_is_served(&node, http2_address);
+        node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
+    }
+}
+
+#[test]
+fn answers_that_pass_unchanged_wait_for_the_memory_of_their_logged_payloads() {
+    let service = long_answers();
+    let collector = Backend::responding_ok();
+    let http2_address = free_address();
+    let node = start_with_route(http2_address, &service, MEMORY_MIB);
+    let mut config = translating(&service);
+    config["llm_format"] = "anthropic".into();
+    config["logging"] = json!({"log_payloads": true});
+    node.admin_ok("POST", "/plugins", &json!({"name": "ai-proxy", "config": config}));
+    node.admin_ok("POST", "/plugins", &json!({"name": "http-log", "config": {"http_endpoint": collector.url()}}));
+
+    assert_burst_is_served(&node, http2_address);
 }
 
 #[test]
@@ -164,17 +198,27 @@ fn translating(provider: &Backend) -> Value {
 
 /// Returns a service that is a language model too. Its answers are chunked by turns, and long except for `/short`.
 fn long_answers() -> Backend {
-    const FIELDS: &str = "Content-Type: application/json\r\n";
-    let answer = |length| json!({"content": [{"type": "text", "text": "x".repeat(length)}], "stop_reason": "end_turn"});
-    let long = answer(LENGTH).to_string();
+    let long = answer_of_length(LENGTH);
     let chunked =
         format!("HTTP/1.1 200 OK\r\n{FIELDS}Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{long}\r\n0\r\n\r\n", long.len());
     let answers = [response("200 OK", FIELDS, &long), chunked];
     let count = AtomicUsize::new(0);
     Backend::answering(move |request| match request.target() {
-        "/short" => response("200 OK", FIELDS, &answer(1).to_string()),
+        "/short" => response("200 OK", FIELDS, &answer_of_length(1)),
         _ => answers[count.fetch_add(1, Relaxed) % 2].clone(),
     })
+}
+
+fn answer_of_length(length: usize) -> String {
+    json!({"content": [{"type": "text", "text": "x".repeat(length)}], "stop_reason": "end_turn"}).to_string()
+}
+
+/// Checks that each client of a burst gets the long response that a single client gets.
+fn assert_burst_is_served(node: &Node, http2_address: SocketAddr) {
+    let alone = outcome(post_by_http1(node.proxy, "/"));
+    assert!(matches!(alone, Ok((200, LENGTH..))), "{alone:?}");
+    assert_eq!(burst(node, http2_address), vec![alone; CLIENTS]);
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
 }
 
 /// Sends many requests at once by both versions of HTTP. Afterwards the node's peak is that of the burst.

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tidegate_base::memory::step::StepMemory;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::BodyFilter;
-use tidegate_plugin_kit::decode::content_coding::{ContentCoding, remove_coding};
+use tidegate_plugin_kit::decode::content_coding::{ContentCoding, DecodingError, remove_coding};
 use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 
 use crate::call::record::{CallEnd, CallRecord};
@@ -33,6 +33,8 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 const START_BYTES: usize = 4 << 10;
 /// Maximum number of members with the name of the usage that are compared in that answer.
 const USAGES_MAX: usize = 16;
+
+const TOO_LONG: &str = "the decompressed answer exceeds 16 MiB or the free memory of the node";
 
 /// How the response to a call is read.
 pub(super) struct AnswerPlan {
@@ -119,6 +121,11 @@ impl AnswerFilter {
         if is_translated || !self.status.is_success() {
             remove_coding(headers);
         }
+    }
+
+    /// Returns the number of bytes that are read of a whole body.
+    fn bytes_max(&self) -> usize {
+        if self.status.is_success() { ANSWER_BYTES_MAX } else { KEPT_BYTES_MAX }
     }
 
     /// Handles a frame. `passes`: whether its bytes go to the client unless the answer is translated.
@@ -260,13 +267,16 @@ impl BodyFilter for AnswerFilter {
                         body.drain(START_BYTES..body.len() - KEPT_BYTES_MAX / 2);
                     }
                 }
-                let bytes_max = if self.status.is_success() { ANSWER_BYTES_MAX } else { KEPT_BYTES_MAX };
+                let bytes_max = self.bytes_max();
                 body.extend_from_slice(&chunk[..chunk.len().min(bytes_max.saturating_sub(body.len()))]);
                 if is_last {
                     let body = std::mem::take(body);
-                    let decoded = coding.and_then(|coding| coding.decode(&body, bytes_max).ok());
-                    let body = decoded.map(|decoded| decoded.unwrap_or(body)).unwrap_or_default();
-                    if self.status.is_success() { self.read_whole(&body, out) } else { self.write_error(body, out) }
+                    let decoded = coding.map_or(Err(DecodingError::Corrupt), |coding| coding.decode(&body, bytes_max));
+                    match decoded.map(|decoded| decoded.unwrap_or(body)) {
+                        body if !self.status.is_success() => self.write_error(body.unwrap_or_default(), out),
+                        Err(DecodingError::TooLong) if !is_passed => self.end(Err(ModelError::new(TOO_LONG)), out),
+                        body => self.read_whole(&body.unwrap_or_default(), out),
+                    }
                 }
             }
             Reading::Unreadable(message) if is_last => {
@@ -299,6 +309,15 @@ impl BodyFilter for AnswerFilter {
 
     fn failure(&self) -> Option<&'static str> {
         self.failure
+    }
+
+    fn inflated_bytes(&self) -> usize {
+        match &self.reading {
+            Reading::Whole(body, Some(coding)) if !self.keeps_length() => {
+                coding.stated_bytes(body).min(self.bytes_max())
+            }
+            _ => 0,
+        }
     }
 
     fn buffered_bytes(&self) -> usize {

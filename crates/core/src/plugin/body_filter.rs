@@ -41,6 +41,12 @@ pub trait BodyFilter {
     fn buffered_bytes(&self) -> usize {
         0
     }
+
+    /// Returns the length in bytes to which the filter will decompress its buffer for its output, or 0. Asked between the
+    /// last data and the final chunk, so that the response can wait for that memory.
+    fn inflated_bytes(&self) -> usize {
+        0
+    }
 }
 
 /// The groups of body filters, in the order in which they run. Within a group, the priority of the plugins decides.

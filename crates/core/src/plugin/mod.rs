@@ -89,7 +89,8 @@ pub trait Plugin: Send + Sync {
     }
 
     /// Whether the instance reads variables of the response, such as `upstream_addr`, from
-    /// `ExchangeDetails::variables`. The proxy records their values only then.
+    /// `ExchangeDetails::variables`. The proxy records their values, and keeps a long `BufferedResponse` after
+    /// `header_filter`, only then.
     fn reads_response_variables(&self) -> bool {
         false
     }

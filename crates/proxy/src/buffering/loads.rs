@@ -181,6 +181,11 @@ impl UnsentResponse {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
+
+    /// Counts what plugins have made of this response.
+    pub(crate) fn changed(&self, bytes: usize) -> Self {
+        self.line.unsent(bytes)
+    }
 }
 
 impl LoadedBody {

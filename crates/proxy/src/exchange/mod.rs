@@ -119,6 +119,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
         Ok(response) => respond::start_upstream_response(client, record, response),
         Err(end) => end_early(client, record, end),
     };
+    response_phase::release(record);
     match started {
         StartedResponse::Body(body) => client.send_body(body, &mut slot).await,
         StartedResponse::Tunnel(body) => {

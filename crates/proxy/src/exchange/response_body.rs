@@ -10,6 +10,7 @@ use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::body_filter::FilterStage;
 use tidegate_core::plugin::chain::{BodyFilters, LONG_BODY_BYTES};
 
 use crate::buffering::download::QueuedDownload;
@@ -30,13 +31,16 @@ use crate::upstream::failure::ResponseFault;
 
 /// Length in bytes of the longest read from an upstream. A much longer piece is a body that is given whole.
 const PIECE_BYTES_MAX: usize = 256 * 1024;
+/// The part of the rest of a body for which memory is reserved if the filters pass it on unchanged. They keep only an
+/// excerpt, such as a payload for the log.
+const EXCERPT_BYTES: u64 = 1 << 20;
 
 const NO_ROOM: &str = "client_memory_max is reached: raise that setting, or add memory";
 
 /// The body of one response.
 pub struct ResponseBody {
     source: ResponseBodySource,
-    /// The length of a source that is given whole. All of it stays in memory until its last byte is sent.
+    /// The length of a source that is given whole. All of it stays in memory until its last byte is sent or filtered.
     given_bytes: usize,
     filters: BodyFilters,
     /// Follows the filters; `None` after the end of the body, too.
@@ -224,31 +228,44 @@ impl ResponseBody {
         self.filters.iter().all(|filter| filter.keeps_length())
     }
 
+    /// Returns the length to which filters will decompress the body; 0 until they have all of it.
+    fn inflated_bytes(&self) -> usize {
+        if self.source.is_ended() { self.filters.iter().map(|filter| filter.inflated_bytes()).sum() } else { 0 }
+    }
+
     /// As `filter`, within the memory for clients: waits before the filters collect a long body, and fails if what they
     /// have made has no room.
     #[inline(never)]
     fn poll_filter(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Result<(), ResponseFault>> {
-        let editing = self.filters.iter().filter(|filter| !filter.keeps_length());
-        let collected_bytes = editing.map(|filter| filter.buffered_bytes()).sum();
+        let collecting = self.filters.iter().filter(|filter| filter.stage() != FilterStage::Copy);
+        let collected_bytes = collecting.map(|filter| filter.buffered_bytes()).sum();
         let piece_bytes = self.source.ready().min(bytes_max);
         let is_given_whole = piece_bytes > 2 * PIECE_BYTES_MAX;
-        if !self.source.is_ended()
-            && let Some(memory) = &mut self.ending.memory
-        {
-            if collected_bytes > SHORT_BODY_BYTES_MAX || is_given_whole {
-                let room = ready!(memory.poll_room(cx, collected_bytes, self.source.remaining()));
-                room.map_err(|_| memory.cut_off(NO_ROOM.to_owned()))?;
+        let inflated_bytes = self.inflated_bytes();
+        let keeps_length = self.keeps_length();
+        if let Some(memory) = &mut self.ending.memory {
+            let room = if inflated_bytes > LONG_BODY_BYTES {
+                memory.poll_inflation(cx, inflated_bytes)
+            } else if self.source.is_ended() {
+                Poll::Ready(Ok(()))
+            } else if collected_bytes > SHORT_BODY_BYTES_MAX || is_given_whole {
+                let remaining_bytes = self.source.remaining();
+                let excerpt_bytes = remaining_bytes.unwrap_or(u64::MAX).min(EXCERPT_BYTES);
+                memory.poll_room(cx, collected_bytes, if keeps_length { Some(excerpt_bytes) } else { remaining_bytes })
             } else {
                 memory.release();
-            }
+                Poll::Ready(Ok(()))
+            };
+            ready!(room).map_err(|_| memory.cut_off(NO_ROOM.to_owned()))?;
         }
 
         // Any piece may complete what the filters have collected, which they then parse.
-        if collected_bytes >= LONG_BODY_BYTES || is_given_whole {
+        if (collected_bytes.max(inflated_bytes) >= LONG_BODY_BYTES && !keeps_length) || is_given_whole {
             ready!(self.ending.poll_turn(cx));
         }
 
-        let expected_bytes = self.buffer_bytes() + piece_bytes.min(PIECE_BYTES_MAX);
+        // A full buffer doubles for the next piece.
+        let expected_bytes = self.buffer_bytes() + collected_bytes + piece_bytes.min(PIECE_BYTES_MAX);
         let _copies = self.ending.reserve_copies(piece_bytes)?;
         self.filter(bytes_max)?;
         let made_bytes = self.buffer_bytes().saturating_sub(expected_bytes);
@@ -278,6 +295,14 @@ impl ResponseBody {
         drop(slices);
         self.source.consume(length);
         if !self.source.is_ended() {
+            return Ok(());
+        }
+        if self.is_given_whole() {
+            // Frees it, because the filters have their copy.
+            self.source = ResponseBodySource::Bytes(Bytes::new());
+        }
+        // The end is a step of its own if it has to wait for memory.
+        if length > 0 && self.inflated_bytes() > LONG_BODY_BYTES {
             return Ok(());
         }
         if !self.ending.has_begun() {
@@ -362,6 +387,7 @@ impl ResponseBody {
                 ResponseBodySource::Upstream(download) => download.buffer_bytes(),
                 ResponseBodySource::Cached(body) => body.download().map_or(0, Download::buffer_bytes),
                 ResponseBodySource::Queued(body) => body.buffer_bytes(),
+                ResponseBodySource::Bytes(bytes) if self.is_filtered && bytes.is_empty() => 0,
                 ResponseBodySource::Bytes(_) => self.given_bytes,
                 ResponseBodySource::Stream(_, bytes) => bytes.len(),
             }

@@ -81,14 +81,31 @@ impl ResponseMemory {
             if certain_bytes <= LONG_BODY_BYTES || self.connection.open.can_spare(RESERVED_COPIES * certain_bytes) {
                 return Poll::Ready(Ok(()));
             }
-            let peak_bytes = RESERVED_COPIES * capped(remaining_bytes.unwrap_or(u64::MAX)) as usize;
-            let memory = Arc::clone(&self.connection.worker.client_memory);
-            let service = self.service;
-            let client = id_of_client(self.client);
-            let reserving = async move { memory.reserve(LoadKind::Response, service, client, peak_bytes).await };
-            self.state = MemoryState::Waiting(reserving.boxed_local());
+            self.begin_to_reserve(capped(remaining_bytes.unwrap_or(u64::MAX)) as usize);
         }
+        self.poll_reservation(cx)
+    }
 
+    /// Ready when plugins may decompress a complete body to `inflated_bytes`. Spare memory does not suffice for that: the
+    /// body takes none until its turn, so any number of them would count on the same.
+    pub(super) fn poll_inflation(&mut self, cx: &mut Context<'_>, inflated_bytes: usize) -> Poll<Result<(), Shortage>> {
+        if !matches!(self.state, MemoryState::Waiting(_)) && self.reserved_bytes() < 2 * inflated_bytes {
+            self.begin_to_reserve(inflated_bytes);
+        }
+        self.poll_reservation(cx)
+    }
+
+    /// Gives up what is reserved, so that the body cannot wait for itself.
+    fn begin_to_reserve(&mut self, body_bytes: usize) {
+        let memory = Arc::clone(&self.connection.worker.client_memory);
+        let service = self.service;
+        let client = id_of_client(self.client);
+        let peak_bytes = RESERVED_COPIES * body_bytes;
+        let reserving = async move { memory.reserve(LoadKind::Response, service, client, peak_bytes).await };
+        self.state = MemoryState::Waiting(reserving.boxed_local());
+    }
+
+    fn poll_reservation(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Shortage>> {
         if let MemoryState::Waiting(reserving) = &mut self.state {
             let reservation = ready!(reserving.poll_unpin(cx));
             self.state = MemoryState::Unreserved;
@@ -111,9 +128,11 @@ impl ResponseMemory {
 
     /// Ends the reservation of a complete body. Further ones of the service then come no faster than responses leave.
     pub(super) fn pass_on(&mut self, unsent_bytes: usize) {
-        if let MemoryState::Reserved(reservation) = &self.state {
-            self.state = MemoryState::Unsent(reservation.unsent(unsent_bytes));
-        }
+        self.state = MemoryState::Unsent(match &self.state {
+            MemoryState::Unreserved | MemoryState::Waiting(_) => return,
+            MemoryState::Reserved(reservation) => reservation.unsent(unsent_bytes),
+            MemoryState::Unsent(unsent) => unsent.changed(unsent_bytes),
+        });
     }
 
     /// Counts and logs a response that ends for lack of memory after its head was sent.

@@ -1,25 +1,30 @@
 //! Receives the whole response of an upstream for plugins that have requested `ResponseBuffering`, and runs the phase
 //! `response`.
 
+use std::future::poll_fn;
+
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, SET_COOKIE};
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::head_fields::HeadFieldsMut;
+use tidegate_core::plugin::body_filter::FilterStage;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::response_control::{
     BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, BufferedTrailers, ResponseBuffering, ResponseInPhase,
 };
 use tidegate_core::plugin::{BodyFilter, PluginResponse, Step};
+use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::record::ExchangeRecord;
+use crate::exchange::response_memory::ResponseMemory;
 use crate::exchange::steps::{phase_result, responsible, wait_for_plugin};
 use crate::exchange::whole_response::{is_sent_as_head, receive};
-use crate::exchange::{handover, response_headers, turn};
+use crate::exchange::{handover, response_headers, turn, waiting};
 use crate::representation;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
@@ -33,9 +38,10 @@ pub(super) struct ReceivedPart {
     trailers: Option<HeaderMap>,
 }
 
-/// In the data of plugins: counts the body of their `BufferedResponse`, which stays while the client gets a copy.
+/// In the data of plugins: counts the body of their `BufferedResponse`.
 struct BufferedMemory {
     _memory: HeldMemory,
+    is_short: bool,
 }
 
 impl ReceivedPart {
@@ -57,6 +63,10 @@ impl BodyFilter for ReceivedPart {
 
     fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
         *trailers = self.trailers.take().or(trailers.take());
+    }
+
+    fn stage(&self) -> FilterStage {
+        FilterStage::Copy
     }
 
     fn keeps_length(&self) -> bool {
@@ -84,11 +94,16 @@ pub(super) async fn buffer<C: ClientExchange>(
     response.head.header_map();
     let bytes = Bytes::from(receive(client, record, response, framing, BUFFERED_RESPONSE_BYTES_MAX).await?);
     let memory = HeldMemory::new(&record.facts.connection, bytes.len());
+    let is_whole = response.download.is_ended();
+    let coding = ContentCoding::of(response.head.header_map().get_all(CONTENT_ENCODING).iter());
+    let inflated_bytes = coding.map_or(0, |coding| coding.stated_bytes(&bytes).min(BUFFERED_RESPONSE_BYTES_MAX));
+    if is_whole && inflated_bytes > LONG_BODY_BYTES {
+        reserve_inflation(client, record, inflated_bytes).await?;
+    }
     // Plugins decompress and parse it next, and many such bodies can be complete in one round.
-    if bytes.len() >= LONG_BODY_BYTES || response.head.header_map().contains_key(CONTENT_ENCODING) {
+    if bytes.len() >= LONG_BODY_BYTES || coding != Some(ContentCoding::Identity) {
         turn::wait_for_long_step(record).await;
     }
-    let is_whole = response.download.is_ended();
     let trailers = if is_whole { response.download.take_trailers() } else { None };
     if let Some(trailers) = &trailers {
         record.plugins.keep(BufferedTrailers(trailers.clone()));
@@ -96,8 +111,8 @@ pub(super) async fn buffer<C: ClientExchange>(
     record.plugins.keep(ReceivedPart { framing, bytes: bytes.clone(), trailers });
     if is_whole {
         let head = &mut response.head;
+        record.plugins.keep(BufferedMemory { _memory: memory, is_short: bytes.len() <= LONG_BODY_BYTES });
         record.plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: bytes });
-        record.plugins.keep(BufferedMemory { _memory: memory });
     }
     match buffering {
         ResponseBuffering::IfPossible => Ok(()),
@@ -114,6 +129,39 @@ pub(super) async fn buffer<C: ClientExchange>(
             ))
         }
     }
+}
+
+/// Waits until a compressed body has the memory that it would have got uncompressed.
+async fn reserve_inflation<C: ClientExchange>(
+    client: &mut C,
+    record: &ExchangeRecord,
+    inflated_bytes: usize,
+) -> Result<(), EarlyEnd> {
+    let mut memory = ResponseMemory::for_filters(&record.facts, &record.plugins);
+    let reserving = poll_fn(|cx| memory.poll_inflation(cx, inflated_bytes));
+    waiting::wait(client, record, reserving, true).await?.map_err(EarlyEnd::Shed)?;
+
+    memory.pass_on(2 * inflated_bytes);
+    record.plugins.keep(memory);
+    Ok(())
+}
+
+/// Frees a long buffered body when the response has begun, because the client gets a copy or a replacement.
+#[inline(always)]
+pub(super) fn release(record: &ExchangeRecord) {
+    if let Some(memory) = record.plugins.take() {
+        release_body(record, memory);
+    }
+}
+
+#[cold]
+fn release_body(record: &ExchangeRecord, memory: BufferedMemory) {
+    // Code of later phases may read the body again.
+    if record.plugins.reads_response_variables() || memory.is_short {
+        return record.plugins.keep(memory);
+    }
+    drop(record.plugins.take::<BufferedResponse>());
+    drop(record.plugins.take::<ReceivedPart>());
 }
 
 /// Runs the phase `response` of the plugins.

@@ -229,6 +229,11 @@ impl BodyFilter for JsonFilter {
         }
     }
 
+    fn inflated_bytes(&self) -> usize {
+        let JsonFilterState::Buffering(buffered) = &self.state else { return 0 };
+        self.plan.coding.stated_bytes(buffered).min(JSON_BYTES_MAX)
+    }
+
     fn buffered_bytes(&self) -> usize {
         match &self.state {
             JsonFilterState::Buffering(buffered) => buffered.capacity(),
