@@ -241,26 +241,11 @@ impl ResponseBody {
         let collected_bytes = collecting.map(|filter| filter.buffered_bytes()).sum();
         let piece_bytes = self.source.ready().min(bytes_max);
         let is_given_whole = piece_bytes > 2 * PIECE_BYTES_MAX;
-        let inflated_bytes = self.inflated_bytes();
-        let keeps_length = self.keeps_length();
-        if let Some(memory) = &mut self.ending.memory {
-            let room = if inflated_bytes > LONG_BODY_BYTES {
-                memory.poll_inflation(cx, inflated_bytes)
-            } else if self.source.is_ended() {
-                Poll::Ready(Ok(()))
-            } else if collected_bytes > SHORT_BODY_BYTES_MAX || is_given_whole {
-                let remaining_bytes = self.source.remaining();
-                let excerpt_bytes = remaining_bytes.unwrap_or(u64::MAX).min(EXCERPT_BYTES);
-                memory.poll_room(cx, collected_bytes, if keeps_length { Some(excerpt_bytes) } else { remaining_bytes })
-            } else {
-                memory.release();
-                Poll::Ready(Ok(()))
-            };
-            ready!(room).map_err(|_| memory.cut_off(NO_ROOM.to_owned()))?;
-        }
+        ready!(self.poll_room(cx, collected_bytes, is_given_whole))?;
 
         // Any piece may complete what the filters have collected, which they then parse.
-        if (collected_bytes.max(inflated_bytes) >= LONG_BODY_BYTES && !keeps_length) || is_given_whole {
+        let parsed_bytes = if self.keeps_length() { 0 } else { self.inflated_bytes().max(collected_bytes) };
+        if parsed_bytes >= LONG_BODY_BYTES || is_given_whole {
             ready!(self.ending.poll_turn(cx));
         }
 
@@ -278,6 +263,33 @@ impl ResponseBody {
             memory.pass_on(self.filtered.len());
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Waits until the filters may take the memory for their next step.
+    fn poll_room(
+        &mut self,
+        cx: &mut Context<'_>,
+        collected_bytes: usize,
+        is_given_whole: bool,
+    ) -> Poll<Result<(), ResponseFault>> {
+        let inflated_bytes = self.inflated_bytes();
+        let keeps_length = self.keeps_length();
+        let Some(memory) = &mut self.ending.memory else { return Poll::Ready(Ok(())) };
+
+        let room = if inflated_bytes > LONG_BODY_BYTES {
+            memory.poll_inflation(cx, inflated_bytes)
+        } else if self.source.is_ended() {
+            Poll::Ready(Ok(()))
+        } else if collected_bytes <= SHORT_BODY_BYTES_MAX && !is_given_whole {
+            memory.release();
+            Poll::Ready(Ok(()))
+        } else if keeps_length {
+            let excerpt_bytes = self.source.remaining().unwrap_or(u64::MAX).min(EXCERPT_BYTES);
+            memory.poll_room(cx, collected_bytes, Some(excerpt_bytes))
+        } else {
+            memory.poll_room(cx, collected_bytes, self.source.remaining())
+        };
+        room.map_err(|_| memory.cut_off(NO_ROOM.to_owned()))
     }
 
     /// Passes at most `bytes_max` bytes of the data that the source has ready through the filters.

@@ -41,7 +41,6 @@ pub(super) struct ReceivedPart {
 /// In the data of plugins: counts the body of their `BufferedResponse`.
 struct BufferedMemory {
     _memory: HeldMemory,
-    is_short: bool,
 }
 
 impl ReceivedPart {
@@ -111,8 +110,8 @@ pub(super) async fn buffer<C: ClientExchange>(
     record.plugins.keep(ReceivedPart { framing, bytes: bytes.clone(), trailers });
     if is_whole {
         let head = &mut response.head;
-        record.plugins.keep(BufferedMemory { _memory: memory, is_short: bytes.len() <= LONG_BODY_BYTES });
         record.plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: bytes });
+        record.plugins.keep(BufferedMemory { _memory: memory });
     }
     match buffering {
         ResponseBuffering::IfPossible => Ok(()),
@@ -156,8 +155,9 @@ pub(super) fn release(record: &ExchangeRecord) {
 
 #[cold]
 fn release_body(record: &ExchangeRecord, memory: BufferedMemory) {
+    let bytes = record.plugins.state().extensions.find().map_or(0, |it: &BufferedResponse| it.body.len());
     // Code of later phases may read the body again.
-    if record.plugins.reads_response_variables() || memory.is_short {
+    if bytes <= LONG_BODY_BYTES || record.plugins.reads_response_variables() {
         return record.plugins.keep(memory);
     }
     drop(record.plugins.take::<BufferedResponse>());
