@@ -10,6 +10,7 @@ pub mod declarative;
 pub mod declare;
 pub mod descriptions;
 pub mod doc;
+pub mod document_size;
 pub mod erasure;
 pub mod history;
 pub mod kind;

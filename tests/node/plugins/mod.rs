@@ -14,7 +14,10 @@ mod forward_auth;
 mod identity;
 #[cfg(feature = "lua")]
 mod large_bodies;
+#[cfg(feature = "lua")]
 mod large_responses;
+#[cfg(feature = "lua")]
+mod log_memory;
 pub mod log_receivers;
 pub mod logins;
 mod mtls;

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use tidegate_base::memory::MemoryShare;
 use tidegate_entity::Doc;
+use tidegate_entity::document_size::document_bytes;
 use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
 
 use crate::openid_connect::config::AuthMethod;
-use crate::openid_connect::document_size::document_bytes;
 use crate::openid_connect::headers::HeaderValues;
 use crate::openid_connect::policy::ClaimedIdentity;
 use crate::openid_connect::tokens::TokenSet;

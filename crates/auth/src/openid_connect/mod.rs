@@ -11,7 +11,6 @@ mod clock;
 pub mod community;
 mod config;
 mod credentials;
-mod document_size;
 mod ending;
 mod engine;
 pub mod facts;

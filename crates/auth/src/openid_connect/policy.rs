@@ -8,6 +8,7 @@ use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroups, GroupList};
 use tidegate_core::plugin::directory::{Directory, Principal};
 use tidegate_core::plugin::exchange::external_user::ExternalUser;
+use tidegate_entity::document_size::text_bytes;
 use tidegate_plugin_kit::bounded_map::HeapSize;
 use tidegate_plugin_kit::identity_names::AUTHENTICATED_GROUPS;
 
@@ -15,7 +16,6 @@ use crate::authentication::set_external_user;
 use crate::digest::user_id;
 use crate::openid_connect::claims::{VerifiedClaims, claim_header};
 use crate::openid_connect::config::{AuthMethod, EngineConfig};
-use crate::openid_connect::document_size::text_bytes;
 use crate::openid_connect::failure::{AuthFailure, AuthResult, ensure};
 use crate::openid_connect::tokens::UnverifiedToken;
 use crate::openid_connect::verifier::Evidence;

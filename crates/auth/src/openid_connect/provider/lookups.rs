@@ -15,6 +15,7 @@ use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, OutboundError};
 use tidegate_core::plugin::tools::tasks::Tasks;
 use tidegate_entity::Doc;
+use tidegate_entity::document_size::document_bytes;
 use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
 use tidegate_plugin_kit::decode::tree_memory::reserve_tree;
 use tokio::sync::{Semaphore, watch};
@@ -22,7 +23,6 @@ use tokio::time::timeout;
 
 use crate::digest::digest;
 use crate::openid_connect::clock::RequestClock;
-use crate::openid_connect::document_size::document_bytes;
 use crate::openid_connect::failure::{AuthFailure, AuthResult, error_code};
 
 /// Maximum number of calls that are sent and not yet answered.

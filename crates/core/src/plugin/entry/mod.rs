@@ -19,6 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Method;
 use serde_json::Value;
+use tidegate_entity::document_size::document_bytes;
 use tidegate_entity::{Doc, Entity};
 use uuid::Uuid;
 
@@ -258,11 +259,7 @@ impl LogEntry {
     /// Returns the approximate memory of the entry in bytes, without the entities, which are shared with the
     /// configuration.
     pub fn memory_bytes(&self) -> usize {
-        let added = self
-            .added
-            .iter()
-            .map(|(name, value)| size_of::<Value>() + name.len() + value.as_str().map_or(size_of::<Value>(), str::len));
-        let fixed = size_of::<Self>() + self.tries.len() * size_of::<LoggedTry>() + added.sum::<usize>();
+        let fixed = size_of::<Self>() + self.tries.len() * size_of::<LoggedTry>() + document_bytes(&self.added);
         let Some(http) = self.http() else { return fixed };
         let request = &http.request;
         let texts = request.uri.len() + request.query.len() + http.upstream_uri.len();

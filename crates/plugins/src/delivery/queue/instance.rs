@@ -8,9 +8,6 @@ use tidegate_core::plugin::tools::Tools;
 use crate::delivery::queue::driver::{DeliveryQueue, Sink};
 use crate::delivery::queue::options::QueueOptions;
 
-/// Maximum total size in bytes of the waiting entries, if the plugin config sets no `max_bytes`.
-const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
-
 /// A queue with the options that it was started with.
 pub struct InstanceQueue<T> {
     options: QueueOptions,
@@ -25,10 +22,9 @@ impl<T: Send + Sync + 'static> InstanceQueue<T> {
         previous: Option<&Arc<Self>>,
         tools: &Tools,
         label: &str,
-        mut options: QueueOptions,
+        options: QueueOptions,
         sink: Result<Arc<dyn Sink<T>>, String>,
     ) -> Arc<Self> {
-        options.max_bytes.get_or_insert(WAITING_BYTES_MAX);
         let sink = sink.unwrap_or_else(|reason| Arc::new(UnusableSink(reason)));
         match previous.filter(|previous| previous.options == options) {
             Some(previous) => {

@@ -7,6 +7,7 @@
 //!
 //! Kong has one queue per worker process; here all worker threads of a node share one queue per plugin instance.
 
+mod common_room;
 pub mod core;
 pub mod driver;
 pub mod instance;

@@ -43,7 +43,7 @@ pub struct QueueOptions {
     /// Maximum number of entries that wait while a batch is being delivered. A further entry evicts the oldest one.
     pub max_entries: usize,
     /// Maximum total size in bytes of the waiting entries. An entry that does not fit evicts the oldest ones. `None`:
-    /// no limit.
+    /// the limit follows from the memory of the node.
     pub max_bytes: Option<usize>,
     /// A batch is dropped if an attempt fails later than this after the batch's first attempt. Zero: one attempt.
     pub max_retry_time: Duration,

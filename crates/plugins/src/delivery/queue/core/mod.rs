@@ -31,6 +31,8 @@ pub struct QueueCore<T> {
     entries: VecDeque<SizedEntry<T>>,
     /// Total size in bytes of `entries`.
     bytes: usize,
+    /// The same of `deliveries`.
+    delivering_bytes: usize,
     /// When the batch at the front of `entries` is sent even if it is incomplete; `None`: no batch is being formed.
     batch_due_at: Option<Instant>,
     /// The batches that were sent, but not yet delivered. At most one, unless `unlimited` is set.
@@ -91,6 +93,7 @@ struct SizedEntry<T> {
 struct Delivery<T> {
     number: u64,
     batch: Arc<[T]>,
+    bytes: usize,
     started_at: Instant,
     /// Number of failed attempts.
     attempts: u32,
@@ -119,6 +122,7 @@ impl<T> QueueCore<T> {
             options,
             entries: VecDeque::new(),
             bytes: 0,
+            delivering_bytes: 0,
             batch_due_at: None,
             deliveries: Vec::new(),
             next_delivery: 0,
@@ -132,12 +136,19 @@ impl<T> QueueCore<T> {
 
     /// Adds an entry of `bytes` bytes.
     pub fn push(&mut self, now: Instant, entry: T, bytes: usize) {
+        self.push_within(now, entry, bytes, usize::MAX);
+    }
+
+    /// As `push`. `room_bytes` applies if the options have no `max_bytes`, but an empty queue takes any entry.
+    pub(super) fn push_within(&mut self, now: Instant, entry: T, bytes: usize, room_bytes: usize) {
+        let room_bytes = if self.held_bytes() == 0 { room_bytes.max(bytes) } else { room_bytes };
+        let max_bytes = self.options.max_bytes.unwrap_or(room_bytes);
         self.totals.pushed += 1;
         if self.end_at.is_some() {
             self.totals.dropped_closed += 1;
         } else if self.options.unlimited {
-            self.deliver_alone(now, entry);
-        } else if self.make_room(bytes) {
+            self.deliver_alone(now, SizedEntry { entry, bytes }, max_bytes.max(room_bytes));
+        } else if self.make_room(bytes, max_bytes) {
             self.bytes += bytes;
             self.entries.push_back(SizedEntry { entry, bytes });
             self.report_near_full();
@@ -154,7 +165,7 @@ impl<T> QueueCore<T> {
     /// not sent again.
     pub(crate) fn settled(&mut self, now: Instant, delivery: u64, rejected: usize) {
         let Some(at) = self.deliveries.iter().position(|other| other.number == delivery) else { return };
-        let len = self.deliveries.swap_remove(at).batch.len();
+        let len = self.end_delivery(at);
         self.totals.dropped_failed += rejected.min(len) as u64;
         if rejected >= len {
             return self.advance(now);
@@ -185,7 +196,7 @@ impl<T> QueueCore<T> {
             failed.retry_at = Some(now + self.options.retry_delay(failed.attempts)).max(self.paused_until);
             return;
         }
-        let lost = self.deliveries.swap_remove(at).batch.len();
+        let lost = self.end_delivery(at);
         self.totals.dropped_failed += lost as u64;
         let first = !std::mem::replace(&mut self.reported.gave_up, true);
         self.notice(QueueNotice::GaveUp { lost, first });
@@ -258,6 +269,11 @@ impl<T> QueueCore<T> {
         self.entries.len()
     }
 
+    /// Returns the size in bytes of all entries, also of those that are being delivered.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.bytes + self.delivering_bytes
+    }
+
     /// Starts the next delivery if its batch is complete or due, else schedules it.
     fn advance(&mut self, now: Instant) {
         if self.options.unlimited || !self.deliveries.is_empty() || self.entries.is_empty() {
@@ -275,28 +291,38 @@ impl<T> QueueCore<T> {
         self.batch_due_at = None;
         let size = self.options.max_batch_size.min(self.entries.len());
         let batch: Vec<SizedEntry<T>> = self.entries.drain(..size).collect();
-        self.bytes -= batch.iter().map(|entry| entry.bytes).sum::<usize>();
-        self.start_delivery(now, batch.into_iter().map(|entry| entry.entry).collect());
+        let bytes = batch.iter().map(|entry| entry.bytes).sum();
+        self.bytes -= bytes;
+        self.start_delivery(now, batch.into_iter().map(|entry| entry.entry).collect(), bytes);
         // The remaining entries now wait for this delivery, so they count towards `max_entries`.
         self.report_near_full();
     }
 
     /// Starts a delivery. During a pause, its first attempt waits.
-    fn start_delivery(&mut self, now: Instant, batch: Arc<[T]>) {
+    fn start_delivery(&mut self, now: Instant, batch: Arc<[T]>, bytes: usize) {
         let number = self.next_delivery;
         self.next_delivery += 1;
         let retry_at = self.paused_until.filter(|until| *until > now);
         if retry_at.is_none() {
             self.outputs.push_back(QueueOutput::Deliver { delivery: number, batch: batch.clone() });
         }
-        self.deliveries.push(Delivery { number, batch, started_at: retry_at.unwrap_or(now), attempts: 0, retry_at });
+        let started_at = retry_at.unwrap_or(now);
+        self.deliveries.push(Delivery { number, batch, bytes, started_at, attempts: 0, retry_at });
+        self.delivering_bytes += bytes;
+    }
+
+    /// Removes the delivery at this position, and returns the number of its entries.
+    fn end_delivery(&mut self, at: usize) -> usize {
+        let delivery = self.deliveries.swap_remove(at);
+        self.delivering_bytes -= delivery.bytes;
+        delivery.batch.len()
     }
 
     /// Starts a delivery of one entry, for queues with `unlimited`. Drops the entry if `max_entries` deliveries are in
-    /// progress.
-    fn deliver_alone(&mut self, now: Instant, entry: T) {
-        if self.deliveries.len() < self.options.max_entries {
-            self.start_delivery(now, Arc::new([entry]));
+    /// progress, or if they would exceed `max_bytes`.
+    fn deliver_alone(&mut self, now: Instant, SizedEntry { entry, bytes }: SizedEntry<T>, max_bytes: usize) {
+        if self.deliveries.len() < self.options.max_entries && self.delivering_bytes + bytes <= max_bytes {
+            self.start_delivery(now, Arc::new([entry]), bytes);
         } else {
             self.report_full();
             self.totals.dropped_full += 1;
@@ -305,17 +331,16 @@ impl<T> QueueCore<T> {
 
     /// Evicts the oldest entries until a new one of `bytes` bytes fits. Returns false if the new entry is larger than
     /// `max_bytes`.
-    fn make_room(&mut self, bytes: usize) -> bool {
-        if let Some(max_bytes) = self.options.max_bytes {
-            if bytes > max_bytes {
-                self.totals.dropped_bytes += 1;
-                if !std::mem::replace(&mut self.reported.too_large, true) {
-                    self.notice(QueueNotice::TooLarge { bytes, max_bytes });
-                }
-                return false;
+    fn make_room(&mut self, bytes: usize, max_bytes: usize) -> bool {
+        if bytes > max_bytes {
+            self.totals.dropped_bytes += 1;
+            if !std::mem::replace(&mut self.reported.too_large, true) {
+                self.notice(QueueNotice::TooLarge { bytes, max_bytes });
             }
-            self.evict_down_to(max_bytes - bytes);
+            return false;
         }
+        self.evict_down_to(max_bytes - bytes);
+
         let delivering = !self.deliveries.is_empty();
         while delivering && self.entries.len() >= self.options.max_entries {
             self.report_full();
@@ -370,6 +395,7 @@ impl<T> QueueCore<T> {
         let delivering: usize = self.deliveries.drain(..).map(|delivery| delivery.batch.len()).sum();
         let lost = delivering + self.entries.drain(..).count();
         self.bytes = 0;
+        self.delivering_bytes = 0;
         self.batch_due_at = None;
         self.totals.dropped_closed += lost as u64;
         self.outputs.retain(|output| matches!(output, QueueOutput::Notice(_)));

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep_until;
 use tokio_util::sync::CancellationToken;
 
+use crate::delivery::queue::common_room::QueueMemory;
 use crate::delivery::queue::core::{QueueCore, QueueNotice, QueueOutput};
 use crate::delivery::queue::options::QueueOptions;
 
@@ -85,6 +86,7 @@ struct Shared<T> {
     /// Identifies the queue in log lines, as `PLUGIN plugin ID`.
     label: String,
     core: Mutex<QueueCore<T>>,
+    memory: QueueMemory,
     sink: Mutex<Arc<dyn Sink<T>>>,
     /// Wakes the queue's task: there is an output, an earlier deadline, or no handle left.
     wakeup: Notify,
@@ -101,6 +103,7 @@ impl<T: Send + Sync + 'static> DeliveryQueue<T> {
         let shared = Arc::new(Shared {
             label,
             core: Mutex::new(QueueCore::new(options)),
+            memory: QueueMemory::default(),
             sink: Mutex::new(sink),
             wakeup: Notify::new(),
             orphaned: AtomicBool::new(false),
@@ -121,7 +124,8 @@ impl<T: Send + Sync + 'static> DeliveryQueue<T> {
         let shared = &self.0.0;
         let mut core = shared.core();
         let before = core.wake_at();
-        core.push(now(), entry, bytes);
+        core.push_within(now(), entry, bytes, shared.memory.room_bytes());
+        shared.memory.set(core.held_bytes());
         let is_due_earlier = core.has_output() || core.wake_at() != before;
         drop(core);
         if is_due_earlier {
@@ -256,7 +260,9 @@ struct CloseOnDrop<T>(Arc<Shared<T>>);
 impl<T> Drop for CloseOnDrop<T> {
     fn drop(&mut self) {
         let now = now();
-        self.0.core().close(now, now);
+        let mut core = self.0.core();
+        core.close(now, now);
+        self.0.memory.set(core.held_bytes());
         self.0.ended.store(true, Ordering::Release);
     }
 }
@@ -323,6 +329,7 @@ fn process_outputs<T: Send + Sync + 'static>(
     loop {
         let mut core = shared.core();
         let Some(output) = core.output() else {
+            shared.memory.set(core.held_bytes());
             // Without a deadline the task sleeps until it is woken; any long interval will do.
             let idle = || now() + Duration::from_secs(3_600);
             return if core.is_over() { None } else { Some(core.wake_at().unwrap_or_else(idle)) };

@@ -1,18 +1,19 @@
-//! Estimates the memory of a parsed JSON object that a cache keeps. Short values take ten times the length of their text.
+//! Estimates the memory of a parsed JSON object that a cache or a queue keeps. Short values take ten times the length of their text.
 
 use serde_json::Value;
-use tidegate_entity::Doc;
+
+use crate::Doc;
 
 /// Memory in bytes of a member without its text: its name, its value and its hash, in a table that may be half empty.
 const MEMBER_BYTES: usize = 2 * size_of::<(String, Value, u64)>();
 /// Memory in bytes that the allocator may add to a text.
 const ROUNDING_BYTES: usize = 16;
 
-pub(crate) fn document_bytes(document: &Doc) -> usize {
+pub fn document_bytes(document: &Doc) -> usize {
     document.iter().map(|(name, value)| MEMBER_BYTES + text_bytes(name) + value_bytes(value)).sum()
 }
 
-pub(crate) fn text_bytes(text: &str) -> usize {
+pub fn text_bytes(text: &str) -> usize {
     text.len() + ROUNDING_BYTES
 }
 

@@ -1,0 +1,33 @@
+//! The memory that the queues of all plugin instances share.
+//!
+//! A queue lets as much wait as half of what the others leave. So those whose servers are down cannot fill the node, however
+//! many they are, and one whose server works always finds room.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use tidegate_base::memory::MemoryShare;
+
+/// Maximum total size in bytes of the waiting entries of one queue.
+const WAITING_BYTES_MAX: usize = 32 << 20;
+
+static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The bytes that one queue holds. Use it under the lock of that queue.
+#[derive(Default)]
+pub(super) struct QueueMemory(AtomicUsize);
+
+impl QueueMemory {
+    pub(super) fn set(&self, bytes: usize) {
+        let before = self.0.swap(bytes, Relaxed);
+        ALL_BYTES.fetch_add(bytes.wrapping_sub(before), Relaxed);
+    }
+
+    /// Returns the number of bytes that may wait in the queue. A batch that is being delivered can take as much again.
+    pub(super) fn room_bytes(&self) -> usize {
+        let others_bytes = ALL_BYTES.load(Relaxed).saturating_sub(self.0.load(Relaxed));
+        // A quarter of the memory, or less beside a large configuration.
+        let common_bytes = 2 * MemoryShare::Clients.current_bytes();
+        (common_bytes.saturating_sub(others_bytes) / 2).min(WAITING_BYTES_MAX)
+    }
+}

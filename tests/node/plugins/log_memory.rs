@@ -1,0 +1,39 @@
+//! The queues of log plugins stay within the node's memory while their receivers hang.
+
+use serde_json::json;
+
+use crate::harness::backend::Backend;
+use crate::harness::process::free_address;
+use crate::harness::requests::get;
+use crate::harness::time_limits::WAIT_MAX;
+use crate::plugins::large_bodies::start_with_route;
+
+const MEMORY_MIB: usize = 128;
+
+#[test]
+fn many_queues_with_long_nested_fields_fit_into_the_memory_and_leave_room_for_a_working_one() {
+    let service = Backend::responding_ok();
+    let hanging = Backend::silent();
+    let working = Backend::responding_ok();
+    let mut node = start_with_route(free_address(), &service, MEMORY_MIB);
+    let code = "TEXT = TEXT or ('x'):rep(5e5) kong.log.set_serialize_value('call', {body = TEXT})";
+    node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"access": [code]}}));
+    let add_logged_route = |name: &str, receiver: &Backend, concurrency_limit: i64| {
+        node.admin_ok("POST", "/services/app/routes", &json!({"name": name, "paths": [format!("/{name}")]}));
+        let config = json!({"http_endpoint": receiver.url(), "queue": {"concurrency_limit": concurrency_limit}});
+        node.admin_ok("POST", &format!("/routes/{name}/plugins"), &json!({"name": "http-log", "config": config}));
+    };
+
+    let names = ["a", "b", "c", "d", "e"];
+    for name in names {
+        add_logged_route(name, &hanging, if name == "e" { -1 } else { 1 });
+    }
+    for name in names.repeat(70) {
+        assert_eq!(get(node.proxy, &format!("/{name}"), &[]).status, 200);
+    }
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
+
+    add_logged_route("working", &working, 1);
+    assert_eq!(get(node.proxy, "/working", &[]).status, 200);
+    node.wait_for("the entry does not arrive", WAIT_MAX, |_| working.request_count() == 1);
+}
