@@ -2,7 +2,7 @@
 //!
 //! As in `large_bodies`, a probe finds the plugins that change responses, so a new one needs no entry here.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Barrier;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,6 +25,7 @@ const MEMORY_MIB: usize = 128;
 const CLIENTS: usize = 30;
 const LENGTH: usize = 3_000_000;
 const FIELDS: &str = "Content-Type: application/json\r\n";
+const BUFFERING: &str = "kong.service.request.enable_buffering()";
 const REQUEST: &str = r#"{"messages":[{"role":"user","content":"a"}]}"#;
 
 /// What a client gets: the status, and the length of a complete body.
@@ -76,20 +77,15 @@ fn responses_that_one_plugin_replaces_and_another_edits_do_not_wait_for_their_ow
 }
 
 #[test]
-fn compressed_responses_wait_for_the_memory_of_their_decompressed_length() {
-    let packed = gzip(answer_of_length(LENGTH).as_bytes());
-    let head = format!("HTTP/1.1 200 OK\r\n{FIELDS}Content-Encoding: gzip\r\nContent-Length: {}\r\n\r\n", packed.len());
-    let service = Backend::always([head.as_bytes(), &packed].concat());
+fn compressed_responses_that_wait_keep_further_ones_with_their_service() {
+    // Digits shrink to about half, so the compressed bodies do not fit into the memory together either.
+    let digits = (1_u64..).flat_map(|number| number.wrapping_pow(9).to_string().into_bytes());
+    let service = compressing(&String::from_iter(digits.take(2 * LENGTH).map(char::from)));
     let http2_address = free_address();
     let node = start_with_route(http2_address, &service, MEMORY_MIB);
+    node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"access": [BUFFERING]}}));
 
-    // The first has a body filter, and the second buffers the response.
-    let editing = json!({"remove": {"json": ["stop_reason"]}});
-    for (plugin, config) in [("response-transformer", editing), ("ai-proxy", translating(&service))] {
-        let instance = node.admin_ok("POST", "/plugins", &json!({"name": plugin, "config": config}));
-        assert_burst_is_served(&node, http2_address);
-        node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
-    }
+    assert_burst_is_served(&node, http2_address);
 }
 
 #[test]
@@ -105,6 +101,44 @@ fn answers_that_pass_unchanged_wait_for_the_memory_of_their_logged_payloads() {
     node.admin_ok("POST", "/plugins", &json!({"name": "http-log", "config": {"http_endpoint": collector.url()}}));
 
     assert_burst_is_served(&node, http2_address);
+}
+
+#[test]
+fn clients_that_read_nothing_hold_up_no_other_response_and_get_their_own_later() {
+    let text = String::from_iter((0..750_000).map(|number| format!("{number:08}")));
+    let service = Backend::always(response("200 OK", FIELDS, &text));
+    let collector = Backend::responding_ok();
+    let node = start_with_route(free_address(), &service, MEMORY_MIB);
+    let buffering = json!({"name": "pre-function", "config": {"access": [BUFFERING]}});
+    let function = json!({"name": "aws-lambda", "config": function_at(&service)});
+
+    for (plugin, is_logged) in [(&buffering, false), (&function, false), (&function, true)] {
+        let instance = node.admin_ok("POST", "/plugins", plugin);
+        if is_logged {
+            node.admin_ok(
+                "POST",
+                "/plugins",
+                &json!({"name": "http-log", "config": {"http_endpoint": collector.url()}}),
+            );
+        }
+
+        // Together they exceed the memory for clients.
+        let stalled = Vec::from_iter((0..14).map(|_| {
+            let socket = begin_post(node.proxy, "/");
+            socket.peek(&mut [0]).unwrap();
+            socket
+        }));
+        for socket in stalled.into_iter().rev() {
+            let response = read_last_response(socket, "POST", WAIT_MAX).unwrap();
+            assert!(
+                response.body == text.as_bytes(),
+                "{plugin}: {} with {} bytes",
+                response.status,
+                response.body.len()
+            );
+        }
+        node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
+    }
 }
 
 #[test]
@@ -173,21 +207,44 @@ fn long_tool_arguments_get_a_tree_only_where_it_fits() {
     assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
 }
 
+mod capacity {
+    use super::*;
+
+    #[test]
+    #[ignore = "suite capacity: a build without optimization decompresses too slowly"]
+    fn compressed_responses_wait_for_the_memory_of_their_decompressed_length() {
+        let service = compressing(&"x".repeat(LENGTH));
+        let http2_address = free_address();
+        let node = start_with_route(http2_address, &service, MEMORY_MIB);
+
+        // The first has a body filter, and the second buffers the response.
+        let editing = json!({"remove": {"json": ["stop_reason"]}});
+        for (plugin, config) in [("response-transformer", editing), ("ai-proxy", translating(&service))] {
+            let instance = node.admin_ok("POST", "/plugins", &json!({"name": plugin, "config": config}));
+            assert_burst_is_served(&node, http2_address);
+            node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
+        }
+    }
+}
+
 /// Returns the configs that collect a response, although the examples of their plugins do not.
 fn collectors(service: &Backend) -> impl Iterator<Item = Case> {
     let filter = "local body = kong.response.get_raw_body() if body then kong.response.set_raw_body(body .. ' ') end";
-    let function = json!({
-        "aws_key": "key", "aws_secret": "secret", "aws_region": "us-east-1", "function_name": "f",
-        "host": "127.0.0.1", "port": service.address.port(), "disable_https": true,
-    });
     let cases = [
         ("response-transformer", json!({"add": {"json": ["a:b"]}})),
         ("pre-function", json!({"body_filter": [filter]})),
-        ("pre-function", json!({"access": ["kong.service.request.enable_buffering()"]})),
+        ("pre-function", json!({"access": [BUFFERING]})),
         ("ai-proxy", translating(service)),
-        ("aws-lambda", function),
+        ("aws-lambda", function_at(service)),
     ];
     cases.into_iter().map(|(plugin, config)| Case { plugin: plugin.to_owned(), config })
+}
+
+fn function_at(service: &Backend) -> Value {
+    json!({
+        "aws_key": "key", "aws_secret": "secret", "aws_region": "us-east-1", "function_name": "f",
+        "host": "127.0.0.1", "port": service.address.port(), "disable_https": true,
+    })
 }
 
 fn translating(provider: &Backend) -> Value {
@@ -198,19 +255,26 @@ fn translating(provider: &Backend) -> Value {
 
 /// Returns a service that is a language model too. Its answers are chunked by turns, and long except for `/short`.
 fn long_answers() -> Backend {
-    let long = answer_of_length(LENGTH);
+    let long = answer_with(&"x".repeat(LENGTH));
     let chunked =
         format!("HTTP/1.1 200 OK\r\n{FIELDS}Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{long}\r\n0\r\n\r\n", long.len());
     let answers = [response("200 OK", FIELDS, &long), chunked];
     let count = AtomicUsize::new(0);
     Backend::answering(move |request| match request.target() {
-        "/short" => response("200 OK", FIELDS, &answer_of_length(1)),
+        "/short" => response("200 OK", FIELDS, &answer_with("x")),
         _ => answers[count.fetch_add(1, Relaxed) % 2].clone(),
     })
 }
 
-fn answer_of_length(length: usize) -> String {
-    json!({"content": [{"type": "text", "text": "x".repeat(length)}], "stop_reason": "end_turn"}).to_string()
+/// Returns a service whose answers have this text, in gzip.
+fn compressing(text: &str) -> Backend {
+    let packed = gzip(answer_with(text).as_bytes());
+    let head = format!("HTTP/1.1 200 OK\r\n{FIELDS}Content-Encoding: gzip\r\nContent-Length: {}\r\n\r\n", packed.len());
+    Backend::always([head.as_bytes(), &packed].concat())
+}
+
+fn answer_with(text: &str) -> String {
+    json!({"content": [{"type": "text", "text": text}], "stop_reason": "end_turn"}).to_string()
 }
 
 /// Checks that each client of a burst gets the long response that a single client gets.
@@ -241,9 +305,12 @@ fn burst(node: &Node, http2_address: SocketAddr) -> Vec<Outcome> {
 }
 
 fn post_by_http1(proxy: SocketAddr, path: &str) -> std::io::Result<Response> {
+    read_last_response(begin_post(proxy, path), "POST", WAIT_MAX)
+}
+
+fn begin_post(proxy: SocketAddr, path: &str) -> TcpStream {
     let fields = format!("Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close", REQUEST.len());
-    let socket = requests::begin(proxy, format!("POST {path} HTTP/1.1\r\nHost: app\r\n{fields}\r\n\r\n{REQUEST}"));
-    read_last_response(socket, "POST", WAIT_MAX)
+    requests::begin(proxy, format!("POST {path} HTTP/1.1\r\nHost: app\r\n{fields}\r\n\r\n{REQUEST}"))
 }
 
 fn outcome(response: std::io::Result<Response>) -> Outcome {

@@ -1,5 +1,6 @@
 //! The body of a response that is received faster than its client reads it.
 
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -98,10 +99,7 @@ impl QueuedDownload {
         if self.piece.is_empty() {
             match ready!(self.queue.poll_take(cx)) {
                 Ok(piece) => self.piece = piece,
-                Err(error) => {
-                    tracing::error!(%error, "cannot read the temporary file of a response body");
-                    self.fail(ResponseFault::Broken(format!("cannot read its temporary file: {error}").into()));
-                }
+                Err(error) => self.fail(unreadable(&error)),
             }
         }
         if let Some(fault) = &self.fault
@@ -176,4 +174,10 @@ impl QueuedDownload {
         self.download = None;
         self.fault = Some(fault);
     }
+}
+
+/// Logs that a part of a response is lost in the temporary file, and returns the fault.
+pub(crate) fn unreadable(error: &io::Error) -> ResponseFault {
+    tracing::error!(%error, "cannot read the temporary file of a response body");
+    ResponseFault::Broken(format!("cannot read its temporary file: {error}").into())
 }

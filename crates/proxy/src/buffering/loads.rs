@@ -27,6 +27,8 @@ const SMALL_PARTS: usize = 16;
 pub(crate) enum LoadKind {
     Request,
     Response,
+    /// What a compressed response becomes.
+    Inflation,
     /// What a plugin sends in a call.
     Payload,
     /// The reply to a call that a plugin makes.
@@ -95,9 +97,13 @@ struct LoadRoom {
     is_alone: bool,
 }
 
+impl LoadKind {
+    pub(crate) const ALL: [Self; 5] = [Self::Request, Self::Response, Self::Inflation, Self::Payload, Self::Reply];
+}
+
 impl BodyLoads {
     pub(crate) fn of(kind: LoadKind) -> Arc<Self> {
-        Arc::new(Self { are_counted: matches!(kind, LoadKind::Response), ..Self::default() })
+        Arc::new(Self { are_counted: matches!(kind, LoadKind::Response | LoadKind::Inflation), ..Self::default() })
     }
 
     pub(crate) fn reserved_bytes(&self) -> usize {

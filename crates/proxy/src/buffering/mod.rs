@@ -8,6 +8,7 @@
 //!
 //! A long request that a plugin reads waits in the same queue, until `loads` has reserved the memory for it.
 
+pub(crate) mod backlog;
 pub mod download;
 pub mod loads;
 mod queue;

@@ -13,7 +13,7 @@ use tidegate_core::log_throttled;
 use tidegate_core::plugin::exchange::body_demand::UndecoratedBody;
 use tidegate_snapshot::plan::RoutePlan;
 
-use crate::buffering::loads::WorkingMemory;
+use crate::buffering::loads::{UnsentResponse, WorkingMemory};
 use crate::buffering::request_body::{BufferedBody, SHORT_BODY_BYTES_MAX};
 use crate::buffering::room::{Appetite, BodyMemoryRoom};
 use crate::buffering::upload::{QueuedUpload, UploadProgress};
@@ -22,9 +22,10 @@ use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::forwarding::plan;
 use crate::exchange::handover::AccelBuffering;
 use crate::exchange::held_memory::HeldMemory;
-use crate::exchange::made_bodies;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
+use crate::exchange::response_memory::ResponseMemory;
+use crate::exchange::{made_bodies, response_phase};
 use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
@@ -224,8 +225,19 @@ impl RunAhead {
         client: &mut B,
     ) {
         let connection = &record.facts.connection;
-        if body.holds_up_service() && *self.is_buffered.get_or_insert_with(|| buffers_response(record)) {
+        let mut is_buffered = || *self.is_buffered.get_or_insert_with(|| buffers_response(record));
+        if body.holds_up_service() && is_buffered() {
             body.queue_in(&connection.worker.spool);
+        }
+        if body.is_in_memory()
+            && is_buffered()
+            && body.move_out(cx, &connection.worker.spool, connection.open.plentiful_bytes())
+            && !response_phase::holds_long_body(record)
+        {
+            // The client no longer holds up the other long responses of its service.
+            body.clear_memory();
+            drop(record.plugins.take::<ResponseMemory>());
+            drop(record.plugins.take::<UnsentResponse>());
         }
         let has_room = body.run_ahead(cx, client, connection.open.plentiful_bytes());
         if !has_room && !self.has_lacked_room {

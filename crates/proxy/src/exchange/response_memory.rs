@@ -31,7 +31,9 @@ pub(super) struct ResponseMemory {
     route: Uuid,
     service: Uuid,
     pub client: IpAddr,
-    state: MemoryState,
+    collected: MemoryState,
+    /// For the decompressed body. `collected` stays while it waits, so that the service sends no further bodies meanwhile.
+    inflated: MemoryState,
 }
 
 enum MemoryState {
@@ -49,7 +51,8 @@ impl ResponseMemory {
             route: plan.map(|plan| plan.route_id).unwrap_or_default(),
             service: service_of(plan),
             client: facts.client_ip,
-            state: MemoryState::Unreserved,
+            collected: MemoryState::Unreserved,
+            inflated: MemoryState::Unreserved,
         }
     }
 
@@ -61,11 +64,7 @@ impl ResponseMemory {
 
     /// Returns the number of bytes that count against the service.
     pub(super) fn reserved_bytes(&self) -> usize {
-        match &self.state {
-            MemoryState::Unreserved | MemoryState::Waiting(_) => 0,
-            MemoryState::Reserved(reservation) => reservation.bytes(),
-            MemoryState::Unsent(unsent) => unsent.bytes(),
-        }
+        self.collected.bytes().max(self.inflated.bytes())
     }
 
     /// Ready when plugins may collect more than `held_bytes`. `remaining_bytes`: the rest of the body, if that is known.
@@ -75,43 +74,32 @@ impl ResponseMemory {
         held_bytes: usize,
         remaining_bytes: Option<u64>,
     ) -> Poll<Result<(), Shortage>> {
-        if let MemoryState::Unreserved = self.state {
+        if let MemoryState::Unreserved = self.collected {
             let capped = |rest: u64| (held_bytes as u64).saturating_add(rest).min(BUFFERED_RESPONSE_BYTES_MAX as u64);
             let certain_bytes = capped(remaining_bytes.unwrap_or(0)) as usize;
             if certain_bytes <= LONG_BODY_BYTES || self.connection.open.can_spare(RESERVED_COPIES * certain_bytes) {
                 return Poll::Ready(Ok(()));
             }
-            self.begin_to_reserve(capped(remaining_bytes.unwrap_or(u64::MAX)) as usize);
+            self.collected = self.join_line(LoadKind::Response, capped(remaining_bytes.unwrap_or(u64::MAX)) as usize);
         }
-        self.poll_reservation(cx)
+        self.collected.poll_reserved(cx)
     }
 
     /// Ready when plugins may decompress a complete body to `inflated_bytes`. Spare memory does not suffice for that: the
     /// body takes none until its turn, so any number of them would count on the same.
     pub(super) fn poll_inflation(&mut self, cx: &mut Context<'_>, inflated_bytes: usize) -> Poll<Result<(), Shortage>> {
-        if !matches!(self.state, MemoryState::Waiting(_)) && self.reserved_bytes() < 2 * inflated_bytes {
-            self.begin_to_reserve(inflated_bytes);
+        if let MemoryState::Unreserved = self.inflated {
+            self.inflated = self.join_line(LoadKind::Inflation, inflated_bytes);
         }
-        self.poll_reservation(cx)
+        self.inflated.poll_reserved(cx)
     }
 
-    /// Gives up what is reserved, so that the body cannot wait for itself.
-    fn begin_to_reserve(&mut self, body_bytes: usize) {
+    fn join_line(&self, kind: LoadKind, body_bytes: usize) -> MemoryState {
         let memory = Arc::clone(&self.connection.worker.client_memory);
         let service = self.service;
         let client = id_of_client(self.client);
-        let peak_bytes = RESERVED_COPIES * body_bytes;
-        let reserving = async move { memory.reserve(LoadKind::Response, service, client, peak_bytes).await };
-        self.state = MemoryState::Waiting(reserving.boxed_local());
-    }
-
-    fn poll_reservation(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Shortage>> {
-        if let MemoryState::Waiting(reserving) = &mut self.state {
-            let reservation = ready!(reserving.poll_unpin(cx));
-            self.state = MemoryState::Unreserved;
-            self.state = MemoryState::Reserved(reservation.ok_or(Shortage::Memory)?);
-        }
-        Poll::Ready(Ok(()))
+        let reserving = async move { memory.reserve(kind, service, client, RESERVED_COPIES * body_bytes).await };
+        MemoryState::Waiting(reserving.boxed_local())
     }
 
     /// Whether the worker has room for the `made_bytes` by which body filters have enlarged the response.
@@ -121,18 +109,21 @@ impl ResponseMemory {
 
     /// Ends the reservation while the body goes on.
     pub(super) fn release(&mut self) {
-        if !matches!(self.state, MemoryState::Unsent(_)) {
-            self.state = MemoryState::Unreserved;
+        if !matches!(self.collected, MemoryState::Unsent(_)) {
+            self.collected = MemoryState::Unreserved;
         }
     }
 
     /// Ends the reservation of a complete body. Further ones of the service then come no faster than responses leave.
     pub(super) fn pass_on(&mut self, unsent_bytes: usize) {
-        self.state = MemoryState::Unsent(match &self.state {
-            MemoryState::Unreserved | MemoryState::Waiting(_) => return,
-            MemoryState::Reserved(reservation) => reservation.unsent(unsent_bytes),
-            MemoryState::Unsent(unsent) => unsent.changed(unsent_bytes),
-        });
+        self.collected.pass_on(unsent_bytes);
+        self.inflated.pass_on(unsent_bytes);
+    }
+
+    /// Ends all counting, because the body has left the memory.
+    pub(super) fn clear(&mut self) {
+        self.collected = MemoryState::Unreserved;
+        self.inflated = MemoryState::Unreserved;
     }
 
     /// Counts and logs a response that ends for lack of memory after its head was sent.
@@ -142,5 +133,32 @@ impl ResponseMemory {
         log_throttled!(warn, by: route, %route, "cutting off a response that plugins change: {reason}");
         self.connection.worker.traffic.shed().memory.fetch_add(1, Relaxed);
         ResponseFault::Plugin(reason.into())
+    }
+}
+
+impl MemoryState {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Unreserved | Self::Waiting(_) => 0,
+            Self::Reserved(reservation) => reservation.bytes(),
+            Self::Unsent(unsent) => unsent.bytes(),
+        }
+    }
+
+    fn poll_reserved(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Shortage>> {
+        if let Self::Waiting(reserving) = self {
+            let reservation = ready!(reserving.poll_unpin(cx));
+            *self = Self::Unreserved;
+            *self = Self::Reserved(reservation.ok_or(Shortage::Memory)?);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn pass_on(&mut self, unsent_bytes: usize) {
+        *self = Self::Unsent(match self {
+            Self::Unreserved | Self::Waiting(_) => return,
+            Self::Reserved(reservation) => reservation.unsent(unsent_bytes),
+            Self::Unsent(unsent) => unsent.changed(unsent_bytes),
+        });
     }
 }

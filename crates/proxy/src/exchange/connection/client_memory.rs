@@ -33,7 +33,7 @@ pub struct ClientMemory {
     /// Bytes that workers have claimed since the start, without subtracting releases. It times the measurements.
     grown_bytes: AtomicUsize,
     /// The bodies that are loaded for plugins, by `LoadKind`. They take what the workers have not claimed.
-    loads: [Arc<BodyLoads>; 4],
+    loads: [Arc<BodyLoads>; LoadKind::ALL.len()],
     /// The part of the limit that widened HTTP/2 windows for request bodies may take.
     pub request_windows: Arc<WindowBudget>,
     /// The same for the responses of upstreams.
@@ -58,7 +58,7 @@ impl ClientMemory {
             connections: Arc::default(),
             claimed_bytes: AtomicUsize::new(0),
             grown_bytes: AtomicUsize::new(0),
-            loads: [LoadKind::Request, LoadKind::Response, LoadKind::Payload, LoadKind::Reply].map(BodyLoads::of),
+            loads: LoadKind::ALL.map(BodyLoads::of),
             request_windows: WindowBudget::new(limit_bytes / 4),
             response_windows: WindowBudget::new(limit_bytes / 4),
             report_memory: LogInterval::default(),

@@ -1,6 +1,9 @@
 //! The body of a response to a client: reads it from its source, passes it through the body filters of plugins, and
 //! compresses it.
 
+mod filter_steps;
+mod in_memory;
+
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -10,11 +13,10 @@ use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::log_throttled;
-use tidegate_core::plugin::body_filter::FilterStage;
-use tidegate_core::plugin::chain::{BodyFilters, LONG_BODY_BYTES};
+use tidegate_core::plugin::chain::BodyFilters;
 
+use crate::buffering::backlog::{BACKLOG_BYTES_MIN, Backlog};
 use crate::buffering::download::QueuedDownload;
-use crate::buffering::request_body::SHORT_BODY_BYTES_MAX;
 use crate::buffering::spool::Spool;
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::exchange::filtering::{FilterEnding, run_filters};
@@ -23,7 +25,6 @@ use crate::exchange::response_source::ResponseBodySource;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use crate::io::deadline::Deadline;
-use crate::representation;
 use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::BodySource;
 use crate::upstream::download::Download;
@@ -31,11 +32,6 @@ use crate::upstream::failure::ResponseFault;
 
 /// Length in bytes of the longest read from an upstream. A much longer piece is a body that is given whole.
 const PIECE_BYTES_MAX: usize = 256 * 1024;
-/// The part of the rest of a body for which memory is reserved if the filters pass it on unchanged. They keep only an
-/// excerpt, such as a payload for the log.
-const EXCERPT_BYTES: u64 = 1 << 20;
-
-const NO_ROOM: &str = "client_memory_max is reached: raise that setting, or add memory";
 
 /// The body of one response.
 pub struct ResponseBody {
@@ -45,12 +41,14 @@ pub struct ResponseBody {
     filters: BodyFilters,
     /// Follows the filters; `None` after the end of the body, too.
     compressor: Option<Box<Compressor>>,
-    /// Whether the data passes filters or a compressor.
+    /// Whether the data passes filters, a compressor or a backlog.
     is_filtered: bool,
     /// Output of the filters and the compressor.
     filtered: Vec<u8>,
     /// Number of bytes of `filtered` that were consumed.
     consumed: usize,
+    /// Long output, which follows `filtered`.
+    backlog: Option<Box<Backlog>>,
     ending: FilterEnding,
     /// Whether all filters have received the end of the body.
     is_flushed: bool,
@@ -61,7 +59,7 @@ pub struct ResponseBody {
 impl ResponseBody {
     pub fn new(source: ResponseBodySource, filters: BodyFilters, compressor: Option<Box<Compressor>>) -> Self {
         let is_filtered = !filters.is_empty() || compressor.is_some();
-        Self {
+        let mut body = Self {
             given_bytes: if let ResponseBodySource::Bytes(bytes) = &source { bytes.len() } else { 0 },
             source,
             filters,
@@ -69,10 +67,19 @@ impl ResponseBody {
             is_filtered,
             filtered: Vec::new(),
             consumed: 0,
+            backlog: None,
             ending: FilterEnding::default(),
             is_flushed: !is_filtered,
             trailers: None,
+        };
+        if rarely(body.given_bytes > BACKLOG_BYTES_MIN)
+            && !is_filtered
+            && let ResponseBodySource::Bytes(bytes) = &mut body.source
+        {
+            body.backlog = Some(Backlog::new(std::mem::take(bytes), body.given_bytes));
+            body.is_filtered = true;
         }
+        body
     }
 
     pub fn empty() -> Self {
@@ -98,6 +105,9 @@ impl ResponseBody {
             if self.ready() > 0 || self.is_ended() {
                 return Poll::Ready(Ok(()));
             }
+            if rarely(self.backlog.is_some()) {
+                return self.poll_backlog(cx);
+            }
             let polled = match self.source.poll_data(cx, client, deadline) {
                 Poll::Ready(Err(fault)) => return Poll::Ready(self.end_after(fault)),
                 polled => polled.map(drop),
@@ -122,7 +132,10 @@ impl ResponseBody {
                     ready!(self.poll_filter(cx, bytes_max))?;
                 }
             }
-            if self.ending.has_begun() && !self.is_flushed && self.ready() == 0 {
+            if self.filtered.len() > BACKLOG_BYTES_MIN {
+                let allocated_bytes = self.filtered.capacity();
+                self.backlog = Some(Backlog::new(std::mem::take(&mut self.filtered).into(), allocated_bytes));
+            } else if self.ending.has_begun() && !self.is_flushed && self.ready() == 0 {
                 // Unlike `wake_by_ref`, this lets the runtime look for new requests before it polls the task again.
                 ready!(pin!(tokio::task::yield_now()).poll(cx));
             }
@@ -146,7 +159,7 @@ impl ResponseBody {
     /// Returns the connection over which the rest of the body will arrive; `None` if no upstream sends any, or if the
     /// next data comes from the disk.
     pub(crate) fn awaited(&self) -> Option<Awaited> {
-        if matches!(self.source, ResponseBodySource::Queued(_)) {
+        if matches!(self.source, ResponseBodySource::Queued(_)) || self.backlog.is_some() {
             return None;
         }
         let download = self.source.download().filter(|download| !download.is_ended())?;
@@ -228,109 +241,6 @@ impl ResponseBody {
         self.filters.iter().all(|filter| filter.keeps_length())
     }
 
-    /// Returns the length to which filters will decompress the body; 0 until they have all of it.
-    fn inflated_bytes(&self) -> usize {
-        if self.source.is_ended() { self.filters.iter().map(|filter| filter.inflated_bytes()).sum() } else { 0 }
-    }
-
-    /// As `filter`, within the memory for clients: waits before the filters collect a long body, and fails if what they
-    /// have made has no room.
-    #[inline(never)]
-    fn poll_filter(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> Poll<Result<(), ResponseFault>> {
-        let collecting = self.filters.iter().filter(|filter| filter.stage() != FilterStage::Copy);
-        let collected_bytes = collecting.map(|filter| filter.buffered_bytes()).sum();
-        let piece_bytes = self.source.ready().min(bytes_max);
-        let is_given_whole = piece_bytes > 2 * PIECE_BYTES_MAX;
-        ready!(self.poll_room(cx, collected_bytes, is_given_whole))?;
-
-        // Any piece may complete what the filters have collected, which they then parse.
-        let parsed_bytes = if self.keeps_length() { 0 } else { self.inflated_bytes().max(collected_bytes) };
-        if parsed_bytes >= LONG_BODY_BYTES || is_given_whole {
-            ready!(self.ending.poll_turn(cx));
-        }
-
-        // A full buffer doubles for the next piece.
-        let expected_bytes = self.buffer_bytes() + collected_bytes + piece_bytes.min(PIECE_BYTES_MAX);
-        let _copies = self.ending.reserve_copies(piece_bytes)?;
-        self.filter(bytes_max)?;
-        let made_bytes = self.buffer_bytes().saturating_sub(expected_bytes);
-        let Some(memory) = &mut self.ending.memory else { return Poll::Ready(Ok(())) };
-        if !memory.admits(made_bytes) {
-            self.filtered = Vec::new();
-            return Poll::Ready(Err(memory.cut_off(NO_ROOM.to_owned())));
-        }
-        if self.is_flushed {
-            memory.pass_on(self.filtered.len());
-        }
-        Poll::Ready(Ok(()))
-    }
-
-    /// Waits until the filters may take the memory for their next step.
-    fn poll_room(
-        &mut self,
-        cx: &mut Context<'_>,
-        collected_bytes: usize,
-        is_given_whole: bool,
-    ) -> Poll<Result<(), ResponseFault>> {
-        let inflated_bytes = self.inflated_bytes();
-        let keeps_length = self.keeps_length();
-        let Some(memory) = &mut self.ending.memory else { return Poll::Ready(Ok(())) };
-
-        let room = if inflated_bytes > LONG_BODY_BYTES {
-            memory.poll_inflation(cx, inflated_bytes)
-        } else if self.source.is_ended() {
-            Poll::Ready(Ok(()))
-        } else if collected_bytes <= SHORT_BODY_BYTES_MAX && !is_given_whole {
-            memory.release();
-            Poll::Ready(Ok(()))
-        } else if keeps_length {
-            let excerpt_bytes = self.source.remaining().unwrap_or(u64::MAX).min(EXCERPT_BYTES);
-            memory.poll_room(cx, collected_bytes, Some(excerpt_bytes))
-        } else {
-            memory.poll_room(cx, collected_bytes, self.source.remaining())
-        };
-        room.map_err(|_| memory.cut_off(NO_ROOM.to_owned()))
-    }
-
-    /// Passes at most `bytes_max` bytes of the data that the source has ready through the filters.
-    fn filter(&mut self, bytes_max: usize) -> Result<(), ResponseFault> {
-        let mut slices = Slices::new();
-        self.source.slices(&mut slices);
-        let length = slices.iter().map(|piece| piece.len()).sum::<usize>().min(bytes_max);
-        (self.consumed, self.filtered) = (0, Vec::with_capacity(length));
-        let mut left = length;
-        for piece in &slices {
-            let piece = &piece[..piece.len().min(left)];
-            run_filters(&mut self.filters, piece, false, &mut self.filtered)?;
-            left -= piece.len();
-        }
-        drop(slices);
-        self.source.consume(length);
-        if !self.source.is_ended() {
-            return Ok(());
-        }
-        if self.is_given_whole() {
-            // Frees it, because the filters have their copy.
-            self.source = ResponseBodySource::Bytes(Bytes::new());
-        }
-        // The end is a step of its own if it has to wait for memory.
-        if length > 0 && self.inflated_bytes() > LONG_BODY_BYTES {
-            return Ok(());
-        }
-        if !self.ending.has_begun() {
-            let mut trailers = self.take_trailers();
-            self.filters.iter_mut().for_each(|filter| filter.trailers(&mut trailers));
-            if let Some(trailers) = &mut trailers
-                && (self.compressor.is_some() || !self.keeps_length())
-            {
-                representation::mark_changed(trailers, None);
-            }
-            self.trailers = trailers.map(Box::new);
-        }
-        self.is_flushed = self.ending.step(&mut self.filters, &mut self.filtered)?;
-        Ok(())
-    }
-
     /// Returns the number of bytes that are ready.
     pub fn ready(&self) -> usize {
         if self.is_filtered { self.filtered.len() - self.consumed } else { self.source.ready() }
@@ -358,7 +268,7 @@ impl ResponseBody {
     /// Whether nothing follows the data that is ready: no data, and no trailers.
     pub fn is_last(&self) -> bool {
         match &self.source {
-            _ if self.is_filtered => self.is_flushed && self.trailers.is_none(),
+            _ if self.is_filtered => self.is_flushed && self.backlog.is_none() && self.trailers.is_none(),
             ResponseBodySource::Bytes(_) => true,
             ResponseBodySource::Upstream(download) => download.is_last(),
             ResponseBodySource::Cached(body) => body.is_last(),
@@ -369,7 +279,7 @@ impl ResponseBody {
 
     /// Whether the whole body was received and consumed.
     pub fn is_ended(&self) -> bool {
-        self.is_flushed && self.filtered.len() == self.consumed && self.source.is_ended()
+        self.is_flushed && self.filtered.len() == self.consumed && self.source.is_ended() && self.backlog.is_none()
     }
 
     /// Returns the number of bytes that were not consumed, including those not yet received. `None` if the length is
@@ -394,6 +304,7 @@ impl ResponseBody {
     /// Returns the size in bytes of the buffers that hold the body's data.
     pub fn buffer_bytes(&self) -> usize {
         self.filtered.capacity()
+            + self.backlog.as_ref().map_or(0, |backlog| backlog.memory_bytes())
             + self.filters.iter().map(|filter| filter.buffered_bytes()).sum::<usize>()
             + match &self.source {
                 ResponseBodySource::Upstream(download) => download.buffer_bytes(),
