@@ -14,7 +14,7 @@ use tidegate_base::memory::{self, CLIENT_LOAN, MemoryBudget, TableScale};
 use tidegate_base::problem_codes::{MEMORY_LOW, VOLUME_LOW};
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::volume::VolumeSpace;
-use tidegate_cluster::core::view::{Cluster, MemberState};
+use tidegate_cluster::core::view::{Cluster, Member, MemberState};
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_entity::syntax::compiled_texts;
 use tidegate_limits::counter::Counters;
@@ -23,11 +23,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::node::capacity::members::{Capacities, Capacity};
+use crate::node::members::{CAPACITY_FACT, capacities_on_disk};
 use crate::node::process::earlier_processes::EarlierProcesses;
 use crate::settings::Settings;
 
-/// The key under which a node publishes its `Capacity`.
-const FACT: &str = "capacity";
 /// Longest and shortest time between two updates. A change of the configuration causes one.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 const UPDATE_PAUSE: Duration = Duration::from_millis(100);
@@ -35,6 +34,8 @@ const VOLUME_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which memory has to stay in use before it takes room from the configuration or from clients. The peak of an
 /// import or a merge is shorter.
 const PEAK_TIME: Duration = Duration::from_secs(10);
+/// Time after a start in which an absent member counts with its stored capacity; as long as gossip keeps that of a dead one.
+const ABSENCE_MAX: Duration = Duration::from_mins(15);
 
 pub(super) struct CapacityWatch {
     ledger: Arc<Ledger>,
@@ -49,6 +50,9 @@ pub(super) struct CapacityWatch {
     first_limit_bytes: u64,
     beside_configuration: LastingUse,
     beside_clients: LastingUse,
+    /// What the peers had published before this process began.
+    stored_capacities: BTreeMap<String, String>,
+    started_at: Instant,
 }
 
 /// The memory in bytes that was in use at each update within `PEAK_TIME`.
@@ -85,6 +89,8 @@ impl CapacityWatch {
             // What the start has used does not count.
             beside_configuration: LastingUse(Mutex::new([(Instant::now(), 0)].into())),
             beside_clients: LastingUse::default(),
+            stored_capacities: capacities_on_disk(settings),
+            started_at: Instant::now(),
         }
     }
 
@@ -141,7 +147,7 @@ impl CapacityWatch {
 
         let room = lasting_budget(&self.beside_configuration, configuration_bytes).configuration_room();
         let own = Capacity::new(room, VolumeSpace::latest());
-        self.cluster.publish(FACT, serde_json::to_string(&own).unwrap_or_default());
+        self.cluster.publish(CAPACITY_FACT, serde_json::to_string(&own).unwrap_or_default());
 
         let capacities = self.capacities(own);
         self.ledger.problems().update(MEMORY_LOW, capacities.memory_problem(configuration_bytes));
@@ -170,15 +176,28 @@ impl CapacityWatch {
     /// A dead member counts too, because it has to load the configuration when it returns.
     fn capacities(&self, own: Capacity) -> Capacities {
         let view = self.cluster.view();
-        let published = self.cluster.published(FACT);
+        let mut by_node = self.absent_capacities(&view.nodes);
+        let published = self.cluster.published(CAPACITY_FACT);
         let peers = view.nodes.into_iter().filter(|member| member.state != MemberState::Left).filter_map(|member| {
             let capacity = serde_json::from_str(published.get(&member.node_id)?).ok()?;
             Some((member.node_id, capacity))
         });
 
-        let mut by_node: BTreeMap<String, Capacity> = peers.collect();
+        by_node.extend(peers);
         by_node.insert(view.me.clone(), own);
         Capacities { by_node, me: view.me, shares_configuration: self.ledger.store().writable() }
+    }
+
+    /// Returns the stored capacities of the members that should run and are not alive. If all others have restarted, gossip
+    /// no longer knows them.
+    fn absent_capacities(&self, members: &[Member]) -> BTreeMap<String, Capacity> {
+        if self.stored_capacities.is_empty() || self.started_at.elapsed() > ABSENCE_MAX {
+            return BTreeMap::new();
+        }
+        let is_alive = |id: &str| members.iter().any(|it| it.node_id == id && it.state == MemberState::Alive);
+        let absent = self.cluster.member_records().into_iter().filter(|it| !it.has_ended() && !is_alive(&it.node_id));
+        let stored = |node_id: &str| serde_json::from_str(self.stored_capacities.get(node_id)?).ok();
+        absent.filter_map(|it| stored(&it.node_id).map(|capacity| (it.node_id, capacity))).collect()
     }
 }
 

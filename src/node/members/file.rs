@@ -2,6 +2,7 @@
 //!
 //! Without it, a node that restarts while it is cut off would take itself for the whole cluster.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -31,6 +32,8 @@ pub(super) struct StoredMembers {
     written_ms: Option<u64>,
     seeds: Vec<String>,
     peers: Vec<StoredPeer>,
+    /// What each peer has last published about its memory.
+    pub capacities: BTreeMap<String, String>,
 }
 
 /// A `MemberRecord`. The first format has only `node_id`, `address` and `has_left`.
@@ -63,12 +66,13 @@ impl MemberFile {
     }
 
     /// Replaces the file in the background.
-    pub(super) fn store(&self, records: Vec<MemberRecord>) -> PendingWrite {
+    pub(super) fn store(&self, records: Vec<MemberRecord>, capacities: BTreeMap<String, String>) -> PendingWrite {
         let stored = StoredMembers {
             node_id: self.node_id.clone(),
             written_ms: Some(unix_ms()),
             seeds: self.seeds.clone(),
             peers: records.into_iter().map(StoredPeer::new).collect(),
+            capacities,
         };
         let path = self.path.clone();
         self.writer.submit(path.clone(), move || durable_file::replace(&path, &serde_json::to_vec(&stored)?))
@@ -104,5 +108,21 @@ impl StoredPeer {
         let fate = self.fate();
         let Self { node_id, address, region, version, incarnation, renewals, age_ms, .. } = self;
         MemberRecord { node_id, address, region, version, incarnation, renewals, fate, age_ms }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_opens_with_and_without_capacities() {
+        let earlier = r#"{"node_id":"a","seeds":[],"peers":[{"node_id":"b","address":"10.0.0.2:7946"}]}"#;
+        assert!(serde_json::from_str::<StoredMembers>(earlier).unwrap().capacities.is_empty());
+
+        let sample = r#"{"node_id":"a","peers":[],"capacities":{"b":"{\"memory_bytes\":67108864}"}}"#;
+        let stored: StoredMembers = serde_json::from_str(sample).unwrap();
+        assert_eq!(stored.capacities["b"], r#"{"memory_bytes":67108864}"#);
     }
 }

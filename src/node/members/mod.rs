@@ -8,6 +8,7 @@ mod file;
 pub(super) use crate::node::members::database::read_stored;
 pub(super) use crate::node::members::departed::departed;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,11 +31,16 @@ const WRITE_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum time between two writes, and so the error of the stored ages after a crash.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The key under which a node publishes its memory and its volume.
+pub(super) const CAPACITY_FACT: &str = "capacity";
+
 /// The stores of the records.
 pub(super) struct LastingMembers {
     ledger: Arc<Ledger>,
     cluster: Arc<dyn Cluster>,
     file: MemberFile,
+    /// As in the file at the start.
+    stored_capacities: BTreeMap<String, String>,
     /// The addresses of peers that had left shortly before the last process ended.
     pub departed: Vec<SocketAddr>,
 }
@@ -50,9 +56,11 @@ impl LastingMembers {
         let file = member_file(settings, cluster.view().me)?;
         let stored = file.load();
         let departed = stored.departed();
+        let stored_capacities = stored.capacities.clone();
         cluster.merge_member_records(stored.into_records(unix_ms()));
 
-        let members = Arc::new(Self { ledger: ledger.clone(), cluster: cluster.clone(), file, departed });
+        let members =
+            Arc::new(Self { ledger: ledger.clone(), cluster: cluster.clone(), file, stored_capacities, departed });
         supervisor.spawn("members on the disk", members.clone(), |members| Box::pin(members.keep_file()));
         supervisor.spawn("members in the database", members.clone(), |members| {
             Box::pin(database::keep(&members.ledger, &*members.cluster))
@@ -70,19 +78,29 @@ impl LastingMembers {
     pub(super) async fn store_departure(&self, patience: Duration) {
         self.cluster.record_departure();
         let records = self.cluster.member_records();
-        let written = self.file.store(records.clone()).wait(patience);
+        let written = self.file.store(records.clone(), self.capacities()).wait(patience);
         let _ = tokio::join!(written, database::store_departure(&self.ledger, records));
+    }
+
+    /// Returns the latest known capacity of each peer that should run.
+    fn capacities(&self) -> BTreeMap<String, String> {
+        let mut capacities = self.stored_capacities.clone();
+        capacities.extend(self.cluster.published(CAPACITY_FACT));
+        let records = self.cluster.member_records();
+        capacities.retain(|node_id, _| records.iter().any(|it| it.node_id == *node_id && !it.has_ended()));
+        capacities
     }
 
     async fn keep_file(&self) {
         let mut changes = self.cluster.member_changes();
         loop {
             let version = self.cluster.member_records_version();
-            let _ = self.file.store(self.cluster.member_records()).wait(HANG_TIME).await;
+            let capacities = self.capacities();
+            let _ = self.file.store(self.cluster.member_records(), capacities.clone()).wait(HANG_TIME).await;
             sleep(WRITE_PAUSE).await;
 
             let changed = async {
-                while self.cluster.member_records_version() == version {
+                while self.cluster.member_records_version() == version && self.capacities() == capacities {
                     changes.next().await;
                 }
             };
@@ -96,6 +114,11 @@ pub(crate) fn records_on_disk(settings: &Settings) -> Vec<MemberRecord> {
     // Only a writer needs the id of the node.
     let file = member_file(settings, String::new());
     file.map(|file| file.load().into_records(unix_ms())).unwrap_or_default()
+}
+
+/// Returns what the peers had published under `CAPACITY_FACT` for the last process.
+pub(super) fn capacities_on_disk(settings: &Settings) -> BTreeMap<String, String> {
+    member_file(settings, String::new()).map(|file| file.load().capacities).unwrap_or_default()
 }
 
 /// `None` for a node without a mesh.

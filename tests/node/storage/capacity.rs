@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use serde_json::{Value, json};
 
 use crate::harness::fleet::{Fleet, node_name};
-use crate::harness::process::Node;
+use crate::harness::process::{Node, start_all};
 
 const MEMORY_MIB: u64 = 64;
 /// The room of the configuration in that memory.
@@ -95,6 +95,28 @@ fn customers_are_refused_after_a_problem_and_before_the_smallest_member_is_full(
     }
     fleet.until("the problem stays", |fleet| (0..3).all(|node| problem(fleet, node, "memory_low").is_none()));
     assert_eq!(fleet.admin(0, "POST", "/consumers", consumer(0)).status, 201);
+}
+
+#[test]
+fn an_absent_member_limits_the_room_after_all_others_have_restarted() {
+    let mut fleet = Fleet::new(3, |_| Vec::new());
+    fleet.nodes[SMALL].limits = memory_limit();
+    let mut fleet = fleet.started();
+    let has_stored_room = |node: &Node| {
+        let stored = fs::read_to_string(node.prefix().join("peers.json")).unwrap_or_default();
+        stored.contains(&(MEMORY_MIB << 20).to_string())
+    };
+    fleet.until("the room of the small node does not arrive", |fleet| {
+        (0..SMALL).all(|node| fleet.metric(node, "tidegate_configuration_max_bytes") == ROOM_BYTES)
+    });
+    fleet.nodes[SMALL].kill();
+    fleet.until("the room of the small node is not stored", |fleet| fleet.nodes[..SMALL].iter().all(has_stored_room));
+
+    for _ in 0..2 {
+        fleet.nodes[..SMALL].iter_mut().for_each(Node::kill);
+        start_all(&mut fleet.nodes[..SMALL]);
+        assert_eq!(fleet.metric(0, "tidegate_configuration_max_bytes"), ROOM_BYTES);
+    }
 }
 
 #[test]
