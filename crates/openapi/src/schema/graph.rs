@@ -166,7 +166,7 @@ pub(super) fn listed<'r>(schema: &'r Value, keyword: &str) -> &'r [Value] {
 fn compile_patterns<'r>(schema: &'r Value, patterns: &PatternBook) -> Result<usize, SchemaFlaw<'r>> {
     let mut bytes = 0_usize;
     if let Some(value @ Value::String(pattern)) = schema.get("pattern") {
-        bytes = patterns.compile(pattern).map_err(|reason| SchemaFlaw(value, reason))?.1;
+        bytes = patterns.compile(pattern).map_err(|reason| SchemaFlaw(value, reason))?.1.for_values;
     }
     for (pattern, value) in schema.get("patternProperties").and_then(Value::as_object).into_iter().flatten() {
         let (compiled, added) = patterns.compile(pattern).map_err(|reason| SchemaFlaw(value, reason))?;
@@ -175,7 +175,7 @@ fn compile_patterns<'r>(schema: &'r Value, patterns: &PatternBook) -> Result<usi
             let way_out = "begin it with ^, and use no look-around and no long repetitions";
             return Err(SchemaFlaw(value, format!("the pattern '{pattern}' is too costly for names: {way_out}")));
         }
-        bytes = bytes.saturating_add(added);
+        bytes = bytes.saturating_add(added.for_names);
     }
     Ok(bytes)
 }

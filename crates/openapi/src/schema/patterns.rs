@@ -32,12 +32,21 @@ pub(super) struct PatternBook(Mutex<HashMap<String, SchemaPattern>>);
 #[derive(Clone)]
 pub(super) struct SchemaPattern(Arc<(String, PcrePattern)>);
 
+/// The estimated memory in bytes that a pattern adds to a set of schemas.
+#[derive(Default)]
+pub(super) struct PatternCost {
+    /// For the keyword `pattern`.
+    pub for_values: usize,
+    /// For `patternProperties`, which the library compiles again.
+    pub for_names: usize,
+}
+
 impl PatternBook {
-    /// Returns the compiled pattern, and the estimated bytes by which it has enlarged the book.
-    pub(super) fn compile(&self, pattern: &str) -> Result<(SchemaPattern, usize), String> {
+    /// Returns the compiled pattern, and its cost if it is new in the book.
+    pub(super) fn compile(&self, pattern: &str) -> Result<(SchemaPattern, PatternCost), String> {
         let mut book = self.0.locked();
         if let Some(known) = book.get(pattern) {
-            return Ok((known.clone(), 0));
+            return Ok((known.clone(), PatternCost::default()));
         }
 
         let refusal =
@@ -45,10 +54,10 @@ impl PatternBook {
         if pattern.len() > PATTERN_BYTES_MAX {
             return Err(refusal(&format!("it is longer than {PATTERN_BYTES_MAX} bytes")));
         }
-        let (compiled, bytes) = compile(pattern).map_err(|reason| refusal(&reason))?;
+        let (compiled, cost) = compile(pattern).map_err(|reason| refusal(&reason))?;
         let compiled = SchemaPattern(Arc::new((pattern.to_owned(), compiled)));
         book.insert(pattern.to_owned(), compiled.clone());
-        Ok((compiled, bytes))
+        Ok((compiled, cost))
     }
 
     pub(super) fn clear(&self) {
@@ -89,8 +98,8 @@ impl<'i> Keyword<'i, ChargedJson> for SchemaPattern {
     }
 }
 
-/// Compiles a pattern in the syntax of JavaScript. Returns it with its estimated memory in bytes.
-fn compile(pattern: &str) -> Result<(PcrePattern, usize), String> {
+/// Compiles a pattern in the syntax of JavaScript.
+fn compile(pattern: &str) -> Result<(PcrePattern, PatternCost), String> {
     let invalid = || "it is not a valid regular expression".to_owned();
     let pattern = &without_legacy_syntax(pattern);
     let linear = jsonschema_regex::to_standard_regex(pattern).ok().filter(|translated| is_linear(translated));
@@ -102,8 +111,13 @@ fn compile(pattern: &str) -> Result<(PcrePattern, usize), String> {
         PatternError::Invalid => invalid(),
         PatternError::Unsupported(reason) => reason,
     })?;
-    let factor = if matches!(compiled, PcrePattern::Linear(_)) { 1 } else { LOOK_AROUND_FACTOR };
-    Ok((compiled, (BASE_BYTES + ranges(&parts).saturating_mul(RANGE_BYTES)).saturating_mul(factor)))
+    let for_names = BASE_BYTES.saturating_add(ranges(&parts).saturating_mul(RANGE_BYTES));
+    let for_values = match compiled {
+        // It counts its program itself.
+        PcrePattern::Linear(_) => BASE_BYTES,
+        PcrePattern::Backtracking(_) => for_names.saturating_mul(LOOK_AROUND_FACTOR),
+    };
+    Ok((compiled, PatternCost { for_values, for_names }))
 }
 
 /// Escapes what browsers read as ordinary characters, and the library refuses: the hyphen in `[\w-.]`, and a brace that

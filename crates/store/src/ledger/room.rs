@@ -9,8 +9,8 @@
 use std::sync::Arc;
 
 use tidegate_base::lock::Lock;
-use tidegate_base::memory::ConfigurationRoom;
 use tidegate_base::memory::compilation::CompilationRoom;
+use tidegate_base::memory::{CompiledMemory, ConfigurationRoom};
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::syntax::compiled_texts;
 use tidegate_entity::validate::rejection::Rejection;
@@ -51,8 +51,13 @@ impl Ledger {
     pub fn write_room(&self) -> WriteRoom {
         let smallest = self.smallest.locked().clone();
         let entity_bytes = self.read(Catalog::memory_bytes) as u64;
-        let compilations = CompilationRoom::new(smallest.room.max_bytes_with_reserve().saturating_sub(entity_bytes));
-        WriteRoom { smallest, entity_bytes, compilations }
+        let room = smallest.room;
+        let mut max_bytes = room.max_bytes_with_reserve().saturating_sub(entity_bytes);
+        // A node that has got less memory must still be able to replace a large document by a small one.
+        if CompiledMemory::total_bytes() > max_bytes {
+            max_bytes = CompiledMemory::total_bytes() + (room.max_bytes_with_reserve() - room.max_bytes);
+        }
+        WriteRoom { smallest, entity_bytes, compilations: CompilationRoom::new(max_bytes) }
     }
 
     /// Sets the room that writes have to fit into, and the node that has no more than that.
