@@ -47,7 +47,8 @@ impl Lender {
     pub(super) fn lend(&mut self, store: &StoreIdentity) -> Result<(LentState, Option<OwnedFd>), String> {
         let is_first = self.copier.is_none();
         if is_first {
-            check_memory(self.ledger.read(Catalog::memory_bytes) as u64, memory::free_bytes())?;
+            let entity_bytes = self.ledger.read(Catalog::memory_bytes) as u64;
+            check_memory(self.ledger.configuration_bytes(), entity_bytes, memory::free_bytes())?;
         }
 
         let copier = self.copier.get_or_insert_default().clone();
@@ -76,10 +77,10 @@ impl Lender {
     }
 }
 
-/// Fails unless a second process with this configuration fits.
-fn check_memory(configuration_bytes: u64, free_bytes: u64) -> Result<(), String> {
+/// Fails unless a second process with this configuration fits. `entity_bytes`: its part without the compiled forms.
+fn check_memory(configuration_bytes: u64, entity_bytes: u64, free_bytes: u64) -> Result<(), String> {
     // While the configuration is copied and compiled, both processes also hold lists of all its entities.
-    let needed_bytes = SUCCESSOR_BYTES + configuration_bytes + configuration_bytes / 2;
+    let needed_bytes = SUCCESSOR_BYTES + configuration_bytes + entity_bytes / 2;
     if needed_bytes <= free_bytes {
         return Ok(());
     }

@@ -7,12 +7,12 @@ use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Mutex;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use crate::lock::Lock;
-use crate::memory::measure;
+use crate::memory::{MemoryBudget, free_bytes, limit_bytes, measure, other_processes_bytes};
 
 /// Steps of fewer bytes need no reservation: they fit into the memory that a full node leaves.
 const LONG_STEP_BYTES: usize = 1 << 20;
@@ -21,6 +21,7 @@ const RETURNING_TIME: Duration = Duration::from_millis(1_200);
 const PAUSE: Duration = Duration::from_millis(20);
 
 static STEPS: RunningSteps = RunningSteps::new();
+static HAS_SUCCESSOR: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     /// The part of `RunningSteps::reserved_bytes` that this thread holds.
@@ -65,7 +66,7 @@ impl StepMemory {
         if bytes <= self.bytes.max(LONG_STEP_BYTES) {
             return Ok(());
         }
-        self.raise_within(bytes, || measure().spare_bytes() as usize)
+        self.raise_within(bytes, || spare_bytes() as usize)
     }
 
     #[cold]
@@ -142,6 +143,26 @@ impl RunningSteps {
             std::thread::sleep(PAUSE);
         }
     }
+}
+
+/// States whether a later process of the node runs, whose steps need memory too.
+pub fn set_has_successor(has_successor: bool) {
+    HAS_SUCCESSOR.store(has_successor, Relaxed);
+}
+
+/// Returns the memory that the steps of this process may take.
+fn spare_bytes() -> u64 {
+    let spare_bytes = measure().spare_bytes();
+    let rival_bytes = if HAS_SUCCESSOR.load(Relaxed) { u64::MAX } else { other_processes_bytes() };
+    if rival_bytes == 0 {
+        return spare_bytes;
+    }
+
+    // During a restart, only the system knows what the other processes use at this moment. They may begin a step now too,
+    // so they get as much again as they use, up to half.
+    let measured = MemoryBudget::new(limit_bytes(), 0, limit_bytes().saturating_sub(free_bytes()));
+    let spare_bytes = spare_bytes.min(measured.spare_bytes());
+    spare_bytes - rival_bytes.min(spare_bytes / 2)
 }
 
 impl fmt::Display for StepShortage {

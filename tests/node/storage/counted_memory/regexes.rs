@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::commands::command::check;
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
 use crate::harness::requests::get;
@@ -48,4 +49,40 @@ fn regexes_that_do_not_fit_are_refused_and_leave_their_room() {
         |count| node.admin("POST", "/config", &routes(count, r"[\w-]{1,64}", "http://127.0.0.1:1")).unwrap().status;
     assert_eq!(status(300), 507);
     assert_eq!(status(1), 201);
+}
+
+#[test]
+fn schemas_share_a_pattern_and_count_it_once() {
+    let node = Node::started([("database", "embedded")]);
+    for number in 0..5 {
+        let schema = json!({ "title": number.to_string(), "pattern": r"^[\p{L}\p{M}' .-]{1,100}$" });
+        add_validator(&node, &number.to_string(), &schema);
+    }
+    assert!(counted_mb(&node) < 2.0, "{}", counted_mb(&node));
+}
+
+#[test]
+fn a_node_that_has_got_less_memory_refuses_a_restart_but_replaces_a_large_schema_by_a_small_one() {
+    let mut node = Node::started([("database", "embedded")]);
+    // The entity is short, but counts as more than 100 MB.
+    let patterns = [r"^(?!a)\p{L}{1,90}$", r"^(?!b)\p{L}{1,90}$", r"^(?!c)\p{L}{1,90}$"];
+    let schema = json!({ "anyOf": patterns.map(|pattern| json!({ "pattern": pattern })) });
+    let validator = add_validator(&node, "a", &schema);
+    node.kill();
+    node.limits = Some("ulimit -m 131072".to_owned());
+    node.start_ready();
+    assert!(counted_mb(&node) > 100.0, "{}", counted_mb(&node));
+
+    node.change_setting("real_ip_recursive", "on");
+    check(&node, "reload", 1, "", "both processes would not fit into memory");
+    node.admin_ok("PATCH", &validator, &json!({ "config": { "body_schema": r#"{"pattern":"^a+$"}"# } }));
+}
+
+/// Adds a route that validates bodies, and returns the path of its plugin.
+fn add_validator(node: &Node, name: &str, schema: &Value) -> String {
+    node.admin_ok("POST", "/routes", &json!({ "name": name, "paths": [format!("/{name}")] }));
+    let plugin =
+        json!({ "name": "request-validator", "config": { "version": "draft7", "body_schema": schema.to_string() } });
+    let plugin = node.admin_ok("POST", &format!("/routes/{name}/plugins"), &plugin);
+    format!("/plugins/{}", plugin["id"].as_str().unwrap())
 }
