@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 3;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Capacity {
     memory_bytes: u64,
-    configuration_max_bytes: u64,
+    pub configuration_max_bytes: u64,
     low_volume: Option<LowVolume>,
 }
 

@@ -27,6 +27,8 @@ use crate::node::members::{CAPACITY_FACT, capacities_on_disk};
 use crate::node::process::earlier_processes::EarlierProcesses;
 use crate::settings::Settings;
 
+/// The key under which a node publishes the id and the stored `Capacity` of the smallest absent member.
+const ABSENT_FACT: &str = "absent_capacity";
 /// Longest and shortest time between two updates. A change of the configuration causes one.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 const UPDATE_PAUSE: Duration = Duration::from_millis(100);
@@ -188,16 +190,24 @@ impl CapacityWatch {
         Capacities { by_node, me: view.me, shares_configuration: self.ledger.store().writable() }
     }
 
-    /// Returns the stored capacities of the members that should run and are not alive. If all others have restarted, gossip
-    /// no longer knows them.
+    /// Returns the capacities of the members that should run and are not alive. If all others have restarted, only their
+    /// disks know them, so they pass the smallest on to nodes that are new.
     fn absent_capacities(&self, members: &[Member]) -> BTreeMap<String, Capacity> {
-        if self.stored_capacities.is_empty() || self.started_at.elapsed() > ABSENCE_MAX {
-            return BTreeMap::new();
-        }
         let is_alive = |id: &str| members.iter().any(|it| it.node_id == id && it.state == MemberState::Alive);
-        let absent = self.cluster.member_records().into_iter().filter(|it| !it.has_ended() && !is_alive(&it.node_id));
-        let stored = |node_id: &str| serde_json::from_str(self.stored_capacities.get(node_id)?).ok();
-        absent.filter_map(|it| stored(&it.node_id).map(|capacity| (it.node_id, capacity))).collect()
+        let records = self.cluster.member_records();
+        let is_absent = |id: &str| !is_alive(id) && records.iter().any(|it| it.node_id == id && !it.has_ended());
+
+        let stored =
+            self.stored_capacities.iter().filter(|(id, _)| self.started_at.elapsed() < ABSENCE_MAX && is_absent(id));
+        let stored = stored.filter_map(|(id, text)| Some((id.clone(), serde_json::from_str::<Capacity>(text).ok()?)));
+        let smallest = stored.min_by_key(|(_, capacity)| capacity.configuration_max_bytes);
+        if !self.stored_capacities.is_empty() {
+            self.cluster.publish(ABSENT_FACT, serde_json::to_string(&smallest).unwrap_or_default());
+        }
+
+        let told = self.cluster.published(ABSENT_FACT).into_iter().filter(|(teller, _)| is_alive(teller));
+        let told = told.filter_map(|(_, text)| serde_json::from_str::<(String, Capacity)>(&text).ok());
+        told.filter(|(id, _)| is_absent(id)).chain(smallest).collect()
     }
 }
 

@@ -112,10 +112,16 @@ fn an_absent_member_limits_the_room_after_all_others_have_restarted() {
     fleet.nodes[SMALL].kill();
     fleet.until("the room of the small node is not stored", |fleet| fleet.nodes[..SMALL].iter().all(has_stored_room));
 
-    for _ in 0..2 {
+    for forgets in [false, true] {
         fleet.nodes[..SMALL].iter_mut().for_each(Node::kill);
+        if forgets {
+            fs::remove_file(fleet.nodes[1].prefix().join("peers.json")).unwrap();
+        }
         start_all(&mut fleet.nodes[..SMALL]);
         assert_eq!(fleet.metric(0, "tidegate_configuration_max_bytes"), ROOM_BYTES);
+        fleet.until("the other node does not learn the room", |fleet| {
+            fleet.metric(1, "tidegate_configuration_max_bytes") == ROOM_BYTES
+        });
     }
 }
 

@@ -47,11 +47,8 @@ impl Backlog {
         Poll::Ready(Ok(self.rest.split_to(self.rest.len().min(TAKEN_BYTES_MAX)).to_vec()))
     }
 
-    /// Moves as much to the file as has room. Begins only if no memory is plentiful. Returns whether the buffer is free.
+    /// Moves as much to the file as has room. Returns whether the buffer is free.
     pub(crate) fn move_out(&mut self, cx: &mut Context<'_>, spool: &Arc<Spool>, plentiful_bytes: usize) -> bool {
-        if self.queue.is_none() && plentiful_bytes > 0 {
-            return false;
-        }
         let queue = self.queue.get_or_insert_with(|| BodyQueue::new(Arc::clone(spool), Appetite::Part));
         let room = queue.with_own_memory(BodyMemoryRoom::Shared { plentiful_bytes, borrowable_bytes: 0 });
         while matches!(queue.poll_room(cx, room), Poll::Ready(Ok(()))) && !self.rest.is_empty() {

@@ -13,7 +13,7 @@ const WAITING_BYTES_MAX: usize = 32 << 20;
 
 static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// The bytes that one queue holds. Use it under the lock of that queue.
+/// The bytes that one queue holds.
 #[derive(Default)]
 pub(super) struct QueueMemory(AtomicUsize);
 
@@ -23,7 +23,7 @@ impl QueueMemory {
         ALL_BYTES.fetch_add(bytes.wrapping_sub(before), Relaxed);
     }
 
-    /// Returns the number of bytes that may wait in the queue. A batch that is being delivered can take as much again.
+    /// Returns the number of bytes that may wait in the queue. Its deliveries take less than as much again.
     pub(super) fn room_bytes(&self) -> usize {
         let others_bytes = ALL_BYTES.load(Relaxed).saturating_sub(self.0.load(Relaxed));
         // A quarter of the memory, or less beside a large configuration.

@@ -12,9 +12,10 @@ use crate::exchange::response_source::ResponseBodySource;
 use crate::upstream::failure::ResponseFault;
 
 impl ResponseBody {
-    /// Whether the gateway has much more of the body than is ready, because plugins have collected or made it.
+    /// Whether the gateway holds a long body that plugins have collected or made.
     pub(in crate::exchange) fn is_in_memory(&self) -> bool {
-        self.backlog.is_some() || (self.compressor.is_none() && self.given_rest().len() > BACKLOG_BYTES_MIN)
+        let holds_given_body = self.given_bytes > BACKLOG_BYTES_MIN && !self.given_rest().is_empty();
+        self.backlog.is_some() || (holds_given_body && self.compressor.is_none())
     }
 
     /// As `Backlog::move_out`, for a body that `is_in_memory`.
@@ -24,7 +25,7 @@ impl ResponseBody {
         spool: &Arc<Spool>,
         plentiful_bytes: usize,
     ) -> bool {
-        if self.backlog.is_none() && plentiful_bytes == 0 {
+        if self.backlog.is_none() {
             self.filter_given_rest();
         }
         self.backlog.as_mut().is_some_and(|backlog| backlog.move_out(cx, spool, plentiful_bytes))

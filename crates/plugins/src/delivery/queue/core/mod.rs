@@ -8,7 +8,7 @@
 //! `max_batch_size` and `max_entries`.
 //!
 //! Departures from Kong: entries that are being delivered do not count towards `max_bytes` and are never evicted. A
-//! condition that persists is logged once. A server can reject a batch for good, and can request a pause, during which
+//! batch is also complete when it fills its part of the memory. A condition that persists is logged once. A server can reject a batch for good, and can request a pause, during which
 //! no batch is sent.
 
 use std::collections::VecDeque;
@@ -23,6 +23,10 @@ use crate::delivery::queue::options::QueueOptions;
 const COALESCING_REST_MIN: Duration = Duration::from_millis(50);
 /// The longest pause that a server can request, so that one wrong response does not stop deliveries for days.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// Number of copies of an entry during its delivery: the entry, its text, and the request.
+const DELIVERY_COPIES: usize = 3;
+/// Deliveries take one of this many parts of the room, because they cannot be evicted for another queue.
+const DELIVERY_PARTS: usize = 8;
 
 /// The state of a queue with entries of type `T`. The module's documentation lists the bounds.
 #[derive(Debug)]
@@ -33,6 +37,8 @@ pub struct QueueCore<T> {
     bytes: usize,
     /// The same of `deliveries`.
     delivering_bytes: usize,
+    /// See `set_room`.
+    room_bytes: usize,
     /// When the batch at the front of `entries` is sent even if it is incomplete; `None`: no batch is being formed.
     batch_due_at: Option<Instant>,
     /// The batches that were sent, but not yet delivered. At most one, unless `unlimited` is set.
@@ -123,6 +129,7 @@ impl<T> QueueCore<T> {
             entries: VecDeque::new(),
             bytes: 0,
             delivering_bytes: 0,
+            room_bytes: usize::MAX,
             batch_due_at: None,
             deliveries: Vec::new(),
             next_delivery: 0,
@@ -136,24 +143,23 @@ impl<T> QueueCore<T> {
 
     /// Adds an entry of `bytes` bytes.
     pub fn push(&mut self, now: Instant, entry: T, bytes: usize) {
-        self.push_within(now, entry, bytes, usize::MAX);
-    }
-
-    /// As `push`. `room_bytes` applies if the options have no `max_bytes`, but an empty queue takes any entry.
-    pub(super) fn push_within(&mut self, now: Instant, entry: T, bytes: usize, room_bytes: usize) {
-        let room_bytes = if self.held_bytes() == 0 { room_bytes.max(bytes) } else { room_bytes };
-        let max_bytes = self.options.max_bytes.unwrap_or(room_bytes);
         self.totals.pushed += 1;
         if self.end_at.is_some() {
             self.totals.dropped_closed += 1;
         } else if self.options.unlimited {
-            self.deliver_alone(now, SizedEntry { entry, bytes }, max_bytes.max(room_bytes));
-        } else if self.make_room(bytes, max_bytes) {
+            self.deliver_alone(now, entry, bytes);
+        } else if self.make_room(bytes) {
             self.bytes += bytes;
             self.entries.push_back(SizedEntry { entry, bytes });
             self.report_near_full();
             self.advance(now);
         }
+    }
+
+    /// Sets the bytes that may wait if the options have no `max_bytes`, and evicts the entries beyond them.
+    pub(super) fn set_room(&mut self, room_bytes: usize) {
+        self.room_bytes = room_bytes;
+        self.evict_down_to(self.options.max_bytes.unwrap_or(room_bytes));
     }
 
     /// Records that the attempt for `delivery` succeeded.
@@ -269,9 +275,14 @@ impl<T> QueueCore<T> {
         self.entries.len()
     }
 
-    /// Returns the size in bytes of all entries, also of those that are being delivered.
+    /// Returns the memory in bytes of all entries, also of those that are being delivered.
     pub(super) fn held_bytes(&self) -> usize {
-        self.bytes + self.delivering_bytes
+        self.bytes + DELIVERY_COPIES * self.delivering_bytes
+    }
+
+    /// Returns the size in bytes up to which further entries join those that are being delivered.
+    fn delivering_bytes_max(&self) -> usize {
+        self.room_bytes.max(self.options.max_bytes.unwrap_or(0)) / DELIVERY_PARTS
     }
 
     /// Starts the next delivery if its batch is complete or due, else schedules it.
@@ -279,7 +290,8 @@ impl<T> QueueCore<T> {
         if self.options.unlimited || !self.deliveries.is_empty() || self.entries.is_empty() {
             return;
         }
-        let complete = self.entries.len() >= self.options.max_batch_size || self.end_at.is_some();
+        let is_full = self.entries.len() >= self.options.max_batch_size || self.bytes >= self.delivering_bytes_max();
+        let complete = is_full || self.end_at.is_some();
         let batch_due_at = *self.batch_due_at.get_or_insert(now + self.options.max_coalescing_delay);
         if complete || batch_due_at.saturating_duration_since(now) < COALESCING_REST_MIN {
             self.send_batch(now);
@@ -289,11 +301,17 @@ impl<T> QueueCore<T> {
     /// Takes a batch from the front of `entries` and delivers it.
     fn send_batch(&mut self, now: Instant) {
         self.batch_due_at = None;
-        let size = self.options.max_batch_size.min(self.entries.len());
-        let batch: Vec<SizedEntry<T>> = self.entries.drain(..size).collect();
-        let bytes = batch.iter().map(|entry| entry.bytes).sum();
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        while batch.len() < self.options.max_batch_size
+            && bytes <= self.delivering_bytes_max()
+            && let Some(next) = self.entries.pop_front()
+        {
+            bytes += next.bytes;
+            batch.push(next.entry);
+        }
         self.bytes -= bytes;
-        self.start_delivery(now, batch.into_iter().map(|entry| entry.entry).collect(), bytes);
+        self.start_delivery(now, batch.into(), bytes);
         // The remaining entries now wait for this delivery, so they count towards `max_entries`.
         self.report_near_full();
     }
@@ -319,9 +337,9 @@ impl<T> QueueCore<T> {
     }
 
     /// Starts a delivery of one entry, for queues with `unlimited`. Drops the entry if `max_entries` deliveries are in
-    /// progress, or if they would exceed `max_bytes`.
-    fn deliver_alone(&mut self, now: Instant, SizedEntry { entry, bytes }: SizedEntry<T>, max_bytes: usize) {
-        if self.deliveries.len() < self.options.max_entries && self.delivering_bytes + bytes <= max_bytes {
+    /// progress, or if they fill their part of the room.
+    fn deliver_alone(&mut self, now: Instant, entry: T, bytes: usize) {
+        if self.deliveries.len() < self.options.max_entries && self.delivering_bytes <= self.delivering_bytes_max() {
             self.start_delivery(now, Arc::new([entry]), bytes);
         } else {
             self.report_full();
@@ -331,7 +349,11 @@ impl<T> QueueCore<T> {
 
     /// Evicts the oldest entries until a new one of `bytes` bytes fits. Returns false if the new entry is larger than
     /// `max_bytes`.
-    fn make_room(&mut self, bytes: usize, max_bytes: usize) -> bool {
+    fn make_room(&mut self, bytes: usize) -> bool {
+        // An idle queue sends the entry at once, however little the other queues leave.
+        let room_bytes =
+            if self.deliveries.is_empty() { self.room_bytes.max(self.bytes + bytes) } else { self.room_bytes };
+        let max_bytes = self.options.max_bytes.unwrap_or(room_bytes);
         if bytes > max_bytes {
             self.totals.dropped_bytes += 1;
             if !std::mem::replace(&mut self.reported.too_large, true) {

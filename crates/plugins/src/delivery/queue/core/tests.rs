@@ -369,3 +369,15 @@ fn rejected_entries_are_counted_and_not_sent_again() {
     assert_eq!(script.log, ["0 send [1, 2, 3]", "0 send [4, 5, 6]"]);
     assert_eq!((script.core.totals().delivered, script.core.totals().dropped_failed), (2, 4));
 }
+
+#[test]
+fn a_batch_is_sent_when_it_fills_its_part_of_the_room_and_waiting_entries_yield_to_a_smaller_room() {
+    let mut script = Script::new(QueueOptions { max_batch_size: 100, ..QueueOptions::default() });
+    script.core.set_room(200);
+    script.push(0..13);
+    assert_eq!((script.open.len(), script.core.waiting()), (1, 10));
+    assert_eq!(script.core.held_bytes(), 100 + DELIVERY_COPIES * 30);
+
+    script.core.set_room(40);
+    assert_eq!((script.core.waiting(), script.core.totals().dropped_bytes), (4, 6));
+}

@@ -25,6 +25,9 @@ const SHUTDOWN_LIMIT: Duration = Duration::from_millis(3_500);
 /// or deleted.
 const ORPHAN_LIMIT: Duration = Duration::from_secs(60);
 
+/// Maximum time until a queue that gets no further entries yields memory to the others.
+const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Minimum time between two log lines about dropped entries.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -124,7 +127,8 @@ impl<T: Send + Sync + 'static> DeliveryQueue<T> {
         let shared = &self.0.0;
         let mut core = shared.core();
         let before = core.wake_at();
-        core.push_within(now(), entry, bytes, shared.memory.room_bytes());
+        core.set_room(shared.memory.room_bytes());
+        core.push(now(), entry, bytes);
         shared.memory.set(core.held_bytes());
         let is_due_earlier = core.has_output() || core.wake_at() != before;
         drop(core);
@@ -326,13 +330,14 @@ fn process_outputs<T: Send + Sync + 'static>(
     shared: &Shared<T>,
     attempts: &FuturesUnordered<BoxFuture<'static, Attempt>>,
 ) -> Option<Instant> {
+    shared.core().set_room(shared.memory.room_bytes());
     loop {
         let mut core = shared.core();
         let Some(output) = core.output() else {
             shared.memory.set(core.held_bytes());
-            // Without a deadline the task sleeps until it is woken; any long interval will do.
-            let idle = || now() + Duration::from_secs(3_600);
-            return if core.is_over() { None } else { Some(core.wake_at().unwrap_or_else(idle)) };
+            // Without entries the task sleeps until it is woken; any long interval will do.
+            let latest = now() + if core.held_bytes() > 0 { ROOM_INTERVAL } else { Duration::from_secs(3_600) };
+            return if core.is_over() { None } else { Some(core.wake_at().map_or(latest, |at| at.min(latest))) };
         };
         drop(core);
         match output {
