@@ -2,6 +2,7 @@
 //!
 //! As in `large_bodies`, a probe finds the plugins that change responses, so a new one needs no entry here.
 
+use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Barrier;
 use std::sync::atomic::AtomicUsize;
@@ -139,6 +140,18 @@ fn clients_that_read_nothing_hold_up_no_other_response_and_get_their_own_later()
         }
         node.admin_ok("DELETE", &format!("/plugins/{}", instance["id"].as_str().unwrap()), &Value::Null);
     }
+}
+
+#[test]
+fn an_http_1_0_client_notices_a_download_whose_connection_is_dropped() {
+    let service = Backend::always("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n");
+    let mut node = start_with_route(free_address(), &service, MEMORY_MIB);
+    let mut socket = requests::begin(node.proxy, "GET / HTTP/1.0\r\n\r\n");
+    socket.peek(&mut [0]).unwrap();
+
+    // As for a connection that is closed for its memory, no code of the exchange runs any more.
+    node.kill();
+    assert_eq!(socket.read_to_end(&mut Vec::new()).map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
 }
 
 #[test]

@@ -96,6 +96,10 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         // HTTP/1.0 has no chunks, so a body of unknown length is ended by closing the connection.
         let until_close = params.framing == Framing::Chunked && version < Version::HTTP_11;
         self.is_chunked = params.framing == Framing::Chunked && !until_close;
+        if rarely(until_close) {
+            // In advance, because a task that is aborted for lack of memory only drops its socket.
+            reset_on_close(self.stream.transport().tcp(), true);
+        }
         let has_unread_body = !params.is_uploading && !self.skip_body();
         let mut closes = params.closes || until_close;
         self.after_response = if closes { AfterResponse::Close } else { AfterResponse::KeepAlive };
@@ -132,8 +136,8 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         if let Some(record) = record {
             relay::send(self, body, record).await;
             // For HTTP/1.0, an orderly end of the connection can mean that the body is complete.
-            if rarely(!record.is_complete && record.facts.version < Version::HTTP_11) {
-                reset_on_close(self.stream.transport().tcp(), true);
+            if rarely(record.facts.version < Version::HTTP_11 && self.after_response != AfterResponse::KeepAlive) {
+                reset_on_close(self.stream.transport().tcp(), !record.is_complete);
             }
         }
     }
