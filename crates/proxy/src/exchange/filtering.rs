@@ -7,6 +7,7 @@ use std::time::Instant;
 use futures_util::FutureExt;
 use tidegate_base::memory::step::StepMemory;
 use tidegate_core::plugin::BodyFilter;
+use tidegate_core::plugin::body_filter::FilterStage;
 use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 
 use crate::exchange::response_memory::ResponseMemory;
@@ -66,7 +67,10 @@ impl FilterEnding {
         if let Some(memory) = &self.memory {
             memory.connection.worker.turns.watch(Instant::now());
         }
-        let _copies = self.reserve_copies(long.map_or(0, |position| running[position].buffered_bytes()))?;
+        // The buffer of a response that no filter reads becomes the output.
+        let is_handed_over = matches!(running, [only] if only.stage() == FilterStage::Copy);
+        let copied_bytes = long.filter(|_| !is_handed_over).map_or(0, |position| running[position].buffered_bytes());
+        let _copies = self.reserve_copies(copied_bytes)?;
 
         let (ending, later) = running.split_at_mut(long.map_or(running.len(), |position| position + 1));
         if later.is_empty() {

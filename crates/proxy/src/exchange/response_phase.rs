@@ -56,7 +56,13 @@ impl ReceivedPart {
 
 impl BodyFilter for ReceivedPart {
     fn filter(&mut self, chunk: &[u8], _: bool, out: &mut Vec<u8>) {
-        out.extend_from_slice(&std::mem::take(&mut self.bytes));
+        let bytes = std::mem::take(&mut self.bytes);
+        if out.is_empty() && !bytes.is_empty() {
+            // Makes no copy unless plugins still hold the body.
+            *out = bytes.into();
+        } else {
+            out.extend_from_slice(&bytes);
+        }
         out.extend_from_slice(chunk);
     }
 
