@@ -52,8 +52,8 @@ pub(super) struct CapacityWatch {
     first_limit_bytes: u64,
     beside_configuration: LastingUse,
     beside_clients: LastingUse,
-    /// What the peers had published before this process began.
-    stored_capacities: BTreeMap<String, String>,
+    /// What peers had published before this process began, from the disk or from other peers.
+    remembered: Mutex<BTreeMap<String, Capacity>>,
     started_at: Instant,
 }
 
@@ -80,6 +80,8 @@ impl CapacityWatch {
         cache: &Arc<ResponseCache>,
         others: &Arc<EarlierProcesses>,
     ) -> Self {
+        let stored = capacities_on_disk(settings).into_iter();
+        let stored = stored.filter_map(|(node_id, text)| Some((node_id, serde_json::from_str(&text).ok()?)));
         Self {
             ledger: ledger.clone(),
             cluster: cluster.clone(),
@@ -91,7 +93,7 @@ impl CapacityWatch {
             // What the start has used does not count.
             beside_configuration: LastingUse(Mutex::new([(Instant::now(), 0)].into())),
             beside_clients: LastingUse::default(),
-            stored_capacities: capacities_on_disk(settings),
+            remembered: Mutex::new(stored.collect()),
             started_at: Instant::now(),
         }
     }
@@ -178,7 +180,7 @@ impl CapacityWatch {
     /// A dead member counts too, because it has to load the configuration when it returns.
     fn capacities(&self, own: Capacity) -> Capacities {
         let view = self.cluster.view();
-        let mut by_node = self.absent_capacities(&view.nodes);
+        let mut by_node = BTreeMap::from_iter(self.smallest_absent(&view.nodes));
         let published = self.cluster.published(CAPACITY_FACT);
         let peers = view.nodes.into_iter().filter(|member| member.state != MemberState::Left).filter_map(|member| {
             let capacity = serde_json::from_str(published.get(&member.node_id)?).ok()?;
@@ -190,24 +192,26 @@ impl CapacityWatch {
         Capacities { by_node, me: view.me, shares_configuration: self.ledger.store().writable() }
     }
 
-    /// Returns the capacities of the members that should run and are not alive. If all others have restarted, only their
-    /// disks know them, so they pass the smallest on to nodes that are new.
-    fn absent_capacities(&self, members: &[Member]) -> BTreeMap<String, Capacity> {
+    /// Returns the smallest member that should run and is not alive. Gossip forgets it when all others restart, so they pass
+    /// it on to nodes that are new.
+    fn smallest_absent(&self, members: &[Member]) -> Option<(String, Capacity)> {
         let is_alive = |id: &str| members.iter().any(|it| it.node_id == id && it.state == MemberState::Alive);
         let records = self.cluster.member_records();
         let is_absent = |id: &str| !is_alive(id) && records.iter().any(|it| it.node_id == id && !it.has_ended());
 
-        let stored =
-            self.stored_capacities.iter().filter(|(id, _)| self.started_at.elapsed() < ABSENCE_MAX && is_absent(id));
-        let stored = stored.filter_map(|(id, text)| Some((id.clone(), serde_json::from_str::<Capacity>(text).ok()?)));
-        let smallest = stored.min_by_key(|(_, capacity)| capacity.configuration_max_bytes);
-        if !self.stored_capacities.is_empty() {
-            self.cluster.publish(ABSENT_FACT, serde_json::to_string(&smallest).unwrap_or_default());
+        let mut remembered = self.remembered.locked();
+        let told = self.cluster.published(ABSENT_FACT).into_values();
+        for (node_id, capacity) in told.filter_map(|text| serde_json::from_str::<(String, Capacity)>(&text).ok()) {
+            remembered.entry(node_id).or_insert(capacity);
+        }
+        if remembered.is_empty() {
+            return None;
         }
 
-        let told = self.cluster.published(ABSENT_FACT).into_iter().filter(|(teller, _)| is_alive(teller));
-        let told = told.filter_map(|(_, text)| serde_json::from_str::<(String, Capacity)>(&text).ok());
-        told.filter(|(id, _)| is_absent(id)).chain(smallest).collect()
+        let absent = remembered.iter().filter(|(id, _)| self.started_at.elapsed() < ABSENCE_MAX && is_absent(id));
+        let smallest = absent.min_by_key(|(_, capacity)| capacity.configuration_max_bytes);
+        self.cluster.publish(ABSENT_FACT, serde_json::to_string(&smallest).unwrap_or_default());
+        smallest.map(|(node_id, capacity)| (node_id.clone(), *capacity))
     }
 }
 

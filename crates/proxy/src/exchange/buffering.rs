@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::TryFutureExt;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::log_throttled;
+use tidegate_core::plugin::chain::LONG_BODY_BYTES;
 use tidegate_core::plugin::exchange::body_demand::UndecoratedBody;
 use tidegate_snapshot::plan::RoutePlan;
 
@@ -22,10 +23,10 @@ use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::forwarding::plan;
 use crate::exchange::handover::AccelBuffering;
 use crate::exchange::held_memory::HeldMemory;
+use crate::exchange::made_bodies;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::exchange::response_memory::ResponseMemory;
-use crate::exchange::{made_bodies, response_phase};
 use crate::shedding::waiting::Awaited;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
@@ -232,7 +233,7 @@ impl RunAhead {
         if body.is_in_memory()
             && is_buffered()
             && body.move_out(cx, &connection.worker.spool, connection.open.plentiful_bytes())
-            && !response_phase::holds_long_body(record)
+            && record.plugins.buffered_bytes() <= LONG_BODY_BYTES
         {
             // The client no longer holds up the other long responses of its service.
             body.clear_memory();

@@ -12,7 +12,7 @@ use http::{HeaderValue, StatusCode};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::log_throttled;
 use tidegate_core::plugin::chain::BodyFilters;
-use tidegate_core::plugin::exchange::response_control::{BufferedResponse, ReplayedResponse, ResponseOverride};
+use tidegate_core::plugin::exchange::response_control::{ReplayedResponse, ResponseOverride};
 use uuid::Uuid;
 
 use crate::buffering::loads::{LoadKind, WorkingMemory};
@@ -102,7 +102,7 @@ fn admit(record: &ExchangeRecord, bytes: usize) -> Result<usize, LocalResponse> 
     let of_request = record.plugins.state().extensions.find().map_or(0, |it: &WorkingMemory| it.reservation.bytes());
     let of_response = record.plugins.state().extensions.find().map_or(0, ResponseMemory::reserved_bytes);
     // Sending a buffered response takes a copy of it, so a replacement of the same length needs no more memory.
-    let replaced = record.plugins.state().extensions.find().map_or(0, |it: &BufferedResponse| it.body.len());
+    let replaced = record.plugins.buffered_bytes();
     let unreserved_bytes = bytes.saturating_sub(of_request + of_response.max(replaced));
     if record.facts.connection.open.admits_made_body(unreserved_bytes) {
         return Ok(unreserved_bytes);

@@ -213,6 +213,11 @@ impl PluginRun {
         self.state.borrow().extensions.find::<BufferedResponse>().map(|response| response.status)
     }
 
+    /// Returns the length of the buffered response that plugins hold, or 0.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.state.borrow().extensions.find::<BufferedResponse>().map_or(0, |response| response.body.len())
+    }
+
     /// Removes a value from the data that plugins keep for later phases.
     #[inline(always)]
     pub fn take<T: 'static>(&self) -> Option<T> {

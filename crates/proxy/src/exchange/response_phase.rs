@@ -162,16 +162,11 @@ pub(super) fn release(record: &ExchangeRecord) {
 #[cold]
 fn release_body(record: &ExchangeRecord, memory: BufferedMemory) {
     // Code of later phases may read the body again.
-    if !holds_long_body(record) || record.plugins.reads_response_variables() {
+    if record.plugins.buffered_bytes() <= LONG_BODY_BYTES || record.plugins.reads_response_variables() {
         return record.plugins.keep(memory);
     }
     drop(record.plugins.take::<BufferedResponse>());
     drop(record.plugins.take::<ReceivedPart>());
-}
-
-/// Whether the data of plugins has a long buffered body.
-pub(super) fn holds_long_body(record: &ExchangeRecord) -> bool {
-    record.plugins.state().extensions.find().is_some_and(|it: &BufferedResponse| it.body.len() > LONG_BODY_BYTES)
 }
 
 /// Runs the phase `response` of the plugins.

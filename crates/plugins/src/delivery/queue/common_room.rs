@@ -23,7 +23,7 @@ impl QueueMemory {
         ALL_BYTES.fetch_add(bytes.wrapping_sub(before), Relaxed);
     }
 
-    /// Returns the number of bytes that may wait in the queue. Its deliveries take less than as much again.
+    /// Returns the number of bytes that may wait in the queue. The other half is for its deliveries.
     pub(super) fn room_bytes(&self) -> usize {
         let others_bytes = ALL_BYTES.load(Relaxed).saturating_sub(self.0.load(Relaxed));
         // A quarter of the memory, or less beside a large configuration.

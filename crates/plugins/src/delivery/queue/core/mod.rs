@@ -8,8 +8,8 @@
 //! `max_batch_size` and `max_entries`.
 //!
 //! Departures from Kong: entries that are being delivered do not count towards `max_bytes` and are never evicted. A
-//! batch is also complete when it fills its part of the memory. A condition that persists is logged once. A server can reject a batch for good, and can request a pause, during which
-//! no batch is sent.
+//! batch is also complete when it fills its part of the memory. A condition that persists is logged once. A server can
+//! reject a batch for good, and can request a pause, during which no batch is sent.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -156,9 +156,10 @@ impl<T> QueueCore<T> {
         }
     }
 
-    /// Sets the bytes that may wait if the options have no `max_bytes`, and evicts the entries beyond them.
-    pub(super) fn set_room(&mut self, room_bytes: usize) {
+    /// Sets the bytes that may wait if the options have no `max_bytes`. Entries beyond them are sent, or else evicted.
+    pub(super) fn set_room(&mut self, now: Instant, room_bytes: usize) {
         self.room_bytes = room_bytes;
+        self.advance(now);
         self.evict_down_to(self.options.max_bytes.unwrap_or(room_bytes));
     }
 
@@ -277,12 +278,16 @@ impl<T> QueueCore<T> {
 
     /// Returns the memory in bytes of all entries, also of those that are being delivered.
     pub(super) fn held_bytes(&self) -> usize {
-        self.bytes + DELIVERY_COPIES * self.delivering_bytes
+        // A batch that is being formed counts with its copies already, because many queues can send theirs at once.
+        let copied_bytes = if self.deliveries.is_empty() { self.bytes } else { self.delivering_bytes };
+        self.bytes + self.delivering_bytes + (DELIVERY_COPIES - 1) * copied_bytes
     }
 
     /// Returns the size in bytes up to which further entries join those that are being delivered.
     fn delivering_bytes_max(&self) -> usize {
-        self.room_bytes.max(self.options.max_bytes.unwrap_or(0)) / DELIVERY_PARTS
+        // With `unlimited`, no entry can wait instead.
+        let parts = if self.options.unlimited && self.reported.failing.is_none() { 2 } else { DELIVERY_PARTS };
+        self.room_bytes.max(self.options.max_bytes.unwrap_or(0)) / parts
     }
 
     /// Starts the next delivery if its batch is complete or due, else schedules it.

@@ -373,11 +373,29 @@ fn rejected_entries_are_counted_and_not_sent_again() {
 #[test]
 fn a_batch_is_sent_when_it_fills_its_part_of_the_room_and_waiting_entries_yield_to_a_smaller_room() {
     let mut script = Script::new(QueueOptions { max_batch_size: 100, ..QueueOptions::default() });
-    script.core.set_room(200);
+    script.core.set_room(script.now, 200);
     script.push(0..13);
     assert_eq!((script.open.len(), script.core.waiting()), (1, 10));
     assert_eq!(script.core.held_bytes(), 100 + DELIVERY_COPIES * 30);
 
-    script.core.set_room(40);
+    script.core.set_room(script.now, 40);
     assert_eq!((script.core.waiting(), script.core.totals().dropped_bytes), (4, 6));
+}
+
+#[test]
+fn a_batch_that_loses_its_room_is_sent_early() {
+    let mut script = Script::new(QueueOptions { max_batch_size: 100, ..QueueOptions::default() });
+    script.push(0..3);
+    assert_eq!(script.core.held_bytes(), DELIVERY_COPIES * 30);
+
+    script.core.set_room(script.now, 200);
+    assert_eq!((script.core.waiting(), script.core.totals().dropped()), (0, 0));
+}
+
+#[test]
+fn parallel_deliveries_take_half_of_the_room() {
+    let mut script = Script::new(QueueOptions { unlimited: true, ..QueueOptions::default() });
+    script.core.set_room(script.now, 200);
+    script.push(0..20);
+    assert_eq!((script.open.len(), script.core.totals().dropped_full), (11, 9));
 }

@@ -127,8 +127,9 @@ impl<T: Send + Sync + 'static> DeliveryQueue<T> {
         let shared = &self.0.0;
         let mut core = shared.core();
         let before = core.wake_at();
-        core.set_room(shared.memory.room_bytes());
-        core.push(now(), entry, bytes);
+        let now = now();
+        core.set_room(now, shared.memory.room_bytes());
+        core.push(now, entry, bytes);
         shared.memory.set(core.held_bytes());
         let is_due_earlier = core.has_output() || core.wake_at() != before;
         drop(core);
@@ -330,7 +331,7 @@ fn process_outputs<T: Send + Sync + 'static>(
     shared: &Shared<T>,
     attempts: &FuturesUnordered<BoxFuture<'static, Attempt>>,
 ) -> Option<Instant> {
-    shared.core().set_room(shared.memory.room_bytes());
+    shared.core().set_room(now(), shared.memory.room_bytes());
     loop {
         let mut core = shared.core();
         let Some(output) = core.output() else {
