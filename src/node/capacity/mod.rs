@@ -36,7 +36,7 @@ const VOLUME_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which memory has to stay in use before it takes room from the configuration or from clients. The peak of an
 /// import or a merge is shorter.
 const PEAK_TIME: Duration = Duration::from_secs(10);
-/// Time after a start in which an absent member counts with its stored capacity; as long as gossip keeps that of a dead one.
+/// Time after this process starts in which an absent member still limits the configuration. Gossip keeps a dead one as long.
 const ABSENCE_MAX: Duration = Duration::from_mins(15);
 
 pub(super) struct CapacityWatch {

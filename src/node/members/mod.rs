@@ -82,7 +82,7 @@ impl LastingMembers {
         let _ = tokio::join!(written, database::store_departure(&self.ledger, records));
     }
 
-    /// Returns the latest known capacity of each peer that should run.
+    /// Returns the latest known `CAPACITY_FACT` of each peer that has neither left nor been removed.
     fn capacities(&self) -> BTreeMap<String, String> {
         let mut capacities = self.stored_capacities.clone();
         capacities.extend(self.cluster.published(CAPACITY_FACT));

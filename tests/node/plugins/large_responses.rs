@@ -123,7 +123,7 @@ fn clients_that_read_nothing_hold_up_no_other_response_and_get_their_own_later()
             );
         }
 
-        // Together they exceed the memory for clients.
+        // The responses to these clients do not fit into `client_memory_max` together.
         let stalled = Vec::from_iter((0..14).map(|_| {
             let socket = begin_post(node.proxy, "/");
             socket.peek(&mut [0]).unwrap();

@@ -71,8 +71,10 @@ impl ContentCoding {
     /// Returns the decompressed length that a whole body states at its end (RFC 1952 §2.3.1); 0 if its coding states none.
     /// It may be false, so it must not replace the limit of `decode`.
     pub fn stated_bytes(self, body: &[u8]) -> usize {
-        let stated = body.last_chunk().filter(|_| self == Self::Gzip && self.fits_start(body));
-        stated.map_or(0, |length| u32::from_le_bytes(*length) as usize)
+        if self != Self::Gzip || !self.fits_start(body) {
+            return 0;
+        }
+        body.last_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize)
     }
 
     /// Returns the decompressed body, which may have at most `bytes_max` bytes; `None` if `body` is not compressed.

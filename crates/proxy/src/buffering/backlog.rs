@@ -22,7 +22,7 @@ pub(crate) struct Backlog {
     queue: Option<BodyQueue>,
     /// Follows `queue`.
     rest: Bytes,
-    /// The whole buffer of `rest`, which is freed only with its last byte.
+    /// Size of the allocation behind `rest`. It does not shrink while `rest` is consumed.
     allocated_bytes: usize,
 }
 

@@ -69,7 +69,7 @@ impl FilterEnding {
         }
         // The buffer of a response that no filter reads becomes the output.
         let is_handed_over = matches!(running, [only] if only.stage() == FilterStage::Copy);
-        let copied_bytes = long.filter(|_| !is_handed_over).map_or(0, |position| running[position].buffered_bytes());
+        let copied_bytes = if is_handed_over { 0 } else { long.map_or(0, |at| running[at].buffered_bytes()) };
         let _copies = self.reserve_copies(copied_bytes)?;
 
         let (ending, later) = running.split_at_mut(long.map_or(running.len(), |position| position + 1));

@@ -85,8 +85,8 @@ impl ResponseMemory {
         self.collected.poll_reserved(cx)
     }
 
-    /// Ready when plugins may decompress a complete body to `inflated_bytes`. Spare memory does not suffice for that: the
-    /// body takes none until its turn, so any number of them would count on the same.
+    /// Ready when plugins may decompress a complete body to `inflated_bytes`. Unlike `poll_room`, it always reserves:
+    /// the body grows only in its turn, so all waiting bodies would otherwise rely on the same free memory.
     pub(super) fn poll_inflation(&mut self, cx: &mut Context<'_>, inflated_bytes: usize) -> Poll<Result<(), Shortage>> {
         if let MemoryState::Unreserved = self.inflated {
             self.inflated = self.join_line(LoadKind::Inflation, inflated_bytes);
@@ -120,7 +120,7 @@ impl ResponseMemory {
         self.inflated.pass_on(unsent_bytes);
     }
 
-    /// Ends all counting, because the body has left the memory.
+    /// Stops counting the response against its service. Call it when the body has moved to the temporary file.
     pub(super) fn clear(&mut self) {
         self.collected = MemoryState::Unreserved;
         self.inflated = MemoryState::Unreserved;

@@ -151,7 +151,7 @@ async fn reserve_inflation<C: ClientExchange>(
     Ok(())
 }
 
-/// Frees a long buffered body when the response has begun, because the client gets a copy or a replacement.
+/// Drops the plugins' reference to a long buffered body. Call it after the head is sent; `ResponseBody` has its own.
 #[inline(always)]
 pub(super) fn release(record: &ExchangeRecord) {
     if let Some(memory) = record.plugins.take() {
@@ -161,7 +161,7 @@ pub(super) fn release(record: &ExchangeRecord) {
 
 #[cold]
 fn release_body(record: &ExchangeRecord, memory: BufferedMemory) {
-    // Code of later phases may read the body again.
+    // Lua code in `body_filter` or `log` may still read the original body.
     if record.plugins.buffered_bytes() <= LONG_BODY_BYTES || record.plugins.reads_response_variables() {
         return record.plugins.keep(memory);
     }

@@ -108,7 +108,7 @@ impl ResponseBody {
             // Frees it, because the filters have their copy.
             self.source = ResponseBodySource::Bytes(Bytes::new());
         }
-        // The end is a step of its own if it has to wait for memory.
+        // The final chunk makes the filters decompress, so it follows in the next step, which first reserves that memory.
         if length > 0 && self.inflated_bytes() > LONG_BODY_BYTES {
             return Ok(());
         }

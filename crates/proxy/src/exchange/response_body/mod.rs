@@ -36,7 +36,7 @@ const PIECE_BYTES_MAX: usize = 256 * 1024;
 /// The body of one response.
 pub struct ResponseBody {
     source: ResponseBodySource,
-    /// The length of a source that is given whole. All of it stays in memory until its last byte is sent or filtered.
+    /// The initial length of a `ResponseBodySource::Bytes`, or 0. Its buffer is freed only after its last byte.
     given_bytes: usize,
     filters: BodyFilters,
     /// Follows the filters; `None` after the end of the body, too.

@@ -25,7 +25,7 @@ const SHUTDOWN_LIMIT: Duration = Duration::from_millis(3_500);
 /// or deleted.
 const ORPHAN_LIMIT: Duration = Duration::from_secs(60);
 
-/// Maximum time until a queue that gets no further entries yields memory to the others.
+/// Time between two checks of a queue's room, so that it shrinks for other queues even if no entry arrives.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Minimum time between two log lines about dropped entries.
