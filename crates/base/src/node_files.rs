@@ -201,7 +201,7 @@ pub static NODE_FILES: &[NodeFile] = &[
     },
     NodeFile {
         name: "peers.json",
-        contents: "The nodes that should run, and those that have left or were removed",
+        contents: "The nodes that should run, with their memory, and those that have left or were removed",
         has_secrets: false,
         loss: "The node expects only the nodes that its seeds, its peers and PostgreSQL name",
         backups: &[Backup::PrefixCopy],

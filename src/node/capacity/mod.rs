@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::node::capacity::members::{Capacities, Capacity};
-use crate::node::members::{CAPACITY_FACT, capacities_on_disk};
+use crate::node::members::{CAPACITY_FACT, LastingMembers};
 use crate::node::process::earlier_processes::EarlierProcesses;
 use crate::settings::Settings;
 
@@ -79,9 +79,10 @@ impl CapacityWatch {
         counters: &Arc<Counters>,
         cache: &Arc<ResponseCache>,
         others: &Arc<EarlierProcesses>,
+        members: Option<&LastingMembers>,
     ) -> Self {
-        let stored = capacities_on_disk(settings).into_iter();
-        let stored = stored.filter_map(|(node_id, text)| Some((node_id, serde_json::from_str(&text).ok()?)));
+        let stored = members.into_iter().flat_map(|members| &members.stored_capacities);
+        let stored = stored.filter_map(|(node_id, text)| Some((node_id.clone(), serde_json::from_str(text).ok()?)));
         Self {
             ledger: ledger.clone(),
             cluster: cluster.clone(),
@@ -121,35 +122,26 @@ impl CapacityWatch {
         compiled_texts::release_unused(Instant::now());
         let limit_bytes = follow_limit();
         let configuration_bytes = self.ledger.configuration_bytes();
-        memory::set_other_processes_bytes(self.others.used_bytes());
+        memory::set_other_processes_bytes(self.others.resting_bytes());
         let used_bytes = memory::node_used_bytes();
         // The tables yield to tombstones as to the configuration.
         let stored_bytes = configuration_bytes + self.ledger.tombstone_bytes();
         let budget = MemoryBudget::new(limit_bytes, stored_bytes, used_bytes);
         self.resize_tables(budget);
-        if self.others.oldest_age().is_some_and(|age| budget.ends_draining_process(age))
-            && let Some(process) = self.others.end_oldest()
-        {
-            tracing::warn!(
-                process,
-                used_mb = used_bytes >> 20,
-                limit_mb = limit_bytes >> 20,
-                "memory is short: closing the connections of the oldest draining process; add memory, or lower \
-                 restart_drain_timeout"
-            );
-        }
 
-        let lasting_budget = |others: &LastingUse, own_bytes: u64| {
-            let lasting_bytes = own_bytes + others.update(used_bytes.saturating_sub(own_bytes));
-            MemoryBudget::new(limit_bytes, configuration_bytes, lasting_bytes)
-        };
+        let using = |bytes| MemoryBudget::new(limit_bytes, configuration_bytes, bytes);
         let held_bytes = CLIENT_LOAN.held_bytes.load(Relaxed);
-        let lasting_room = lasting_budget(&self.beside_clients, held_bytes as u64).client_bytes(held_bytes);
+        let beside_clients = self.beside_clients.update(used_bytes.saturating_sub(held_bytes as u64));
+        // Until the node is full, neither a peak nor the loan of new clients ends the requests of earlier ones.
+        self.end_draining_process(if budget.spare_bytes() == 0 { budget } else { using(beside_clients) });
+
+        let lasting_room = using(beside_clients + held_bytes as u64).client_bytes(held_bytes);
         // A peak takes nothing from clients, but they can hardly grow during it.
         let present_room = budget.client_bytes(held_bytes).max(held_bytes + held_bytes / 16);
         CLIENT_LOAN.room_bytes.store(lasting_room.min(present_room), Relaxed);
 
-        let room = lasting_budget(&self.beside_configuration, configuration_bytes).configuration_room();
+        let beside_configuration = self.beside_configuration.update(used_bytes.saturating_sub(configuration_bytes));
+        let room = using(beside_configuration + configuration_bytes).configuration_room();
         let own = Capacity::new(room, VolumeSpace::latest());
         self.cluster.publish(CAPACITY_FACT, serde_json::to_string(&own).unwrap_or_default());
 
@@ -158,6 +150,20 @@ impl CapacityWatch {
         self.ledger.problems().update(VOLUME_LOW, capacities.volume_problem());
         if let Some((node_id, room)) = capacities.smallest() {
             self.ledger.set_room(node_id.to_owned(), room);
+        }
+    }
+
+    fn end_draining_process(&self, budget: MemoryBudget) {
+        if self.others.oldest_age().is_some_and(|age| budget.ends_draining_process(age))
+            && let Some(process) = self.others.end_oldest()
+        {
+            tracing::warn!(
+                process,
+                used_mb = memory::node_used_bytes() >> 20,
+                limit_mb = memory::limit_bytes() >> 20,
+                "memory is short: closing the connections of the oldest draining process; add memory, or lower \
+                 restart_drain_timeout"
+            );
         }
     }
 

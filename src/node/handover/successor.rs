@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
 use rustix::process::Signal;
-use tidegate_base::memory::step;
+use tidegate_base::memory::processes;
 use tidegate_core::listen::held_sockets::NodeSocket;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -89,7 +89,7 @@ impl Successor {
     /// error, its process has ended.
     pub(crate) async fn prepared(&mut self, lender: Lender) -> Result<Vec<NodeSocket>, String> {
         self.lender = Some(lender);
-        step::set_has_successor(true);
+        processes::add(self.process.id);
         match self.next_news(PREPARATION_MAX).await {
             Ok(SuccessorNews::Prepared { sockets, answers_questions }) => {
                 self.answers_questions = answers_questions;
@@ -119,7 +119,7 @@ impl Successor {
     pub(crate) async fn kill(&mut self) -> Option<ExitStatus> {
         self.process.signal(Signal::KILL);
         self.process.ended().await;
-        step::set_has_successor(false);
+        processes::remove(self.process.id);
         self.child.as_mut().and_then(|child| child.wait().ok())
     }
 

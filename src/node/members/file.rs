@@ -118,11 +118,11 @@ mod tests {
 
     #[test]
     fn the_file_opens_with_and_without_capacities() {
-        let earlier = r#"{"node_id":"a","seeds":[],"peers":[{"node_id":"b","address":"10.0.0.2:7946"}]}"#;
+        let earlier = include_str!("../../../tests/releases/peers-2.json");
         assert!(serde_json::from_str::<StoredMembers>(earlier).unwrap().capacities.is_empty());
 
-        let sample = r#"{"node_id":"a","peers":[],"capacities":{"b":"{\"memory_bytes\":67108864}"}}"#;
+        let sample = include_str!("../../../tests/releases/peers-3.json");
         let stored: StoredMembers = serde_json::from_str(sample).unwrap();
-        assert_eq!(stored.capacities["b"], r#"{"memory_bytes":67108864}"#);
+        assert_eq!(serde_json::to_string(&stored).unwrap(), sample.trim_end());
     }
 }

@@ -39,8 +39,8 @@ pub(super) struct LastingMembers {
     ledger: Arc<Ledger>,
     cluster: Arc<dyn Cluster>,
     file: MemberFile,
-    /// As in the file at the start.
-    stored_capacities: BTreeMap<String, String>,
+    /// What the peers had published under `CAPACITY_FACT` for the last process.
+    pub stored_capacities: BTreeMap<String, String>,
     /// The addresses of peers that had left shortly before the last process ended.
     pub departed: Vec<SocketAddr>,
 }
@@ -114,11 +114,6 @@ pub(crate) fn records_on_disk(settings: &Settings) -> Vec<MemberRecord> {
     // Only a writer needs the id of the node.
     let file = member_file(settings, String::new());
     file.map(|file| file.load().into_records(unix_ms())).unwrap_or_default()
-}
-
-/// Returns what the peers had published under `CAPACITY_FACT` for the last process.
-pub(super) fn capacities_on_disk(settings: &Settings) -> BTreeMap<String, String> {
-    member_file(settings, String::new()).map(|file| file.load().capacities).unwrap_or_default()
 }
 
 /// `None` for a node without a mesh.

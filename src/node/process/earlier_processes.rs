@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use tidegate_base::lock::Lock;
-use tidegate_base::memory;
+use tidegate_base::memory::{self, processes};
 
 #[derive(Default)]
 pub(crate) struct EarlierProcesses(Mutex<ProcessList>);
@@ -26,22 +26,21 @@ impl EarlierProcesses {
     }
 
     /// Replaces the ids of the draining processes, oldest first.
-    pub(crate) fn set_draining(&self, processes: &[u32]) {
+    pub(crate) fn set_draining(&self, ids: &[u32]) {
         let mut list = self.0.locked();
+        ids.iter().copied().for_each(processes::add);
+        list.draining.iter().map(|(id, _)| *id).filter(|id| !ids.contains(id)).for_each(processes::remove);
+
         let since = |id: u32| list.draining.iter().find(|(other, _)| *other == id).map_or_else(Instant::now, |it| it.1);
-        list.draining = processes.iter().map(|id| (*id, since(*id))).collect();
-        list.ending.take_if(|id| !processes.contains(id));
+        list.draining = ids.iter().map(|id| (*id, since(*id))).collect();
+        list.ending.take_if(|id| !ids.contains(id));
     }
 
-    /// Returns the memory in bytes that the processes use. After a failed restart, this process itself drains too.
-    pub(crate) fn used_bytes(&self) -> u64 {
+    /// Returns the memory in bytes of the stand-in once it has drained. Until then, `processes` measures it.
+    pub(crate) fn resting_bytes(&self) -> u64 {
         let list = self.0.locked();
-        let mut ids = Vec::from_iter(list.draining.iter().map(|(id, _)| *id).chain(list.stand_in));
-        drop(list);
-
-        ids.sort_unstable();
-        ids.dedup();
-        ids.into_iter().filter(|id| *id != std::process::id()).map(memory::used_bytes_of).sum()
+        let resting = list.stand_in.filter(|stand_in| list.draining.iter().all(|(id, _)| id != stand_in));
+        resting.map_or(0, memory::used_bytes_of)
     }
 
     /// Returns the time for which the oldest draining process has been beside this one; `None` if none drains.

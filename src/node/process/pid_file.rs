@@ -95,6 +95,11 @@ pub(crate) fn watch_lock(prefix: &Path) -> impl Fn() -> bool + use<> {
     }
 }
 
+/// Opens the folder of the file. Its lock is free for another use among the processes of the node.
+pub(crate) fn open_folder(prefix: &Path) -> Option<File> {
+    File::open(pid_file(prefix).parent()?).ok()
+}
+
 /// Blocks until neither the node's process nor a successor has the prefix. Returns `false` after `limit`.
 pub(crate) fn becomes_free(prefix: &Path, limit: Duration) -> bool {
     let Ok(file) = File::open(pid_file(prefix)) else { return true };

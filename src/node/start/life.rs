@@ -1,14 +1,17 @@
 //! The life of a node's process: it starts the node, and then stops it or hands it over.
 
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use rustix::process::Signal;
+use tidegate_base::memory::processes;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_store::declarative::DeclarativeStore;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -62,6 +65,9 @@ impl ProcessLife<'_> {
     ) -> Result<Ending, String> {
         // Now, because the prefix can be deleted at any later moment.
         let is_prefix_free = pid_file::watch_lock(&self.settings.node.prefix);
+        if let Some(folder) = pid_file::open_folder(&self.settings.node.prefix) {
+            processes::take_turns_by(folder);
+        }
         let legacy = self.ownership.legacy;
         let mut node = self.assemble(self.ownership.is_on_trial().then_some(legacy), groundwork).await?;
         start_watch.stop();
@@ -235,6 +241,7 @@ impl ProcessLife<'_> {
                 sleep(NODE_CHECK_INTERVAL).await;
             }
         };
+        let owners = count_later_owners(self.settings.node.prefix.clone());
         let second_stop = async {
             self.signals.next_stop().await;
             self.signals.next_stop().await;
@@ -243,11 +250,23 @@ impl ProcessLife<'_> {
         tokio::select! {
             () = self.drains.wait() => {}
             () = node_ended => {}
+            () = owners => {}
             () = second_stop, if ending == Ending::Exit => {}
         }
 
         self.abort.cancel();
         let _ = timeout(2 * CLEANUP_TIMEOUT, self.drains.wait()).await;
         tracing::info!("the replaced process has drained");
+    }
+}
+
+/// Counts the memory of each process that gets the node while this one drains. Never returns.
+async fn count_later_owners(prefix: PathBuf) {
+    loop {
+        sleep(NODE_CHECK_INTERVAL).await;
+        let prefix = prefix.clone();
+        if let Ok(Some(owner)) = spawn_blocking(move || pid_file::recorded(&prefix)).await {
+            processes::add(owner);
+        }
     }
 }

@@ -25,12 +25,12 @@ const MEMORY_MIB: usize = 128;
 /// The responses of one burst do not fit into the memory for clients together.
 const CLIENTS: usize = 30;
 const LENGTH: usize = 3_000_000;
-const FIELDS: &str = "Content-Type: application/json\r\n";
-const BUFFERING: &str = "kong.service.request.enable_buffering()";
+pub(super) const FIELDS: &str = "Content-Type: application/json\r\n";
+pub(super) const BUFFERING: &str = "kong.service.request.enable_buffering()";
 const REQUEST: &str = r#"{"messages":[{"role":"user","content":"a"}]}"#;
 
 /// What a client gets: the status, and the length of a complete body.
-type Outcome = Result<(u16, usize), String>;
+pub(super) type Outcome = Result<(u16, usize), String>;
 
 #[test]
 fn many_large_responses_fit_into_the_memory_with_each_plugin() {
@@ -260,7 +260,7 @@ fn function_at(service: &Backend) -> Value {
     })
 }
 
-fn translating(provider: &Backend) -> Value {
+pub(super) fn translating(provider: &Backend) -> Value {
     let options = json!({"upstream_url": provider.url(), "anthropic_version": "2023-06-01", "max_tokens": 9});
     let model = json!({"provider": "anthropic", "name": "m", "options": options});
     json!({"route_type": "llm/v1/chat", "model": model, "auth": {"header_name": "x-api-key", "header_value": "key"}})
@@ -317,15 +317,15 @@ fn burst(node: &Node, http2_address: SocketAddr) -> Vec<Outcome> {
     })
 }
 
-fn post_by_http1(proxy: SocketAddr, path: &str) -> std::io::Result<Response> {
+pub(super) fn post_by_http1(proxy: SocketAddr, path: &str) -> std::io::Result<Response> {
     read_last_response(begin_post(proxy, path), "POST", WAIT_MAX)
 }
 
-fn begin_post(proxy: SocketAddr, path: &str) -> TcpStream {
+pub(super) fn begin_post(proxy: SocketAddr, path: &str) -> TcpStream {
     let fields = format!("Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close", REQUEST.len());
     requests::begin(proxy, format!("POST {path} HTTP/1.1\r\nHost: app\r\n{fields}\r\n\r\n{REQUEST}"))
 }
 
-fn outcome(response: std::io::Result<Response>) -> Outcome {
+pub(super) fn outcome(response: std::io::Result<Response>) -> Outcome {
     response.map(|response| (response.status, response.body.len())).map_err(|error| error.to_string())
 }

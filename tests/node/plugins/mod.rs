@@ -26,6 +26,8 @@ mod plugins_cluster;
 mod prometheus;
 pub mod reference;
 mod response_cache;
+#[cfg(feature = "lua")]
+mod restart_memory;
 mod skipped_logins;
 mod unseen_fields;
 mod validation;

@@ -131,6 +131,11 @@ impl MemoryBudget {
         self.client_bytes(held_bytes).max(held_bytes.saturating_sub(excess as usize))
     }
 
+    /// Whether client connections may hold this much for a moment, although their room has become smaller.
+    pub fn tolerates_clients(self, held_bytes: usize) -> bool {
+        self.spare_bytes() > 0 && held_bytes as u64 <= self.limit_bytes / 2
+    }
+
     /// Returns the memory that is left until the node is full.
     pub fn spare_bytes(self) -> u64 {
         self.percent(FULL_PERCENT).saturating_sub(self.used_bytes)

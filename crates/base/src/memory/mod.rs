@@ -7,6 +7,7 @@
 mod budget;
 pub mod compilation;
 pub mod json_values;
+pub mod processes;
 pub mod step;
 mod system;
 

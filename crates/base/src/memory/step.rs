@@ -1,27 +1,30 @@
 //! Reserves the memory of a step that takes megabytes and cannot wait in between, such as parsing a long document.
 //!
 //! A step runs if the node has room for it beside the steps of other threads. Otherwise its thread blocks until those have
-//! ended and the allocator has returned their memory. A step that would not fit even then is refused at once.
+//! ended and the allocator has returned their memory. A step that would not fit even then is refused at once. While the
+//! node has several `processes`, only one step that needs much of the spare memory runs at a time.
 
 use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Mutex;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use crate::lock::Lock;
-use crate::memory::{MemoryBudget, free_bytes, limit_bytes, measure, other_processes_bytes};
+use crate::memory::measure;
+use crate::memory::processes::{self, NodeTurn};
 
 /// Steps of fewer bytes need no reservation: they fit into the memory that a full node leaves.
 const LONG_STEP_BYTES: usize = 1 << 20;
+/// A process may take one of this many parts of the spare memory beside the steps of other processes, for the same reason.
+const SHARED_PARTS: usize = 16;
 /// Time in which the allocator returns freed memory to the system.
 const RETURNING_TIME: Duration = Duration::from_millis(1_200);
 const PAUSE: Duration = Duration::from_millis(20);
 
 static STEPS: RunningSteps = RunningSteps::new();
-static HAS_SUCCESSOR: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     /// The part of `RunningSteps::reserved_bytes` that this thread holds.
@@ -35,6 +38,7 @@ pub struct StepMemory {
     /// What the thread had reserved before. A step within a step is a part of it, so the greater amount counts.
     outer_bytes: usize,
     bytes: usize,
+    node_turn: Option<NodeTurn>,
     _on_one_thread: PhantomData<*const ()>,
 }
 
@@ -54,6 +58,10 @@ struct RunningSteps {
 }
 
 impl StepMemory {
+    fn of(steps: &'static RunningSteps) -> Self {
+        Self { steps, outer_bytes: 0, bytes: 0, node_turn: None, _on_one_thread: PhantomData }
+    }
+
     /// Reserves this many bytes beyond what the step has allocated already.
     pub fn reserve(bytes: usize) -> Result<Self, StepShortage> {
         let mut memory = Self::default();
@@ -66,7 +74,7 @@ impl StepMemory {
         if bytes <= self.bytes.max(LONG_STEP_BYTES) {
             return Ok(());
         }
-        self.raise_within(bytes, || spare_bytes() as usize)
+        self.raise_within(bytes, || measure().spare_bytes() as usize)
     }
 
     #[cold]
@@ -86,8 +94,13 @@ impl StepMemory {
 
         // A waiting thread allocates nothing. If its reservation counted, two threads could wait for each other.
         steps.set_own(0);
+        let needed_bytes = bytes.max(own_bytes);
+        // Before the turn in this process, which the thread with the node's turn may need for a part of its step.
+        if self.node_turn.is_none() && needed_bytes.saturating_add(others_bytes) > spare_bytes() / SHARED_PARTS {
+            self.node_turn = NodeTurn::take();
+        }
         let _turn = steps.turn.locked();
-        let waited = steps.wait_for(bytes.max(own_bytes), spare_bytes);
+        let waited = steps.wait_for(needed_bytes, spare_bytes, || self.foreign_returning_bytes());
         if waited.is_ok() {
             // A little more, so that a growing step does not measure the node for each piece.
             self.bytes = bytes + bytes / 8;
@@ -95,11 +108,17 @@ impl StepMemory {
         steps.set_own(self.bytes.max(own_bytes));
         waited
     }
+
+    /// Returns the most memory that other processes may still return, as one of their steps may have had the last turn.
+    fn foreign_returning_bytes(&self) -> usize {
+        let is_recent = self.node_turn.as_ref().is_some_and(|turn| turn.began.elapsed() < RETURNING_TIME);
+        if is_recent { processes::used_bytes() as usize } else { 0 }
+    }
 }
 
 impl Default for StepMemory {
     fn default() -> Self {
-        Self { steps: &STEPS, outer_bytes: 0, bytes: 0, _on_one_thread: PhantomData }
+        Self::of(&STEPS)
     }
 }
 
@@ -128,7 +147,12 @@ impl RunningSteps {
         self.returning.locked().filter(|(end, _)| end.elapsed() < RETURNING_TIME).map_or(0, |(_, bytes)| bytes)
     }
 
-    fn wait_for(&self, needed_bytes: usize, spare_bytes: impl Fn() -> usize) -> Result<(), StepShortage> {
+    fn wait_for(
+        &self,
+        needed_bytes: usize,
+        spare_bytes: impl Fn() -> usize,
+        foreign_returning_bytes: impl Fn() -> usize,
+    ) -> Result<(), StepShortage> {
         loop {
             let others_bytes = self.reserved_bytes.load(Relaxed);
             // Each of two threads may have left the memory of such a step behind.
@@ -137,32 +161,12 @@ impl RunningSteps {
             if needed_bytes.saturating_add(others_bytes) <= spare_bytes {
                 return Ok(());
             }
-            if needed_bytes > spare_bytes + expected_bytes {
+            if needed_bytes > spare_bytes + expected_bytes + foreign_returning_bytes() {
                 return Err(StepShortage { needed_bytes, spare_bytes });
             }
             std::thread::sleep(PAUSE);
         }
     }
-}
-
-/// States whether a later process of the node runs, whose steps need memory too.
-pub fn set_has_successor(has_successor: bool) {
-    HAS_SUCCESSOR.store(has_successor, Relaxed);
-}
-
-/// Returns the memory that the steps of this process may take.
-fn spare_bytes() -> u64 {
-    let spare_bytes = measure().spare_bytes();
-    let rival_bytes = if HAS_SUCCESSOR.load(Relaxed) { u64::MAX } else { other_processes_bytes() };
-    if rival_bytes == 0 {
-        return spare_bytes;
-    }
-
-    // During a restart, only the system knows what the other processes use at this moment. They may begin a step now too,
-    // so they get as much again as they use, up to half.
-    let measured = MemoryBudget::new(limit_bytes(), 0, limit_bytes().saturating_sub(free_bytes()));
-    let spare_bytes = spare_bytes.min(measured.spare_bytes());
-    spare_bytes - rival_bytes.min(spare_bytes / 2)
 }
 
 impl fmt::Display for StepShortage {
@@ -183,7 +187,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn reserve(steps: &'static RunningSteps, bytes: usize) -> Result<StepMemory, StepShortage> {
-        let mut memory = StepMemory { steps, outer_bytes: 0, bytes: 0, _on_one_thread: PhantomData };
+        let mut memory = StepMemory::of(steps);
         memory.raise_within(bytes, || 100 * MIB).map(|()| memory)
     }
 
@@ -203,10 +207,7 @@ mod tests {
     fn a_part_of_a_step_needs_no_room_for_what_the_step_has_allocated_already() {
         static STEPS: RunningSteps = RunningSteps::new();
         let outer = reserve(&STEPS, 90 * MIB).unwrap();
-        let part = |bytes| {
-            let mut memory = StepMemory { steps: &STEPS, outer_bytes: 0, bytes: 0, _on_one_thread: PhantomData };
-            memory.raise_within(bytes, || 50 * MIB).is_ok()
-        };
+        let part = |bytes| StepMemory::of(&STEPS).raise_within(bytes, || 50 * MIB).is_ok();
         assert_eq!([40 * MIB, 60 * MIB].map(part), [true, false]);
         assert_eq!(STEPS.reserved_bytes.load(Relaxed), outer.bytes);
     }
@@ -219,10 +220,11 @@ mod tests {
         let measurements = Cell::new(0);
         let spare_bytes = || 100 * MIB + measurements.replace(measurements.get() + 1) * 5 * MIB;
 
-        assert!(STEPS.wait_for(200 * MIB, spare_bytes).is_err());
+        assert!(STEPS.wait_for(200 * MIB, spare_bytes, || 0).is_err());
         assert_eq!(measurements.take(), 1);
-        assert!(STEPS.wait_for(110 * MIB, spare_bytes).is_ok());
+        assert!(STEPS.wait_for(110 * MIB, spare_bytes, || 0).is_ok());
         assert_eq!(measurements.take(), 3);
+        assert!(STEPS.wait_for(130 * MIB, spare_bytes, || 10 * MIB).is_ok());
     }
 
     #[test]

@@ -8,11 +8,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use rustix::process::{Resource, getrlimit};
 
+use crate::memory::processes;
+
 /// Memory in bytes that is assumed if the system shows no limit.
 const ASSUMED_BYTES: u64 = 2 << 30;
 
 static LIMIT_BYTES: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(read_limit()));
-/// The memory in bytes that the other processes of the node use.
+/// The memory in bytes of processes of the node that no longer work, and so are not in `processes`.
 static OTHER_PROCESSES_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the memory that the node may use: the least of the machine's memory, the limits of its cgroups, and the limits
@@ -52,11 +54,12 @@ pub fn used_bytes_of(process: u32) -> u64 {
     read_size(&format!("/proc/{process}/status"), "RssAnon:").unwrap_or_default()
 }
 
-/// Returns the memory that the earlier processes of this node use after zero-downtime restarts.
+/// Returns the memory that the other processes of this node use during and after zero-downtime restarts.
 pub fn other_processes_bytes() -> u64 {
-    OTHER_PROCESSES_BYTES.load(Relaxed)
+    OTHER_PROCESSES_BYTES.load(Relaxed) + processes::used_bytes()
 }
 
+/// Sets the part of `other_processes_bytes` that is not in `processes`.
 pub fn set_other_processes_bytes(bytes: u64) {
     OTHER_PROCESSES_BYTES.store(bytes, Relaxed);
 }

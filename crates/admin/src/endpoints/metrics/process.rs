@@ -32,7 +32,7 @@ pub(super) fn capacity(page: &mut MetricsPage, ledger: &Ledger) {
     .value(memory::node_used_bytes());
     page.gauge(
         "tidegate_memory_draining_bytes",
-        "The part of the used memory that processes hold which have handed the node over.",
+        "The part of the used memory that processes hold which have handed the node over, or prepare to take it.",
     )
     .value(memory::other_processes_bytes());
     page.gauge("tidegate_configuration_bytes", "Estimated memory of all entities, with their compiled forms.")

@@ -141,7 +141,16 @@ impl ClientMemory {
             loan.held_bytes.store(claimed, Relaxed);
             self.follow_growth(loan, claimed, now.saturating_sub(before));
         }
-        now.saturating_sub(self.room_bytes(now))
+        let excess = now.saturating_sub(self.room_bytes(now));
+        if excess > 0 && self.was_promised(excess, claimed) { 0 } else { excess }
+    }
+
+    /// Whether reservations of responses explain an excess. The loan may have shrunk since they were made, but they hold
+    /// until the node is full.
+    #[cold]
+    fn was_promised(&self, excess: usize, claimed: usize) -> bool {
+        let reserved = [LoadKind::Response, LoadKind::Inflation].map(|kind| self.loads[kind as usize].reserved_bytes());
+        self.loan.is_some() && excess <= reserved.iter().sum() && memory::measure().tolerates_clients(claimed)
     }
 
     /// Lowers the loan if the node is short of memory. The next update of the budget could be too late, because a growing
@@ -167,5 +176,20 @@ mod tests {
         assert_eq!(memory.update_claim_and_excess(90, 95), 25);
         assert_eq!(memory.update_claim_and_excess(95, 0), 0);
         assert_eq!(memory.update_claim_and_excess(30, 100), 0);
+    }
+
+    #[test]
+    fn a_reserved_response_may_grow_although_the_loan_has_shrunk() {
+        let loan: &'static MemoryLoan = Box::leak(Box::default());
+        let memory = ClientMemory::new(100, 1).borrowing(Some(loan));
+        loan.room_bytes.store(1_000, Relaxed);
+        let line = memory.line_of(LoadKind::Response, Uuid::nil());
+        let reservation = line.try_reserve(300, memory.load_room_bytes(LoadKind::Response));
+
+        loan.room_bytes.store(0, Relaxed);
+        assert_eq!(memory.update_claim_and_excess(0, 400), 0);
+        assert_eq!(memory.update_claim_and_excess(400, 401), 301);
+        drop(reservation);
+        assert_eq!(memory.update_claim_and_excess(401, 400), 300);
     }
 }

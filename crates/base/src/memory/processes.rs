@@ -1,0 +1,86 @@
+//! The other processes that use the memory of the node around a zero-downtime restart.
+//!
+//! They are measured with each decision, because they allocate as fast as this process. What they are about to allocate
+//! cannot be measured, so their largest steps take turns by a file lock.
+
+use std::cell::Cell;
+use std::fs::{File, TryLockError};
+use std::path::Path;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use crate::lock::Lock;
+use crate::memory::system::used_bytes_of;
+
+/// Maximum wait for a turn. A process that keeps it longer is stopped, and so allocates nothing.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(20);
+const TURN_PAUSE: Duration = Duration::from_millis(5);
+
+static IDS: Mutex<Vec<u32>> = Mutex::new(Vec::new());
+static TURN_FILE: Mutex<TurnFile> = Mutex::new(TurnFile { file: None, is_locked: false });
+
+thread_local! {
+    static HAS_TURN: Cell<bool> = const { Cell::new(false) };
+}
+
+/// While the value exists, no other thread of the node has one.
+pub(super) struct NodeTurn {
+    pub began: Instant,
+}
+
+struct TurnFile {
+    file: Option<File>,
+    /// The lock of a file belongs to all threads of a process.
+    is_locked: bool,
+}
+
+/// Sets the file or folder that all processes of the node lock for their turns.
+pub fn take_turns_by(file: File) {
+    TURN_FILE.locked().file.get_or_insert(file);
+}
+
+/// Counts a process as a part of the node, until it ends or is removed.
+pub fn add(id: u32) {
+    let mut ids = IDS.locked();
+    if id != std::process::id() && !ids.contains(&id) {
+        ids.push(id);
+    }
+}
+
+pub fn remove(id: u32) {
+    IDS.locked().retain(|other| *other != id);
+}
+
+/// Returns the memory that the processes use now.
+pub(super) fn used_bytes() -> u64 {
+    let mut ids = IDS.locked();
+    ids.retain(|id| Path::new(&format!("/proc/{id}")).exists());
+    ids.iter().copied().map(used_bytes_of).sum()
+}
+
+impl NodeTurn {
+    /// Blocks until the thread has the turn. `None` if it has it already, or if this process is alone.
+    pub(super) fn take() -> Option<Self> {
+        let deadline = Instant::now() + TURN_WAIT_MAX;
+        while !HAS_TURN.get() && !IDS.locked().is_empty() && Instant::now() < deadline {
+            // Also before the first try, so that a thread with many steps lets the others go first.
+            std::thread::sleep(TURN_PAUSE);
+            let mut turn_file = TURN_FILE.locked();
+            if !turn_file.is_locked && !matches!(turn_file.file.as_ref()?.try_lock(), Err(TryLockError::WouldBlock)) {
+                turn_file.is_locked = true;
+                HAS_TURN.set(true);
+                return Some(Self { began: Instant::now() });
+            }
+        }
+        None
+    }
+}
+
+impl Drop for NodeTurn {
+    fn drop(&mut self) {
+        let mut turn_file = TURN_FILE.locked();
+        let _ = turn_file.file.as_ref().map(File::unlock);
+        turn_file.is_locked = false;
+        HAS_TURN.set(false);
+    }
+}
