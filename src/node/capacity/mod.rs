@@ -203,7 +203,7 @@ impl CapacityWatch {
     fn smallest_absent(&self, members: &[Member]) -> Option<(String, Capacity)> {
         let is_alive = |id: &str| members.iter().any(|it| it.node_id == id && it.state == MemberState::Alive);
         let records = self.cluster.member_records();
-        let is_absent = |id: &str| !is_alive(id) && records.iter().any(|it| it.node_id == id && !it.has_ended());
+        let is_absent = |id: &str| !is_alive(id) && !records.iter().any(|it| it.node_id == id && it.has_ended());
 
         let mut remembered = self.remembered.locked();
         let told = self.cluster.published(ABSENT_FACT).into_values();

@@ -84,10 +84,16 @@ impl LastingMembers {
 
     /// Returns the latest known `CAPACITY_FACT` of each peer that has neither left nor been removed.
     fn capacities(&self) -> BTreeMap<String, String> {
+        let published = self.cluster.published(CAPACITY_FACT);
         let mut capacities = self.stored_capacities.clone();
-        capacities.extend(self.cluster.published(CAPACITY_FACT));
+        capacities.extend(published.clone());
+
         let records = self.cluster.member_records();
-        capacities.retain(|node_id, _| records.iter().any(|it| it.node_id == *node_id && !it.has_ended()));
+        capacities.retain(|node_id, _| match records.iter().find(|it| it.node_id == *node_id) {
+            Some(record) => !record.has_ended(),
+            // A peer that has died just before this node joined is known only by gossip.
+            None => published.contains_key(node_id),
+        });
         capacities
     }
 

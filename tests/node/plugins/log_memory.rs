@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::harness::backend::Backend;
 use crate::harness::process::free_address;
 use crate::harness::requests::get;
-use crate::harness::time_limits::WAIT_MAX;
+use crate::harness::time_limits::until;
 use crate::plugins::large_bodies::start_with_route;
 
 const MEMORY_MIB: usize = 128;
@@ -15,8 +15,9 @@ fn many_queues_with_long_nested_fields_fit_into_the_memory_and_leave_room_for_a_
     let service = Backend::responding_ok();
     let hanging = Backend::silent();
     let working = Backend::responding_ok();
-    let mut node = start_with_route(free_address(), &service, MEMORY_MIB);
-    let code = "TEXT = TEXT or ('x'):rep(5e5) kong.log.set_serialize_value('call', {body = TEXT})";
+    let node = start_with_route(free_address(), &service, MEMORY_MIB);
+    let code = "TEXT = TEXT or ('x'):rep(5e5)
+        if not kong.request.get_header('Short') then kong.log.set_serialize_value('call', {body = TEXT}) end";
     node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"access": [code]}}));
     let add_logged_route = |name: &str, receiver: &Backend, concurrency_limit: i64| {
         node.admin_ok("POST", "/services/app/routes", &json!({"name": name, "paths": [format!("/{name}")]}));
@@ -35,5 +36,14 @@ fn many_queues_with_long_nested_fields_fit_into_the_memory_and_leave_room_for_a_
 
     add_logged_route("working", &working, 1);
     assert_eq!(get(node.proxy, "/working", &[]).status, 200);
-    node.wait_for("the entry does not arrive", WAIT_MAX, |_| working.request_count() == 1);
+    until("the entry does not arrive", || working.request_count() == 1);
+
+    // The first entries of these queues do not fit into the memory together.
+    for name in (100..220).map(|number| number.to_string()) {
+        add_logged_route(&name, &hanging, 1);
+        assert_eq!(get(node.proxy, &format!("/{name}"), &[]).status, 200);
+    }
+    assert_eq!(get(node.proxy, "/working", &[("Short", "1")]).status, 200);
+    until("the short entry does not arrive", || working.request_count() == 2);
+    assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
 }

@@ -20,13 +20,12 @@ static IDS: Mutex<Vec<u32>> = Mutex::new(Vec::new());
 static TURN_FILE: Mutex<TurnFile> = Mutex::new(TurnFile { file: None, is_locked: false });
 
 thread_local! {
-    static HAS_TURN: Cell<bool> = const { Cell::new(false) };
+    /// Set while this thread has the turn.
+    static TURN_BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
 /// While the value exists, no other thread of the node has one.
-pub(super) struct NodeTurn {
-    pub began: Instant,
-}
+pub(super) struct NodeTurn(());
 
 struct TurnFile {
     file: Option<File>,
@@ -62,17 +61,22 @@ impl NodeTurn {
     /// Blocks until the thread has the turn. `None` if it has it already, or if this process is alone.
     pub(super) fn take() -> Option<Self> {
         let deadline = Instant::now() + TURN_WAIT_MAX;
-        while !HAS_TURN.get() && !IDS.locked().is_empty() && Instant::now() < deadline {
+        while TURN_BEGAN.get().is_none() && !IDS.locked().is_empty() && Instant::now() < deadline {
             // Also before the first try, so that a thread with many steps lets the others go first.
             std::thread::sleep(TURN_PAUSE);
             let mut turn_file = TURN_FILE.locked();
             if !turn_file.is_locked && !matches!(turn_file.file.as_ref()?.try_lock(), Err(TryLockError::WouldBlock)) {
                 turn_file.is_locked = true;
-                HAS_TURN.set(true);
-                return Some(Self { began: Instant::now() });
+                TURN_BEGAN.set(Some(Instant::now()));
+                return Some(Self(()));
             }
         }
         None
+    }
+
+    /// Returns the time for which this thread has had the turn.
+    pub(super) fn age() -> Option<Duration> {
+        TURN_BEGAN.get().map(|began| began.elapsed())
     }
 }
 
@@ -81,6 +85,6 @@ impl Drop for NodeTurn {
         let mut turn_file = TURN_FILE.locked();
         let _ = turn_file.file.as_ref().map(File::unlock);
         turn_file.is_locked = false;
-        HAS_TURN.set(false);
+        TURN_BEGAN.set(None);
     }
 }

@@ -100,19 +100,13 @@ impl StepMemory {
             self.node_turn = NodeTurn::take();
         }
         let _turn = steps.turn.locked();
-        let waited = steps.wait_for(needed_bytes, spare_bytes, || self.foreign_returning_bytes());
+        let waited = steps.wait_for(needed_bytes, spare_bytes, foreign_returning_bytes);
         if waited.is_ok() {
             // A little more, so that a growing step does not measure the node for each piece.
             self.bytes = bytes + bytes / 8;
         }
         steps.set_own(self.bytes.max(own_bytes));
         waited
-    }
-
-    /// Returns the most memory that other processes may still return, as one of their steps may have had the last turn.
-    fn foreign_returning_bytes(&self) -> usize {
-        let is_recent = self.node_turn.as_ref().is_some_and(|turn| turn.began.elapsed() < RETURNING_TIME);
-        if is_recent { processes::used_bytes() as usize } else { 0 }
     }
 }
 
@@ -167,6 +161,11 @@ impl RunningSteps {
             std::thread::sleep(PAUSE);
         }
     }
+}
+
+/// Returns the most memory that other processes may still return, as one of their steps may have had the last turn.
+fn foreign_returning_bytes() -> usize {
+    if NodeTurn::age().is_some_and(|age| age < RETURNING_TIME) { processes::used_bytes() as usize } else { 0 }
 }
 
 impl fmt::Display for StepShortage {

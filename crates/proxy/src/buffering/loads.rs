@@ -4,16 +4,20 @@
 //! and the first one gets its memory if at least as much stays free as its service holds already. So small bodies do not
 //! wait for large ones, and a service whose plugins are slow leaves room for other services. A client has one place
 //! in a line, so clients take turns however many bodies each sends.
+//!
+//! One body that does not fit is admitted as an *overdraft*, because the room may be held by bodies that wait for it.
 
 use std::pin::pin;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashMap;
 use tidegate_base::lock::Lock;
 use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 /// Number of copies of a long body for which memory is reserved: the loaded one, and two that plugins keep while they
@@ -21,6 +25,8 @@ use uuid::Uuid;
 pub(crate) const RESERVED_COPIES: usize = 3;
 /// A body is small if it needs at most one of this many parts of the free room.
 const SMALL_PARTS: usize = 16;
+/// Time after which the overdraft of a response lets another service have one, so that a stall holds up no other service.
+const OVERDRAFT_TIME: Duration = Duration::from_secs(2);
 
 /// Each kind of body has `BodyLoads` of its own, because an exchange that holds one kind may wait for another.
 #[derive(Clone, Copy)]
@@ -43,6 +49,8 @@ pub struct BodyLoads {
     reserved_bytes: AtomicUsize,
     /// The services that have a reservation or a waiting body.
     lines: SharedById<ServiceLine>,
+    /// The beginning of the latest overdraft, while its body is in memory.
+    overdraft: Mutex<Weak<Instant>>,
     released: Notify,
 }
 
@@ -66,6 +74,7 @@ struct SharedById<T>(Mutex<HashMap<Uuid, Weak<T>>>);
 pub struct LoadReservation {
     line: Arc<ServiceLine>,
     bytes: usize,
+    overdraft: Option<Arc<Instant>>,
 }
 
 /// In the data of plugins: the memory for their copies of a loaded request, until the end of `access`.
@@ -84,6 +93,7 @@ pub(crate) struct LoadedBody {
 pub(crate) struct UnsentResponse {
     line: Arc<ServiceLine>,
     bytes: usize,
+    overdraft: Option<Arc<Instant>>,
 }
 
 /// The memory in bytes at the moment of a decision.
@@ -93,8 +103,6 @@ struct LoadRoom {
     reserved: usize,
     /// The part of `reserved` that the service of the body holds, and its unsent responses.
     own: usize,
-    /// Whether no reservation exists that the body has to wait for.
-    is_alone: bool,
 }
 
 impl LoadKind {
@@ -148,27 +156,39 @@ impl ServiceLine {
             if let Some(reservation) = self.reserve_now(bytes, room_bytes(), true) {
                 return reservation;
             }
-            released.await;
+            if self.all.are_counted {
+                let _ = timeout(OVERDRAFT_TIME, released).await;
+            } else {
+                released.await;
+            }
         }
     }
 
     /// Counts a response that was made of a body of this line.
     pub(crate) fn unsent(self: &Arc<Self>, bytes: usize) -> UnsentResponse {
         self.unsent_bytes.fetch_add(bytes, Relaxed);
-        UnsentResponse { line: Arc::clone(self), bytes }
+        UnsentResponse { line: Arc::clone(self), bytes, overdraft: None }
     }
 
     fn reserve_now(self: &Arc<Self>, bytes: usize, room: usize, is_first: bool) -> Option<LoadReservation> {
-        let add = |reserved| {
-            let own_reserved = self.reserved_bytes.load(Relaxed);
-            // A service that stalls in the middle of its responses must not hold up those of the others.
-            let is_alone = if self.all.are_counted { own_reserved == 0 } else { reserved == 0 };
-            let state = LoadRoom { room, reserved, own: own_reserved + self.unsent_bytes.load(Relaxed), is_alone };
-            state.admits(bytes, is_first).then_some(reserved + bytes)
-        };
-        self.all.reserved_bytes.try_update(Relaxed, Relaxed, add).ok()?;
+        // The lock also keeps two workers from reserving the same memory.
+        let mut latest_overdraft = self.all.overdraft.locked();
+        let reserved = self.all.reserved_bytes();
+        let own_reserved = self.reserved_bytes.load(Relaxed);
+        let state = LoadRoom { room, reserved, own: own_reserved + self.unsent_bytes.load(Relaxed) };
+
+        let mut overdraft = None;
+        if !state.admits(bytes, is_first) {
+            let is_due = || latest_overdraft.upgrade().is_none_or(|since| since.elapsed() >= OVERDRAFT_TIME);
+            let is_alone = if self.all.are_counted { own_reserved == 0 && is_due() } else { reserved == 0 };
+            if !(is_first && is_alone && state.admits_overdraft()) {
+                return None;
+            }
+            *latest_overdraft = Arc::downgrade(overdraft.insert(Arc::new(Instant::now())));
+        }
+        self.all.reserved_bytes.fetch_add(bytes, Relaxed);
         self.reserved_bytes.fetch_add(bytes, Relaxed);
-        Some(LoadReservation { line: Arc::clone(self), bytes })
+        Some(LoadReservation { line: Arc::clone(self), bytes, overdraft })
     }
 }
 
@@ -179,7 +199,7 @@ impl LoadReservation {
 
     /// Counts the response to the body of this reservation.
     pub(crate) fn unsent(&self, bytes: usize) -> UnsentResponse {
-        self.line.unsent(bytes)
+        self.line.unsent(bytes).within(self.overdraft.clone())
     }
 }
 
@@ -190,7 +210,12 @@ impl UnsentResponse {
 
     /// Counts what plugins have made of this response.
     pub(crate) fn changed(&self, bytes: usize) -> Self {
-        self.line.unsent(bytes)
+        self.line.unsent(bytes).within(self.overdraft.clone())
+    }
+
+    fn within(mut self, overdraft: Option<Arc<Instant>>) -> Self {
+        self.overdraft = overdraft;
+        self
     }
 }
 
@@ -199,7 +224,8 @@ impl LoadedBody {
     pub(crate) fn shared(data: Vec<u8>, reservation: &mut LoadReservation) -> Bytes {
         let bytes = data.len().min(reservation.bytes);
         reservation.bytes -= bytes;
-        Bytes::from_owner(Self { data, _reservation: LoadReservation { line: Arc::clone(&reservation.line), bytes } })
+        let part = LoadReservation { line: Arc::clone(&reservation.line), bytes, overdraft: None };
+        Bytes::from_owner(Self { data, _reservation: part })
     }
 }
 
@@ -211,6 +237,7 @@ impl AsRef<[u8]> for LoadedBody {
 
 impl Drop for UnsentResponse {
     fn drop(&mut self) {
+        self.overdraft = None;
         self.line.unsent_bytes.fetch_sub(self.bytes, Relaxed);
         self.line.all.released.notify_waiters();
     }
@@ -218,6 +245,7 @@ impl Drop for UnsentResponse {
 
 impl Drop for LoadReservation {
     fn drop(&mut self) {
+        self.overdraft = None;
         self.line.reserved_bytes.fetch_sub(self.bytes, Relaxed);
         self.line.all.reserved_bytes.fetch_sub(self.bytes, Relaxed);
         self.line.all.released.notify_waiters();
@@ -248,13 +276,12 @@ impl LoadRoom {
     /// `is_first`: whether no other body of the service waits.
     fn admits(self, bytes: usize, is_first: bool) -> bool {
         let free = self.room.saturating_sub(self.reserved);
-        if bytes <= free / SMALL_PARTS {
-            return true;
-        }
-        // Connections may hold the whole room with bodies that wait for this one, so one body is always admitted,
-        // unless the unsent responses of its service are what takes the room.
-        let needed = if self.is_alone { 0 } else { bytes };
-        is_first && self.own + needed <= free
+        bytes <= free / SMALL_PARTS || (is_first && self.own + bytes <= free)
+    }
+
+    /// False while the unsent responses of the service are what takes the room.
+    fn admits_overdraft(self) -> bool {
+        self.own <= self.room.saturating_sub(self.reserved)
     }
 }
 
@@ -305,14 +332,20 @@ mod tests {
         assert!(line.try_reserve(2 * ROOM, ROOM).is_some());
     }
 
-    #[test]
-    fn each_service_may_collect_one_response_while_others_hold_the_room() {
+    #[tokio::test(start_paused = true)]
+    async fn services_take_turns_with_responses_beyond_the_room_unless_one_stalls() {
         let loads = BodyLoads::of(LoadKind::Response);
-        let [stalled, healthy] = [1, 2].map(|service| loads.line_of(Uuid::from_u128(service)));
-        let _held = stalled.try_reserve(ROOM, ROOM).unwrap();
+        let [full, first, second] = [1, 2, 3].map(|service| loads.line_of(Uuid::from_u128(service)));
+        let _held = full.try_reserve(ROOM, ROOM).unwrap();
+        let unsent = first.try_reserve(ROOM, ROOM).unwrap().unsent(MIB);
+        assert!(second.try_reserve(ROOM, ROOM).is_none());
 
-        let admitted = Vec::from_iter(std::iter::from_fn(|| healthy.try_reserve(ROOM, ROOM)));
-        assert_eq!(admitted.len(), 1);
+        drop(unsent);
+        let _stalled = second.try_reserve(ROOM, ROOM).unwrap();
+        assert!(first.try_reserve(ROOM, ROOM).is_none());
+        drop(first.reserve(Uuid::nil(), ROOM, || ROOM).await);
+        assert!(second.try_reserve(ROOM, ROOM).is_none(), "a service has one overdraft");
+        assert!(first.try_reserve(ROOM, ROOM).is_some());
     }
 
     #[test]

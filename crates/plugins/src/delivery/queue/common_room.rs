@@ -1,15 +1,19 @@
 //! The memory that the queues of all plugin instances share.
 //!
-//! A queue lets as much wait as half of what the others leave. So those whose servers are down cannot fill the node, however
-//! many they are, and one whose server works always finds room.
+//! A queue gets only a part of what the others leave. So those whose servers are down cannot fill the node, however many
+//! they are, and one whose server works always finds room.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use tidegate_base::memory::MemoryShare;
 
+use crate::delivery::queue::core::DELIVERY_COPIES;
+
 /// Maximum total size in bytes of the waiting entries of one queue.
 const WAITING_BYTES_MAX: usize = 32 << 20;
+/// When the queues are crowded, each gets one of this many parts of the rest. A delivery of that size takes half of it.
+const CROWDED_PARTS: usize = 2 * DELIVERY_COPIES;
 
 static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
 
@@ -23,11 +27,14 @@ impl QueueMemory {
         ALL_BYTES.fetch_add(bytes.wrapping_sub(before), Relaxed);
     }
 
-    /// Returns the number of bytes that may wait in the queue. The other half is for its deliveries.
+    /// Returns the number of bytes that may wait in the queue, and that one entry may have.
     pub(super) fn room_bytes(&self) -> usize {
         let others_bytes = ALL_BYTES.load(Relaxed).saturating_sub(self.0.load(Relaxed));
         // A quarter of the memory, or less beside a large configuration.
         let common_bytes = 2 * MemoryShare::Clients.current_bytes();
-        (common_bytes.saturating_sub(others_bytes) / 2).min(WAITING_BYTES_MAX)
+        let usual_bytes = common_bytes.saturating_sub(others_bytes) / 2;
+        // Deliveries cannot be evicted, and may take all of that. A further half is the reserve for this case.
+        let crowded_bytes = (common_bytes * 3 / 2).saturating_sub(others_bytes) / CROWDED_PARTS;
+        usual_bytes.max(crowded_bytes).min(WAITING_BYTES_MAX)
     }
 }

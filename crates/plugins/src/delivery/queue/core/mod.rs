@@ -24,7 +24,7 @@ const COALESCING_REST_MIN: Duration = Duration::from_millis(50);
 /// The longest pause that a server can request, so that one wrong response does not stop deliveries for days.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// Number of copies of an entry during its delivery: the entry, its text, and the request.
-const DELIVERY_COPIES: usize = 3;
+pub(super) const DELIVERY_COPIES: usize = 3;
 /// Deliveries take one of this many parts of the room, because they cannot be evicted for another queue.
 const DELIVERY_PARTS: usize = 8;
 
@@ -287,7 +287,11 @@ impl<T> QueueCore<T> {
     fn delivering_bytes_max(&self) -> usize {
         // With `unlimited`, no entry can wait instead.
         let parts = if self.options.unlimited && self.reported.failing.is_none() { 2 } else { DELIVERY_PARTS };
-        self.room_bytes.max(self.options.max_bytes.unwrap_or(0)) / parts
+        self.whole_room_bytes() / parts
+    }
+
+    fn whole_room_bytes(&self) -> usize {
+        self.room_bytes.max(self.options.max_bytes.unwrap_or(0))
     }
 
     /// Starts the next delivery if its batch is complete or due, else schedules it.
@@ -344,7 +348,8 @@ impl<T> QueueCore<T> {
     /// Starts a delivery of one entry, for queues with `unlimited`. Drops the entry if `max_entries` deliveries are in
     /// progress, or if they fill their part of the room.
     fn deliver_alone(&mut self, now: Instant, entry: T, bytes: usize) {
-        if self.deliveries.len() < self.options.max_entries && self.delivering_bytes <= self.delivering_bytes_max() {
+        let fits = bytes <= self.whole_room_bytes() && self.delivering_bytes <= self.delivering_bytes_max();
+        if fits && self.deliveries.len() < self.options.max_entries {
             self.start_delivery(now, Arc::new([entry]), bytes);
         } else {
             self.report_full();
@@ -355,9 +360,9 @@ impl<T> QueueCore<T> {
     /// Evicts the oldest entries until a new one of `bytes` bytes fits. Returns false if the new entry is larger than
     /// `max_bytes`.
     fn make_room(&mut self, bytes: usize) -> bool {
-        // An idle queue sends the entry at once, however little the other queues leave.
-        let room_bytes =
-            if self.deliveries.is_empty() { self.room_bytes.max(self.bytes + bytes) } else { self.room_bytes };
+        // An idle queue evicts nothing, because it sends a full batch at once.
+        let is_sent = self.deliveries.is_empty() && bytes <= self.room_bytes;
+        let room_bytes = if is_sent { self.room_bytes.max(self.bytes + bytes) } else { self.room_bytes };
         let max_bytes = self.options.max_bytes.unwrap_or(room_bytes);
         if bytes > max_bytes {
             self.totals.dropped_bytes += 1;

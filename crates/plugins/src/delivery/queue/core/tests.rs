@@ -393,6 +393,16 @@ fn a_batch_that_loses_its_room_is_sent_early() {
 }
 
 #[test]
+fn an_idle_queue_drops_an_entry_that_is_longer_than_the_room() {
+    for unlimited in [false, true] {
+        let mut script = Script::new(QueueOptions { unlimited, ..QueueOptions::default() });
+        script.core.set_room(script.now, 9);
+        script.push(0..1);
+        assert_eq!((script.core.held_bytes(), script.core.totals().dropped()), (0, 1));
+    }
+}
+
+#[test]
 fn parallel_deliveries_take_half_of_the_room() {
     let mut script = Script::new(QueueOptions { unlimited: true, ..QueueOptions::default() });
     script.core.set_room(script.now, 200);
