@@ -10,7 +10,6 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::lock::Lock;
-use crate::memory::system::used_bytes_of;
 
 /// Maximum wait for a turn. A process that keeps it longer is stopped, and so allocates nothing.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(20);
@@ -50,11 +49,11 @@ pub fn remove(id: u32) {
     IDS.locked().retain(|other| *other != id);
 }
 
-/// Returns the memory that the processes use now.
-pub(super) fn used_bytes() -> u64 {
+/// Returns the ids of the processes that have not ended.
+pub(super) fn running() -> Vec<u32> {
     let mut ids = IDS.locked();
     ids.retain(|id| Path::new(&format!("/proc/{id}")).exists());
-    ids.iter().copied().map(used_bytes_of).sum()
+    ids.clone()
 }
 
 impl NodeTurn {

@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use crate::lock::Lock;
-use crate::memory::measure;
-use crate::memory::processes::{self, NodeTurn};
+use crate::memory::processes::NodeTurn;
+use crate::memory::{measure, other_processes_bytes};
 
 /// Steps of fewer bytes need no reservation: they fit into the memory that a full node leaves.
 const LONG_STEP_BYTES: usize = 1 << 20;
@@ -165,7 +165,7 @@ impl RunningSteps {
 
 /// Returns the most memory that other processes may still return, as one of their steps may have had the last turn.
 fn foreign_returning_bytes() -> usize {
-    if NodeTurn::age().is_some_and(|age| age < RETURNING_TIME) { processes::used_bytes() as usize } else { 0 }
+    if NodeTurn::age().is_some_and(|age| age < RETURNING_TIME) { other_processes_bytes() as usize } else { 0 }
 }
 
 impl fmt::Display for StepShortage {

@@ -56,7 +56,7 @@ pub fn used_bytes_of(process: u32) -> u64 {
 
 /// Returns the memory that the other processes of this node use during and after zero-downtime restarts.
 pub fn other_processes_bytes() -> u64 {
-    OTHER_PROCESSES_BYTES.load(Relaxed) + processes::used_bytes()
+    OTHER_PROCESSES_BYTES.load(Relaxed) + processes::running().into_iter().map(used_bytes_of).sum::<u64>()
 }
 
 /// Sets the part of `other_processes_bytes` that is not in `processes`.

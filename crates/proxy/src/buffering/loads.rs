@@ -107,11 +107,15 @@ struct LoadRoom {
 
 impl LoadKind {
     pub(crate) const ALL: [Self; 5] = [Self::Request, Self::Response, Self::Inflation, Self::Payload, Self::Reply];
+
+    pub(crate) fn is_response(self) -> bool {
+        matches!(self, Self::Response | Self::Inflation)
+    }
 }
 
 impl BodyLoads {
     pub(crate) fn of(kind: LoadKind) -> Arc<Self> {
-        Arc::new(Self { are_counted: matches!(kind, LoadKind::Response | LoadKind::Inflation), ..Self::default() })
+        Arc::new(Self { are_counted: kind.is_response(), ..Self::default() })
     }
 
     pub(crate) fn reserved_bytes(&self) -> usize {

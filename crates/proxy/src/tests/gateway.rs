@@ -20,11 +20,11 @@ use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::live::LiveSnapshot;
 use uuid::Uuid;
 
-use crate::Proxy;
 use crate::options::{BodyOptions, ClientLimits, ClientTimeouts, EnabledHeaders, ProxyOptions};
 use crate::tests::client::{TestClient, TestResponse};
 use crate::upstream::dns_options::DnsOptions;
 use crate::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
+use crate::{Proxy, ProxyExtras};
 
 /// A running proxy. Dropping it stops the proxy.
 pub struct Gateway {
@@ -82,6 +82,15 @@ impl Gateway {
         bodies: BodyOptions,
         change: impl FnOnce(&mut ProxyOptions),
     ) -> Self {
+        Self::with_extras(entities, tools, ProxyExtras { bodies, ..ProxyExtras::default() }, change)
+    }
+
+    pub fn with_extras(
+        entities: Vec<Arc<Entity>>,
+        tools: Tools,
+        extras: ProxyExtras,
+        change: impl FnOnce(&mut ProxyOptions),
+    ) -> Self {
         let log = tempfile::tempdir().unwrap();
         let access_log =
             AccessLog::open(LogTarget::File(log.path().join("access.log")), LogFormat::default(), PROXY_QUEUE_LINES)
@@ -94,7 +103,7 @@ impl Gateway {
         let (traffic, counters) = (Arc::new(Traffic::default()), Arc::<Counters>::default());
         let proxy = Proxy::start_with(
             options,
-            crate::ProxyExtras { bodies, ..Default::default() },
+            extras,
             live.clone(),
             Arc::clone(&counters),
             Arc::clone(&traffic),

@@ -12,9 +12,11 @@ use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
+use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::Kind;
 use tokio::net::TcpStream;
 
+use crate::ProxyExtras;
 use crate::tests::backend::TestBackend;
 use crate::tests::gateway::{Gateway, entity, plain_route, plain_service, until};
 
@@ -44,7 +46,9 @@ fn ten_thousand_requests_for_a_missing_response_are_one_for_the_service() {
         entity(Kind::ROUTES, 2, plain_route(), json!({})),
         entity(Kind::PLUGINS, 3, plugin, json!({})),
     ];
-    let gateway = Gateway::with_entities(entities, |options| options.listen[0].http2 = true);
+    // On a busy machine, the last requests would wait so long for the CPU that they are shed.
+    let extras = ProxyExtras { ignores_cpu_lag: true, ..ProxyExtras::default() };
+    let gateway = Gateway::with_extras(entities, Tools::none(), extras, |options| options.listen[0].http2 = true);
     let address = gateway.address();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     // Requests wait long for each other only after a similar response was stored.

@@ -16,6 +16,8 @@ use crate::shedding::shortage::ShortageLog;
 
 /// The node's memory is measured each time that the claims have grown by this many bytes.
 const MEASURING_STEP_BYTES: usize = 4 << 20;
+/// The memory that a plugin's step may need beyond the reservation of its response, in multiples of that.
+const STEP_RESERVATIONS: usize = 2;
 /// Maximum wait for a reservation; the default timeout of a service.
 const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -98,8 +100,20 @@ impl ClientMemory {
         bytes: usize,
     ) -> Option<LoadReservation> {
         let line = self.line_of(kind, service);
-        let reserving = line.reserve(client, bytes, || self.load_room_bytes(kind));
+        let reserving =
+            line.reserve(client, bytes, || self.load_room_bytes(kind).min(self.room_beside_step(kind, bytes)));
         tokio::time::timeout(RESERVATION_WAIT_MAX, reserving).await.ok()
+    }
+
+    /// Returns the room of responses that leaves enough memory to process one with this reservation. A plugin's step cannot
+    /// wait for the memory of other responses, which may wait for their own steps.
+    fn room_beside_step(&self, kind: LoadKind, bytes: usize) -> usize {
+        if self.loan.is_none() || !kind.is_response() {
+            return usize::MAX;
+        }
+        let spare_bytes = memory::measure().spare_bytes() as usize;
+        // Not less, because one unsent response of a slow client would then prevent an overdraft too.
+        spare_bytes.saturating_sub(STEP_RESERVATIONS * bytes).max(bytes / 2)
     }
 
     /// Returns one worker's equal share of the limit.
@@ -149,8 +163,9 @@ impl ClientMemory {
     /// until the node is full.
     #[cold]
     fn was_promised(&self, excess: usize, claimed: usize) -> bool {
-        let reserved = [LoadKind::Response, LoadKind::Inflation].map(|kind| self.loads[kind as usize].reserved_bytes());
-        self.loan.is_some() && excess <= reserved.iter().sum() && memory::measure().tolerates_clients(claimed)
+        let kinds = LoadKind::ALL.into_iter().filter(|kind| kind.is_response());
+        let reserved_bytes = kinds.map(|kind| self.loads[kind as usize].reserved_bytes()).sum();
+        self.loan.is_some() && excess <= reserved_bytes && memory::measure().tolerates_clients(claimed)
     }
 
     /// Lowers the loan if the node is short of memory. The next update of the budget could be too late, because a growing
