@@ -1,4 +1,4 @@
-//! The queues of log plugins stay within the node's memory while their receivers hang.
+//! The queues of log plugins stay within the node's memory, whether their receivers hang or work.
 
 use serde_json::json;
 
@@ -46,4 +46,23 @@ fn many_queues_with_long_nested_fields_fit_into_the_memory_and_leave_room_for_a_
     assert_eq!(get(node.proxy, "/working", &[("Short", "1")]).status, 200);
     until("the short entry does not arrive", || working.request_count() == 2);
     assert!(node.memory().data_peak_mb <= MEMORY_MIB as f64, "{:?}", node.memory());
+}
+
+#[test]
+fn idle_connections_to_receivers_keep_no_copy_of_an_entry() {
+    let service = Backend::responding_ok();
+    let receivers = Vec::from_iter((0..12).map(|_| Backend::responding_ok()));
+    let node = start_with_route(free_address(), &service, MEMORY_MIB);
+    let code = "kong.log.set_serialize_value('call', ('x'):rep(4e6))";
+    node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": {"access": [code]}}));
+    let before_mb = node.memory().data_mb;
+
+    for (number, receiver) in (10..).zip(&receivers) {
+        let route = node.admin_ok("POST", "/services/app/routes", &json!({"paths": [format!("/{number}")]}));
+        let config = json!({"http_endpoint": receiver.url(), "keepalive": 3_600_000});
+        node.admin_ok("POST", "/plugins", &json!({"name": "http-log", "route": {"id": route["id"]}, "config": config}));
+        assert_eq!(get(node.proxy, &format!("/{number}"), &[]).status, 200);
+        until("the entry does not arrive", || receiver.request_count() == 1);
+    }
+    until("the node keeps the entries", || node.memory().data_mb < before_mb + 40.0);
 }
