@@ -23,12 +23,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::node::capacity::members::{Capacities, Capacity};
-use crate::node::members::{CAPACITY_FACT, LastingMembers};
+use crate::node::members::{ABSENT_FACT, CAPACITY_FACT, LastingMembers};
 use crate::node::process::earlier_processes::EarlierProcesses;
 use crate::settings::Settings;
 
-/// The key under which a node publishes the id and the stored `Capacity` of the smallest absent member.
-const ABSENT_FACT: &str = "absent_capacity";
 /// Longest and shortest time between two updates. A change of the configuration causes one.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 const UPDATE_PAUSE: Duration = Duration::from_millis(100);
@@ -36,8 +34,6 @@ const VOLUME_INTERVAL: Duration = Duration::from_secs(5);
 /// Time for which memory has to stay in use before it takes room from the configuration or from clients. The peak of an
 /// import or a merge is shorter.
 const PEAK_TIME: Duration = Duration::from_secs(10);
-/// Time after this process starts in which an absent member still limits the configuration. Gossip keeps a dead one as long.
-const ABSENCE_MAX: Duration = Duration::from_mins(15);
 
 pub(super) struct CapacityWatch {
     ledger: Arc<Ledger>,
@@ -52,9 +48,8 @@ pub(super) struct CapacityWatch {
     first_limit_bytes: u64,
     beside_configuration: LastingUse,
     beside_clients: LastingUse,
-    /// What peers had published before this process began, from the disk or from other peers.
-    remembered: Mutex<BTreeMap<String, Capacity>>,
-    started_at: Instant,
+    /// `None` without a mesh.
+    members: Option<Arc<LastingMembers>>,
 }
 
 /// The memory in bytes that was in use at each update within `PEAK_TIME`.
@@ -79,10 +74,8 @@ impl CapacityWatch {
         counters: &Arc<Counters>,
         cache: &Arc<ResponseCache>,
         others: &Arc<EarlierProcesses>,
-        members: Option<&LastingMembers>,
+        members: Option<Arc<LastingMembers>>,
     ) -> Self {
-        let stored = members.into_iter().flat_map(|members| &members.stored_capacities);
-        let stored = stored.filter_map(|(node_id, text)| Some((node_id.clone(), serde_json::from_str(text).ok()?)));
         Self {
             ledger: ledger.clone(),
             cluster: cluster.clone(),
@@ -94,8 +87,7 @@ impl CapacityWatch {
             // What the start has used does not count.
             beside_configuration: LastingUse(Mutex::new([(Instant::now(), 0)].into())),
             beside_clients: LastingUse::default(),
-            remembered: Mutex::new(stored.collect()),
-            started_at: Instant::now(),
+            members,
         }
     }
 
@@ -200,24 +192,15 @@ impl CapacityWatch {
 
     /// Returns the smallest member that should run and is not alive. Gossip forgets it when all others restart, so they pass
     /// it on to nodes that are new.
-    fn smallest_absent(&self, members: &[Member]) -> Option<(String, Capacity)> {
-        let is_alive = |id: &str| members.iter().any(|it| it.node_id == id && it.state == MemberState::Alive);
-        let records = self.cluster.member_records();
-        let is_absent = |id: &str| !is_alive(id) && !records.iter().any(|it| it.node_id == id && it.has_ended());
+    fn smallest_absent(&self, nodes: &[Member]) -> Option<(String, Capacity)> {
+        let members = self.members.as_ref()?;
+        let is_alive = |id: &str| nodes.iter().any(|it| it.node_id == id && it.state == MemberState::Alive);
+        let absent = members.capacities().into_iter().filter(|(id, _)| members.counts_absent() && !is_alive(id));
+        let absent = absent.filter_map(|(id, text)| Some((id, serde_json::from_str::<Capacity>(&text).ok()?)));
 
-        let mut remembered = self.remembered.locked();
-        let told = self.cluster.published(ABSENT_FACT).into_values();
-        for (node_id, capacity) in told.filter_map(|text| serde_json::from_str::<(String, Capacity)>(&text).ok()) {
-            remembered.entry(node_id).or_insert(capacity);
-        }
-        if remembered.is_empty() {
-            return None;
-        }
-
-        let absent = remembered.iter().filter(|(id, _)| self.started_at.elapsed() < ABSENCE_MAX && is_absent(id));
         let smallest = absent.min_by_key(|(_, capacity)| capacity.configuration_max_bytes);
         self.cluster.publish(ABSENT_FACT, serde_json::to_string(&smallest).unwrap_or_default());
-        smallest.map(|(node_id, capacity)| (node_id.clone(), *capacity))
+        smallest
     }
 }
 

@@ -10,11 +10,13 @@ pub(super) use crate::node::members::departed::departed;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::file_writer::FileWriter;
+use tidegate_base::lock::Lock;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::member_record::MemberRecord;
@@ -33,14 +35,19 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The key under which a node publishes its memory and its volume.
 pub(super) const CAPACITY_FACT: &str = "capacity";
+/// The key under which a node publishes the id and the last `CAPACITY_FACT` of the smallest absent member.
+pub(super) const ABSENT_FACT: &str = "absent_capacity";
+/// Time after this process starts in which an absent member still limits the configuration. Gossip keeps a dead one as long.
+const ABSENCE_MAX: Duration = Duration::from_mins(15);
 
 /// The stores of the records.
 pub(super) struct LastingMembers {
     ledger: Arc<Ledger>,
     cluster: Arc<dyn Cluster>,
     file: MemberFile,
-    /// What the peers had published under `CAPACITY_FACT` for the last process.
-    pub stored_capacities: BTreeMap<String, String>,
+    /// The last result of `capacities`, at first from the disk.
+    capacities: Mutex<BTreeMap<String, String>>,
+    started_at: Instant,
     /// The addresses of peers that had left shortly before the last process ended.
     pub departed: Vec<SocketAddr>,
 }
@@ -56,11 +63,17 @@ impl LastingMembers {
         let file = member_file(settings, cluster.view().me)?;
         let stored = file.load();
         let departed = stored.departed();
-        let stored_capacities = stored.capacities.clone();
+        let capacities = Mutex::new(stored.capacities.clone());
         cluster.merge_member_records(stored.into_records(unix_ms()));
 
-        let members =
-            Arc::new(Self { ledger: ledger.clone(), cluster: cluster.clone(), file, stored_capacities, departed });
+        let members = Arc::new(Self {
+            ledger: ledger.clone(),
+            cluster: cluster.clone(),
+            file,
+            capacities,
+            started_at: Instant::now(),
+            departed,
+        });
         supervisor.spawn("members on the disk", members.clone(), |members| Box::pin(members.keep_file()));
         supervisor.spawn("members in the database", members.clone(), |members| {
             Box::pin(database::keep(&members.ledger, &*members.cluster))
@@ -83,18 +96,27 @@ impl LastingMembers {
     }
 
     /// Returns the latest known `CAPACITY_FACT` of each peer that has neither left nor been removed.
-    fn capacities(&self) -> BTreeMap<String, String> {
+    pub(super) fn capacities(&self) -> BTreeMap<String, String> {
+        let mut capacities = self.capacities.locked();
+        let told = self.cluster.published(ABSENT_FACT).into_values();
+        for (node_id, capacity) in told.filter_map(|text| serde_json::from_str::<(String, Value)>(&text).ok()) {
+            capacities.entry(node_id).or_insert_with(|| capacity.to_string());
+        }
         let published = self.cluster.published(CAPACITY_FACT);
-        let mut capacities = self.stored_capacities.clone();
         capacities.extend(published.clone());
 
         let records = self.cluster.member_records();
         capacities.retain(|node_id, _| match records.iter().find(|it| it.node_id == *node_id) {
             Some(record) => !record.has_ended(),
-            // A peer that has died just before this node joined is known only by gossip.
-            None => published.contains_key(node_id),
+            // A peer that has died just before this node joined has no record here, so no removal would end it.
+            None => published.contains_key(node_id) || self.counts_absent(),
         });
-        capacities
+        capacities.clone()
+    }
+
+    /// Whether members that gossip has forgotten still limit the configuration.
+    pub(super) fn counts_absent(&self) -> bool {
+        self.started_at.elapsed() < ABSENCE_MAX
     }
 
     async fn keep_file(&self) {

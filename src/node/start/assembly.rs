@@ -140,7 +140,7 @@ impl Node {
             predecessors_ended: earlier.ended,
         };
         LateReceiver::hold_amounts(&late);
-        CapacityWatch::new(&settings, &ledger, &cluster, &counters, &response_cache, &late.others, members.as_deref())
+        CapacityWatch::new(&settings, &ledger, &cluster, &counters, &response_cache, &late.others, members.clone())
             .start(prefix.clone(), &supervisor);
         let sessions = SessionMap::open(sessions, &settings, &cluster, &mut handlers, &supervisor);
         let key_uses = KeyUseMap::open(&prefix, key_uses, &ledger, &cluster, &mut handlers, &supervisor);

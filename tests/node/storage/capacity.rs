@@ -122,6 +122,7 @@ fn an_absent_member_limits_the_room_after_all_others_have_restarted() {
         fleet.until("the other node does not learn the room", |fleet| {
             fleet.metric(1, "tidegate_configuration_max_bytes") == ROOM_BYTES
         });
+        fleet.until("the other node does not store the room", |fleet| has_stored_room(&fleet.nodes[1]));
     }
 }
 
