@@ -124,7 +124,7 @@ impl CapacityWatch {
         let using = |bytes| MemoryBudget::new(limit_bytes, configuration_bytes, bytes);
         let held_bytes = CLIENT_LOAN.held_bytes.load(Relaxed);
         let beside_clients = self.beside_clients.update(used_bytes.saturating_sub(held_bytes as u64));
-        // Until the node is full, neither a peak nor the loan of new clients ends the requests of earlier ones.
+        // Unless the node is full, only lasting use ends a draining process, and this process's clients do not count.
         self.end_draining_process(if budget.spare_bytes() == 0 { budget } else { using(beside_clients) });
 
         let lasting_room = using(beside_clients + held_bytes as u64).client_bytes(held_bytes);

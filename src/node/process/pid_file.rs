@@ -95,7 +95,7 @@ pub(crate) fn watch_lock(prefix: &Path) -> impl Fn() -> bool + use<> {
     }
 }
 
-/// Opens the folder of the file. Its lock is free for another use among the processes of the node.
+/// Opens the folder of the pid file. Locking the folder does not affect the lock on the file.
 pub(crate) fn open_folder(prefix: &Path) -> Option<File> {
     File::open(pid_file(prefix).parent()?).ok()
 }

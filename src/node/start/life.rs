@@ -260,7 +260,8 @@ impl ProcessLife<'_> {
     }
 }
 
-/// Counts the memory of each process that gets the node while this one drains. Never returns.
+/// Follows the pid file while this process drains, so that the processes of further restarts count in its memory budget.
+/// Never returns.
 async fn count_later_owners(prefix: PathBuf) {
     loop {
         sleep(NODE_CHECK_INTERVAL).await;

@@ -1,7 +1,7 @@
 //! The other processes that use the memory of the node around a zero-downtime restart.
 //!
-//! They are measured with each decision, because they allocate as fast as this process. What they are about to allocate
-//! cannot be measured, so their largest steps take turns by a file lock.
+//! Their memory is read from `/proc` each time it is needed, because it changes quickly. What they are about to allocate
+//! cannot be read, so a thread locks a common file before it allocates much. While it holds that lock, it has the *turn*.
 
 use std::cell::Cell;
 use std::fs::{File, TryLockError};
@@ -19,11 +19,11 @@ static IDS: Mutex<Vec<u32>> = Mutex::new(Vec::new());
 static TURN_FILE: Mutex<TurnFile> = Mutex::new(TurnFile { file: None, is_locked: false });
 
 thread_local! {
-    /// Set while this thread has the turn.
+    /// When this thread locked the file; `None` while it does not hold the lock.
     static TURN_BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// While the value exists, no other thread of the node has one.
+/// Holds the file lock until it is dropped. At most one exists in all processes of the node.
 pub(super) struct NodeTurn(());
 
 struct TurnFile {
@@ -32,12 +32,12 @@ struct TurnFile {
     is_locked: bool,
 }
 
-/// Sets the file or folder that all processes of the node lock for their turns.
+/// Sets the file or folder to lock before a large allocation. All processes of the node must open the same one.
 pub fn take_turns_by(file: File) {
     TURN_FILE.locked().file.get_or_insert(file);
 }
 
-/// Counts a process as a part of the node, until it ends or is removed.
+/// Adds the memory of the process with this id to the node's, until the process ends or `remove` is called.
 pub fn add(id: u32) {
     let mut ids = IDS.locked();
     if id != std::process::id() && !ids.contains(&id) {
@@ -73,7 +73,7 @@ impl NodeTurn {
         None
     }
 
-    /// Returns the time for which this thread has had the turn.
+    /// Returns how long this thread has held the lock; `None` if it does not hold it.
     pub(super) fn age() -> Option<Duration> {
         TURN_BEGAN.get().map(|began| began.elapsed())
     }

@@ -14,7 +14,7 @@ use crate::memory::processes;
 const ASSUMED_BYTES: u64 = 2 << 30;
 
 static LIMIT_BYTES: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(read_limit()));
-/// The memory in bytes of processes of the node that no longer work, and so are not in `processes`.
+/// The memory in bytes of the node's idle processes, such as the one that only forwards signals.
 static OTHER_PROCESSES_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the memory that the node may use: the least of the machine's memory, the limits of its cgroups, and the limits
@@ -59,7 +59,7 @@ pub fn other_processes_bytes() -> u64 {
     OTHER_PROCESSES_BYTES.load(Relaxed) + processes::running().into_iter().map(used_bytes_of).sum::<u64>()
 }
 
-/// Sets the part of `other_processes_bytes` that is not in `processes`.
+/// Sets the memory of idle processes of the node. Those that serve requests are measured; see `processes::add`.
 pub fn set_other_processes_bytes(bytes: u64) {
     OTHER_PROCESSES_BYTES.store(bytes, Relaxed);
 }

@@ -12,7 +12,7 @@ use crate::delivery::queue::core::DELIVERY_COPIES;
 
 /// Maximum total size in bytes of the waiting entries of one queue.
 const WAITING_BYTES_MAX: usize = 32 << 20;
-/// When the queues are crowded, each gets one of this many parts of the rest. A delivery of that size takes half of it.
+/// Divides the remaining memory while many queues are full, so that one delivery with its copies takes at most half.
 const CROWDED_PARTS: usize = 2 * DELIVERY_COPIES;
 
 static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -27,13 +27,13 @@ impl QueueMemory {
         ALL_BYTES.fetch_add(bytes.wrapping_sub(before), Relaxed);
     }
 
-    /// Returns the number of bytes that may wait in the queue, and that one entry may have.
+    /// Returns the queue's limit in bytes for its waiting entries. An entry that exceeds it alone is dropped.
     pub(super) fn room_bytes(&self) -> usize {
         let others_bytes = ALL_BYTES.load(Relaxed).saturating_sub(self.0.load(Relaxed));
         // A quarter of the memory, or less beside a large configuration.
         let common_bytes = 2 * MemoryShare::Clients.current_bytes();
         let usual_bytes = common_bytes.saturating_sub(others_bytes) / 2;
-        // Deliveries cannot be evicted, and may take all of that. A further half is the reserve for this case.
+        // Batches in delivery cannot be evicted, so hanging servers can use up `common_bytes`. Working queues then need more.
         let crowded_bytes = (common_bytes * 3 / 2).saturating_sub(others_bytes) / CROWDED_PARTS;
         usual_bytes.max(crowded_bytes).min(WAITING_BYTES_MAX)
     }

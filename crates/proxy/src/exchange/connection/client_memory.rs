@@ -16,7 +16,7 @@ use crate::shedding::shortage::ShortageLog;
 
 /// The node's memory is measured each time that the claims have grown by this many bytes.
 const MEASURING_STEP_BYTES: usize = 4 << 20;
-/// The memory that a plugin's step may need beyond the reservation of its response, in multiples of that.
+/// A plugin that parses and rewrites a response may need this many times the response's reservation in addition.
 const STEP_RESERVATIONS: usize = 2;
 /// Maximum wait for a reservation; the default timeout of a service.
 const RESERVATION_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -105,14 +105,14 @@ impl ClientMemory {
         tokio::time::timeout(RESERVATION_WAIT_MAX, reserving).await.ok()
     }
 
-    /// Returns the room of responses that leaves enough memory to process one with this reservation. A plugin's step cannot
-    /// wait for the memory of other responses, which may wait for their own steps.
+    /// Returns how much all responses may reserve so that a plugin can still process the one that asks for `bytes`.
+    /// Otherwise loaded responses could fill the node, and none of them could be processed.
     fn room_beside_step(&self, kind: LoadKind, bytes: usize) -> usize {
         if self.loan.is_none() || !kind.is_response() {
             return usize::MAX;
         }
         let spare_bytes = memory::measure().spare_bytes() as usize;
-        // Not less, because one unsent response of a slow client would then prevent an overdraft too.
+        // An overdraft waits while the service's unsent responses exceed the room. The minimum lets it pass one slow client.
         spare_bytes.saturating_sub(STEP_RESERVATIONS * bytes).max(bytes / 2)
     }
 
@@ -159,8 +159,8 @@ impl ClientMemory {
         if excess > 0 && self.was_promised(excess, claimed) { 0 } else { excess }
     }
 
-    /// Whether reservations of responses explain an excess. The loan may have shrunk since they were made, but they hold
-    /// until the node is full.
+    /// Whether responses have reserved the `excess` over the limit, which may have been higher then. No connection is
+    /// closed for such an excess until the node is full.
     #[cold]
     fn was_promised(&self, excess: usize, claimed: usize) -> bool {
         let kinds = LoadKind::ALL.into_iter().filter(|kind| kind.is_response());
